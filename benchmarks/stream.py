@@ -44,8 +44,8 @@ from vsodpipe import models
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.models.recipe import Augment, Data, Stage
-from vsodpipe.pack import fit
 from vsodpipe.pack import job as pack_job
+from vsodpipe.pack import remedies
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import shards
@@ -158,7 +158,7 @@ def make_clips(
     )
     stage = Stage(name="bench", network=None, data=data, augment=augment, batch=batch)
     return stream_loader.Clips(
-        [fit.choose_store(source, source.split("BENCH_train"), **options)], stage
+        [remedies.require_store(source, source.split("BENCH_train"), **options)], stage
     )
 
 
@@ -366,7 +366,7 @@ def describe_sizes(sources: dict[str, Source], files: list[dict[str, str]]) -> s
         found[compression] = sum(
             f.stat().st_size for f in Path(source.root).rglob("*") if f.is_file()
         )
-    store = fit.choose_store(sources["raw"], sources["raw"].split("BENCH_train"))
+    store = remedies.require_store(sources["raw"], sources["raw"].split("BENCH_train"))
     assert isinstance(store, Store)
     indices = sum(
         len(group.bytes) * group.shards * shards.count_index_bytes(group.shard)
@@ -497,7 +497,7 @@ def compare_readers(
 
     size = chosen.size
     clip = chosen.clip
-    store = fit.choose_store(sources["raw"], sources["raw"].split("BENCH_train"))
+    store = remedies.require_store(sources["raw"], sources["raw"].split("BENCH_train"))
     assert isinstance(store, Store)
     shapes = {"img": (size, size, 3), "flow": (size, size, 3), "gt": (size, size)}
     held = {key: np.empty((len(files), *shape), np.uint8) for key, shape in shapes.items()}

@@ -14,7 +14,7 @@ from vsodpipe.io import archive
 from vsodpipe.manifest.progress import shorten_location
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
-from vsodpipe.pack import manifest, summary
+from vsodpipe.pack import ledger, manifest, summary
 from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.pack.interrupted import open_after_finishing
 from vsodpipe.pack.layout import ShardLayout
@@ -84,6 +84,7 @@ def _pack_stores(options: PackOptions, reporter: Reporter) -> Outcome:
             )
             with Cluster(options.cluster, reporter.say) as cluster:
                 result = pack_store(request, cluster, reporter)
+            ledger.disown(plan.url)
             pixels.warn_of_pixels(source, result, reporter)
             value, own_lines = _report_result(plan, result, reporter)
             name = use_slashes(str(plan.manifest or value["manifest"] or result.path))

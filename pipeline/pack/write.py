@@ -11,7 +11,7 @@ from vsodpipe.datasets.own_maps import MapName
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, few, shell
 from vsodpipe.io import derived
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack import claim, commit, damage, destination, losses
+from vsodpipe.pack import claim, commit, damage, destination, ledger, losses
 from vsodpipe.pack import journal as journal_files
 from vsodpipe.pack import stored as stored_state
 from vsodpipe.pack.destination import Destination
@@ -134,6 +134,7 @@ class _StoreUpdate(Generic[V]):
         has_all_arrays = layout.arrays == stored.layout.arrays  # older stores lack object IDs
         is_kept = listing.is_stored and has_all_arrays and not stored.damage.shards
         if not is_kept:
+            ledger.check_unread(self._place.name)
             if self._request.remove:
                 self._report_rewrite(removed, stored, layout)
             attributes = self._write_store(listing, layout, stored)

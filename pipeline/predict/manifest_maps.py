@@ -33,7 +33,7 @@ from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import checkpoint, choose, trained
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.models.recipe import FLOW_KEYS
-from vsodpipe.pack import fit
+from vsodpipe.pack import remedies
 from vsodpipe.pack.sources import changes
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.predict.flow import stored
@@ -441,7 +441,7 @@ def _open_dataset(saved: checkpoint.Checkpoint, source: Source, split: Split) ->
         return FileReader(source, split)
     vectors = stored.open_vectors(source, split, data)
     if vectors is None and flow_settings.needs_own_file(saved):
-        remedy = fit.propose_vectors(source, split, flow_settings.read_trained_flow(saved))
+        remedy = remedies.propose_vectors(source, split, flow_settings.read_trained_flow(saved))
         raise DataError(
             f"{split.dataset}: has no store with flow vectors, and those of the training need your "
             f"file of the engine or its weights. {remedy}"

@@ -7,7 +7,6 @@ from vsodpipe.datasets import catalogue, folders, manifest_commands
 from vsodpipe.errors import VsodpipeError, counted, shell
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import current
-from vsodpipe.pack import fit
 from vsodpipe.pack.sources import changes
 from vsodpipe.report.runs import compare_run_data, read_run_record
 from vsodpipe.report.trace import Step
@@ -53,8 +52,6 @@ def _inspect_dataset(folder: Path) -> tuple[str, str | None]:
 def _inspect_store(path: Path) -> tuple[str, str | None]:
     store = Store(str(path))
     about = f"{store.dataset}, {counted(len(store.videos), 'video')}"
-    if path.stem == store.dataset:  # `train` updates those that it has packed for itself
-        fit.check_against_dataset(store)
     return about, _format(changes.compare_store(store))
 
 

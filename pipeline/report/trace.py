@@ -18,7 +18,6 @@ from vsodpipe.io.files import read_bytes, read_json, shorten_path
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source, Split
 from vsodpipe.models import checkpoint, trained
-from vsodpipe.pack import fit
 from vsodpipe.pack.sources import changes
 from vsodpipe.report.runs import compare_training_data
 from vsodpipe.resolve.names import open_source
@@ -192,15 +191,11 @@ def _trace_dataset(source: Source, split: Split) -> Iterator[Step]:
 
 def _trace_store(path: Path) -> Iterator[Step]:
     store = Store(str(path))
-    fault = None
     has_folder = catalogue.is_dataset(path.with_name(store.dataset))
     source = open_source(store.dataset if has_folder else path, data=path.parent)
     split = source.split(store.dataset) if has_folder else source.manifest.datasets[0]
-    try:
-        if has_folder:
-            fit.choose_store(source, split)
-    except DataError as error:
-        fault = str(error)
+    change = changes.compare_store(store) if has_folder else None
+    fault = None if change is None else str(change)
     yield Step("store", str(path), f"{store.dataset}: {counted(len(store), 'frame')}", fault)
     yield from _trace_dataset(source, split)
 

@@ -26,7 +26,7 @@ from vsodpipe.store.zarr_format import UnfinishedUpdateError
 
 log = logging.getLogger(__name__)
 
-_STAGE_STORE = re.compile(r".+\.\d+x\d+(\.decoded)?")
+_STAGE_STORE = re.compile(r".+\.\d+x\d+(\.decoded|\.\d+)?")
 """The name of a store that a training has packed for the size of its stage."""
 
 

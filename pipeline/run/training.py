@@ -14,6 +14,7 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, choose, own_file
 from vsodpipe.pack import for_stage
 from vsodpipe.pack import job as pack_job
+from vsodpipe.resolve.choice import describe_need, open_dataset
 from vsodpipe.run.datasets import Splits
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime import devices, own_code
@@ -196,7 +197,7 @@ def pack_stores(network: Network, source: Source, options: RunOptions, reporter:
         splits = [s for s in source.manifest.datasets if s.dataset in stage.data.datasets]
         for split in splits or for_stage.select_training_splits(source.manifest.datasets):
             source = source.of(split)
-            if for_stage.find_store(source, split, stage.data) is None:
+            if open_dataset(source, split, describe_need(split, stage.data)).store is None:
                 how = for_stage.choose_options(stage.data)
                 target = for_stage.choose_target(source, split, stage.data, how)
                 pack_job.pack(split, source.root, target, how, reporter, where=options.cluster)

@@ -22,10 +22,11 @@ from vsodpipe.io import images
 from vsodpipe.manifest import current, maps, mask_reading
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models.recipe import FLOW_KEYS, Data
-from vsodpipe.pack import fit, for_stage
+from vsodpipe.pack import remedies
 from vsodpipe.pack.sources import flow_at_cuts
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import readers as stats_readers
+from vsodpipe.store import filesystem
 from vsodpipe.stream.transforms import clip_tensors
 
 Sample = dict[str, Any]
@@ -157,7 +158,7 @@ class Reader(ClipReader, Protocol):
         Frames without a mask or a sparse map get zeros. `take` allocates temporary memory.
         """
         if flow == "vectors" and "flow" in out:
-            remedy = fit.propose_vectors(*self.describe_source())
+            remedy = remedies.propose_vectors(*self.describe_source())
             raise DataError(f"{self.dataset}: flow vectors need a store. {remedy}")
         places = [(video, frame) for video, frames in clips for frame in frames]
         for key, array in out.items():
@@ -315,8 +316,9 @@ class FileReader(Reader):
         return self.split.videos[video].cuts or ()
 
     def read_flow_at_cuts(self) -> FlowAtCuts:
-        if (store := for_stage.open_root_store(self.source)) is None:
+        if self.source.store is None:
             return flow_at_cuts.read_from_files(self.split, self.source.root, self.split.flow)
+        store = filesystem.open_store(*self.source.store)
         return flow_at_cuts.read_from_store(store).select_videos(self.videos)
 
     @property
@@ -333,7 +335,7 @@ class FileReader(Reader):
         if flow == "vectors":
             raise UsageError(
                 f"flow vectors are read from a store, and {self.dataset} has none with vectors. "
-                f"Use flow='images'. {fit.propose_vectors(self.source, self.split)}"
+                f"Use flow='images'. {remedies.propose_vectors(self.source, self.split)}"
             )
         require_flow(self.split, self.source.root, self.source.local_file)
 
@@ -350,7 +352,7 @@ class FileReader(Reader):
 def require_backward_flow(reader: Reader) -> None:
     """Raise DataError unless a dataset has backward flow."""
     if not reader.holds("flow_backward"):
-        remedy = fit.propose_backward_flow(*reader.describe_source())
+        remedy = remedies.propose_backward_flow(*reader.describe_source())
         raise DataError(f"{reader.dataset}: has no backward flow. {remedy}")
 
 

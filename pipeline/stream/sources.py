@@ -8,7 +8,6 @@ from typing import Any
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.pack import fit
 from vsodpipe.pack.sources import changes
 from vsodpipe.resolve import names, stores
 from vsodpipe.store.reader import Store
@@ -77,10 +76,13 @@ def _open_splits(source: Place | Store) -> list[tuple[str | None, Reader]]:
     """Return the split and a reader of each dataset."""
     store = source if isinstance(source, Store) else names.find_store(source)
     if store is not None:
-        fit.check_against_dataset(store)
+        change = None
         with suppress(DataError):  # its samples do not depend on the list of its sources
-            if change := changes.compare_store(store):
-                log.warning(str(change))
+            change = changes.compare_store(store)
+        if change is not None:
+            if change.is_wrong:
+                raise DataError(str(change))
+            log.warning(str(change))
         return [(stores.find_split_name(store, catalogue.data_root(None)), StoreReader(store))]
     assert not isinstance(source, Store)
     opened = names.open_source(source)

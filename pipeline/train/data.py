@@ -11,16 +11,17 @@ import torch
 from vsodpipe import models
 from vsodpipe.arrays import is_sparse_key
 from vsodpipe.errors import DataError, counted, shell
-from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import choose, frozen
 from vsodpipe.models.recipe import Data, Stage
+from vsodpipe.pack.remedies import shorten_url
+from vsodpipe.resolve.choice import open_dataset
+from vsodpipe.resolve.differences import Kind, Need
 from vsodpipe.runtime.devices import copy_to_device
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import view
-from vsodpipe.store.reader import Store
-from vsodpipe.stream import loader, packed, transforms
+from vsodpipe.stream import loader, transforms
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.readers import FileReader, Reader, Sample, find_sparse_maps
 from vsodpipe.stream.store_reader import StoreReader
@@ -101,9 +102,9 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
 
 def _require_flow(source: Source, split: Split) -> None:
     """Raise DataError if a dataset lacks flow; if its store has some, the error names that."""
-    path = packed.locate_store(FileReader(source, split)) if split.flow is None else None
-    if path is not None and Store(str(path)).holds("flow"):
-        store = shorten_path(path)
+    need = Need(["flow_picture"], accepts=frozenset(Kind) - {Kind.LACKS, Kind.UNREADABLE})
+    if split.flow is None and (found := open_dataset(source, split, need).store) is not None:
+        store = shorten_url(found.url)
         raise DataError(
             f"{split.dataset} has no flow files, but {store} has flow. Train on that store with "
             f"{shell('--manifest', store)}, or name it in vsodpipe manifest."

@@ -63,6 +63,11 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
     or is in use, and VsodpipeError if the loss becomes NaN or infinite. A new run that fails before
     its first step leaves no files. Only rank 0 needs the run folder and the files of `job.init`.
     """
+    with job.claims:
+        return _train(job, reporter, resume)
+
+
+def _train(job: Job, reporter: Reporter, resume: bool) -> Path:
     ranks = job.ranks
     if not resume:
         ranks.run_on_main(lambda: run_folder.check_new(job.run))

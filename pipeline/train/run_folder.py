@@ -12,8 +12,8 @@ import hashlib
 import json
 import os
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -77,6 +77,13 @@ class Job:
     cache_bytes: int = CACHE_BYTES
     compute: Compute = Compute()
     """Where stores are packed and features computed."""
+    claims: ExitStack = field(default_factory=ExitStack, compare=False, repr=False)
+    """Its claims on stores, which `loop.train` gives up when it ends."""
+
+    @property
+    def result(self) -> Path:
+        """The checkpoint that a finished run has."""
+        return self.run / "checkpoints" / f"{self.stages[-1].name}.pt"
 
     @property
     def last(self) -> Path:

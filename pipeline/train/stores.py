@@ -2,23 +2,25 @@
 
 import math
 from collections.abc import Container
-from contextlib import suppress
 from dataclasses import replace
-from pathlib import Path
 
 from torch import nn
 
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Source, Split
-from vsodpipe.models.recipe import Stage
-from vsodpipe.pack import fit, for_stage
+from vsodpipe.models.recipe import Data, Stage
+from vsodpipe.pack import remedies
 from vsodpipe.pack.features.add_features import add_features
+from vsodpipe.pack.remedies import shorten_url
+from vsodpipe.predict.flow import stored
+from vsodpipe.resolve import store_names
+from vsodpipe.resolve.store_inputs import has_vector_files
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import packed
 from vsodpipe.stream.order import REMOTE_WINDOW
 from vsodpipe.stream.readers import Reader, is_zero_flow
-from vsodpipe.train.packing import MissingStore, find_obstacle, shorten_url
+from vsodpipe.train.packing import StageStore, find_obstacle
 from vsodpipe.train.run_folder import Job
 from vsodpipe.train.stage_run import StageRun
 
@@ -38,52 +40,69 @@ def open_stores(
     `data.features` needs the stage's frozen `encoder`. `from_files` are the datasets that the run
     began to read as files, as it has to go on. All ranks must call this together.
     """
-    splits = [source.split(name) for name in datasets]
-    if stage.data.features:
+    data = stage.data
+    wanted = [StageStore(source, source.split(name), data) for name in datasets]
+    if data.features:
         assert encoder is not None
-        return [
-            _open_with_features(job, stage, source, split, encoder, reporter) for split in splits
-        ]
-    if stage.data.takes_backward_flow:
-        return [_open_both_directions(job, stage, source, split, reporter) for split in splits]
-    if stage.data.source == "store" or (source.store and stage.data.source == "auto"):
-        required = [_require_store(job, stage, source, split) for split in splits]
-        for store in required:
-            _warn_of_lost_detail(store, stage, reporter)
-        return required
-    if stage.data.source == "auto":
-        reason = for_stage.describe_unstorable(stage.data)
-        if reason or any(name in from_files for name in datasets):
-            reason = f"{reason or 'the run began with them'}."
-        else:
-            stores, reason = _provide_stores(job, stage, source, splits, reporter)
-            if not reason:
-                return stores
-        reporter.say(f"stage {stage.name}: reads image files, because {reason}")
-    return []
+        return [_open_with_features(job, own, encoder, reporter) for own in wanted]
+    if data.takes_backward_flow:
+        stores = [_open_both_directions(job, own, reporter) for own in wanted]
+    elif data.source == "store" or (source.store and data.source == "auto"):
+        stores = [_require_store(job, own, reporter) for own in wanted]
+    elif data.source == "files":
+        return []
+    else:
+        return _provide_stores(job, stage, wanted, from_files, reporter)
+    for store in stores:
+        _warn_of_lost_detail(store, stage, reporter)
+    return stores
 
 
 def _provide_stores(
-    job: Job, stage: Stage, source: Source, splits: list[Split], reporter: Reporter
-) -> tuple[list[Store], str]:
-    """Return a store for each of `splits`; or none, and why one of the ranks cannot pack them."""
-    stores: dict[str, Store | None] = {}
-    if "://" not in source.root:  # looking for stores at a URL would cost requests
-        stores = {s.dataset: _find_intact_store(job, stage, source, s, reporter) for s in splits}
-    missing = [MissingStore(source, s, stage.data) for s in splits if stores.get(s.dataset) is None]
-    obstacle = job.ranks.run_on_each(lambda: find_obstacle(missing))
-    if obstacle := next(filter(None, job.ranks.gather(obstacle)), ""):
-        return [], obstacle
+    job: Job,
+    stage: Stage,
+    wanted: list[StageStore],
+    from_files: Container[str],
+    reporter: Reporter,
+) -> list[Store]:
+    """Return the `wanted` stores, or say why the stage reads files."""
 
-    def complete_stores() -> list[Store]:
-        return [
-            stores[split.dataset] or _find_or_pack(job, stage, source, split, reporter)
-            for split in splits
-        ]
+    def read_files(reason: object) -> list[Store]:
+        reporter.say(f"stage {stage.name}: reads image files, because {reason}")
+        return []
+
+    if stage.data.labels and stage.data.masks == "soft":
+        return read_files("the recipe has data.masks=soft, and a store has binary masks.")
+    if (resize := stage.data.resize) != "bilinear":
+        return read_files(f"the recipe has data.resize={resize}, unlike a store.")
+    if any(own.split.dataset in from_files for own in wanted):
+        return read_files("the run began with them.")
+    choices = [(own, own.find(job)) for own in wanted]
+    for own, choice in choices:
+        for refused in (r for r in choice.refused if r.store is None and choice.store is None):
+            reporter.warn(
+                f"a store of {own.split.dataset} cannot be used: {refused.differences[0]}"
+            )
+    missing = [own for own, choice in choices if choice.store is None]
+    obstacles = job.ranks.gather(job.ranks.run_on_each(lambda: find_obstacle(missing)))
+    for obstacle in filter(None, obstacles):
+        return read_files(obstacle)
+
+    def provide_stores() -> list[Store]:
+        return [own.provide(job, choice.store, reporter) for own, choice in choices]
 
     # rank 0 goes first, so that only nodes with a disk of their own pack too
-    first = job.ranks.run_on_each(lambda: complete_stores() if job.ranks.is_main else [])
-    return job.ranks.run_on_each(lambda: first or complete_stores()), ""
+    first = job.ranks.run_on_each(lambda: provide_stores() if job.ranks.is_main else [])
+    return job.ranks.run_on_each(lambda: first or provide_stores())
+
+
+def provide_vectors(job: Job, data: Data, split: Split, reporter: Reporter) -> None:
+    """Keep a store with the vectors of a validation split for the run, packed if they are files."""
+    source = job.source.of(split)
+    found = stored.open_vectors(source, split, data)
+    if found is not None or has_vector_files(split, source.root):
+        wanted = StageStore(source, source.split(split.dataset), data)
+        wanted.provide(job, found.store if found else None, reporter)
 
 
 def describe_readers(stage: Stage, readers: tuple[Reader, ...]) -> list[str]:
@@ -111,41 +130,24 @@ def warn_of_narrow_batch_norm(run: StageRun, network: nn.Module) -> None:
         )
 
 
-def _find_store(job: Job, stage: Stage, source: Source, split: Split) -> Store | None:
-    return for_stage.find_store(source, split, stage.data, job.cache, job.cache_bytes)
-
-
-def _find_intact_store(
-    job: Job, stage: Stage, source: Source, split: Split, reporter: Reporter
-) -> Store | None:
-    try:
-        return _find_store(job, stage, source, split)
-    except DataError as error:
-        reporter.warn(f"a store of {split.dataset} cannot be used: {error}")
-        return None
-
-
-def _require_store(job: Job, stage: Stage, source: Source, split: Split) -> Store:
+def _require_store(job: Job, wanted: StageStore, reporter: Reporter) -> Store:
     """Return the store that was packed for this stage, or else the dataset's, of any size."""
-    if Path(for_stage.name_sized_store(source, split, stage.data)).exists():
-        if (store := _find_store(job, stage, source, split)) is not None:
-            return store
-    root = for_stage.open_root_store(source, job.cache, job.cache_bytes)
-    return root or fit.choose_store(source, split, job.cache, job.cache_bytes)
+    choice = wanted.find(job, is_required=True)
+    if choice.store is not None:
+        return wanted.provide(job, choice.store, reporter)
+    if wanted.source.store and choice.refused and (root := choice.refused[0].store):
+        return root  # its reader says what it lacks
+    raise DataError(remedies.explain_absence(choice.refused, wanted.source, wanted.split))
 
 
-def _open_both_directions(
-    job: Job, stage: Stage, source: Source, split: Split, reporter: Reporter
-) -> Store:
-    """Return the store of `split` for a network that takes backward flow, which files lack."""
-    if stage.data.source == "files":
+def _open_both_directions(job: Job, wanted: StageStore, reporter: Reporter) -> Store:
+    """Return the store for a network that takes backward flow, which files lack."""
+    if wanted.data.source == "files":
         raise UsageError("recipe key source: backward flow needs --set data.source=store.")
-    if is_zero_flow("flow_backward", split, stage.data):
-        without_flow = replace(stage, data=replace(stage.data, inputs=("img",)))
-        return _find_or_pack(job, without_flow, source, split, reporter)
-    store = packed.open_both_directions(source, split, job.cache, job.cache_bytes)
-    _warn_of_lost_detail(store, stage, reporter)
-    return store
+    if is_zero_flow("flow_backward", wanted.split, wanted.data):
+        images = replace(wanted, data=replace(wanted.data, inputs=("img",)))
+        return images.provide(job, images.find(job).store, reporter)
+    return packed.open_both_directions(wanted.source, wanted.split, job.cache, job.cache_bytes)
 
 
 def _warn_of_lost_detail(store: Store, stage: Stage, reporter: Reporter) -> None:
@@ -164,26 +166,15 @@ def _warn_of_lost_detail(store: Store, stage: Stage, reporter: Reporter) -> None
 
 
 def _open_with_features(
-    job: Job, stage: Stage, source: Source, split: Split, encoder: nn.Module, reporter: Reporter
+    job: Job, wanted: StageStore, encoder: nn.Module, reporter: Reporter
 ) -> Store:
-    """Return the store of `split` with cached features; packs and computes what is missing."""
+    """Return the store with cached features; packs and computes what is missing."""
     # On a disk, the other ranks wait at locks, which unlike a barrier have no time limit.
-    takes_turns = "://" in for_stage.locate_stores(source)
+    takes_turns = "://" in store_names.locate_stores(wanted.source)
     if takes_turns and not job.ranks.is_main:
         job.ranks.barrier()
-    store = _find_or_pack(job, stage, source, split, reporter)
-    add_features(store, encoder, stage.data, job.compute, reporter)
+    store = wanted.provide(job, wanted.find(job).store, reporter)
+    add_features(store, encoder, wanted.data, job.compute, reporter)
     if takes_turns and job.ranks.is_main:
         job.ranks.barrier()
     return store
-
-
-def _find_or_pack(
-    job: Job, stage: Stage, source: Source, split: Split, reporter: Reporter
-) -> Store:
-    with suppress(DataError):  # packing repairs it, or waits for the process that updates it
-        if (store := _find_store(job, stage, source, split)) is not None:
-            return store
-    missing = MissingStore(source, split, stage.data)
-    missing.pack(job.compute.cluster, reporter)
-    return Store(missing.url, job.cache, job.cache_bytes)

@@ -19,17 +19,16 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models import outputs
 from vsodpipe.models.recipe import Augment, Stage
-from vsodpipe.pack import fit
+from vsodpipe.pack import remedies
 from vsodpipe.predict.flow import stored
 from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency, eval_mode
-from vsodpipe.resolve.store_inputs import has_vector_files
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.metrics.frame import FrameScores, frame_scores
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.readers import FileReader, Sample
 from vsodpipe.train import data as train_data
-from vsodpipe.train.packing import MissingStore
+from vsodpipe.train import stores
 from vsodpipe.train.run_folder import Job
 from vsodpipe.train.stage_run import StageRun
 from vsodpipe.train.state import TrainState
@@ -45,12 +44,8 @@ PREVIEWS = 4
 def prepare_vectors(job: Job, stage: Stage, splits: Sequence[Split], reporter: Reporter) -> None:
     """Pack the flow vectors that the validation of a stage lacks. Raises DataError without any."""
     for split in (split for split in splits if stored.needs_vectors(split, stage.data)):
-        source = job.source.of(split)
-        if stored.open_vectors(source, split, stage.data) is None:
-            if has_vector_files(split, source.root):
-                whole = source.split(split.dataset)
-                MissingStore(source, whole, stage.data).pack(job.compute.cluster, reporter)
-            _open_split(job, stage, split)
+        stores.provide_vectors(job, stage.data, split, reporter)
+        _open_split(job, stage, split)
 
 
 def _open_split(job: Job, stage: Stage, split: Split) -> FileReader:
@@ -59,7 +54,7 @@ def _open_split(job: Job, stage: Stage, split: Split) -> FileReader:
     if (reader := stored.open_vectors(job.source, split, stage.data)) is None:
         raise DataError(
             f"{split.dataset}: validation needs flow vectors for all frames, or --set "
-            f"validate.split=none. {fit.propose_vectors(job.source, split)}"
+            f"validate.split=none. {remedies.propose_vectors(job.source, split)}"
         )
     return reader
 

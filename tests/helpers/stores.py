@@ -14,7 +14,7 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
 from vsodpipe.manifest.schema import Source
-from vsodpipe.pack import fit
+from vsodpipe.pack import remedies
 from vsodpipe.pack.job import pack
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.write import PackResult
@@ -55,7 +55,7 @@ def open_reader(source: Source, dataset: str, kind: str, **cache: Any) -> Any:
 
     split = source.split(dataset)
     if kind == "store":
-        return StoreReader(fit.choose_store(source, split, **cache))
+        return StoreReader(remedies.require_store(source, split, **cache))
     return FileReader(source, split)
 
 

@@ -2,7 +2,6 @@
 
 import json
 import shutil
-from dataclasses import replace
 from pathlib import Path
 
 import cv2
@@ -19,9 +18,10 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images, video
 from vsodpipe.manifest.schema import read_manifest
-from vsodpipe.pack import fit, shard_writer, summary
+from vsodpipe.pack import shard_writer, summary
 from vsodpipe.pack.sources import decode
 from vsodpipe.pack.sources import settings as decode_settings
+from vsodpipe.resolve.differences import Difference, Inputs, Kind, Need, compare
 from vsodpipe.store import h264
 from vsodpipe.store.reader import Store
 
@@ -293,13 +293,11 @@ def test_a_store_does_not_stand_in_for_other_flow_images(run, data_root):
     run("manifest", "TINY_train")
     run("pack", "TINY_train", "--flow", "vectors", "--size", "32")
     store = Store("datasets/TINY_train.zarr")
-    # the files of a manifest at a URL are not compared
-    source = replace(read_manifest("manifests/tiny.json"), root="memory://datasets")
-    split = source.split("TINY_train")
-    assert fit.find_fault(store, source, split) is None
+    split = read_manifest("manifests/tiny.json").split("TINY_train")
+    assert Difference(Kind.OTHER_FLOW) not in compare(store, split, False, Inputs({}, {}), Need())
     for change in ({"gap": 2}, {"colour": "video"}):
         other = split.model_copy(update={"flow": {**split.flow, **change}})
-        assert "another flow" in fit.find_fault(store, source, other)
+        assert Difference(Kind.OTHER_FLOW) in compare(store, other, False, Inputs({}, {}), Need())
 
 
 @pytest.mark.slow

@@ -22,9 +22,8 @@ from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import buffers, loader, packed, readers
+from vsodpipe.stream import buffers, loader, readers
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.readers import FileReader
 from vsodpipe.stream.video_loader import VideoLoader
 
 
@@ -65,12 +64,6 @@ def test_an_outdated_manifest_is_refused(source, change):
 
 def test_a_weight_gives_the_samples_of_its_dataset_more_indices(source):
     assert len(VideoDataset(write_mixture(source, 3), keys="gt")) == 9 + 3 * 5
-
-
-def test_a_store_is_not_taken_for_a_dataset_without_a_folder(source):
-    split = source.split("TINY_train").model_copy(update={"dataset": "listed"})
-    Path(source.root, "listed.zarr").mkdir()
-    assert packed.locate_store(FileReader(source, split)) is None
 
 
 @pytest.mark.parametrize("compose_flow, warnings", [(None, 1), (False, 0)])

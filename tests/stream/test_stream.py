@@ -107,7 +107,7 @@ def test_a_store_of_other_files_is_refused(source: Source, tmp_path: Path, quiet
     split = source.split("TINY_train")
     other = split.model_copy(update={"flow": {**(split.flow or {}), "fingerprint": "other"}})
     pack_job.pack(other, source.root, target, PackSettings((48, 64)), quiet)
-    with pytest.raises(DataError, match="Run: vsodpipe pack TINY_train --force --data"):
+    with pytest.raises(DataError, match="Run: vsodpipe pack TINY_train --data"):
         open_reader(source, "TINY_train", "store")
     fewer = split.model_copy(update={"videos": split.videos[:1]})
     pack_job.pack(fewer, source.root, target, PackSettings((48, 64)), quiet, force=True)

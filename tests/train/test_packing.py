@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 
 from helpers import small_job, write_video
+from vsodpipe.errors import UsageError
+from vsodpipe.pack.options import PackOptions
 from vsodpipe.resolve.names import open_source
 from vsodpipe.store.reader import Store
 from vsodpipe.train import loop, packing, stores
@@ -63,7 +65,7 @@ def test_what_a_store_would_change_comes_from_files(train, change):
 
 def test_a_store_takes_a_quarter_of_the_free_space_at_most(train, vsodpipe, source, monkeypatch):
     data = loop.recipe.Data(size=(32, 32))
-    needed = packing.MissingStore(source, source.split("TINY_train"), data).bytes
+    needed = packing.StageStore(source, source.split("TINY_train"), data).bytes
     set_free_bytes(monkeypatch, 4 * needed - 1)
     err = train()
     assert "more than 25% of the free" in err and not STORE.exists()
@@ -126,3 +128,58 @@ def test_still_images_are_packed_without_backward_flow(tmp_path, quiet):
     job = small_job.job(source, tmp_path, *changes)
     (store,) = stores.open_stores(job, job.stages[0], source, ("stills",), quiet)
     assert set(store.arrays) == {"img", "gt"}
+
+
+SECOND = Path("datasets/TINY_train.32x32.2.zarr")
+
+
+def correct_mask():
+    shutil.copy("datasets/TINY_train/ball/GT/00004.png", "datasets/TINY_train/ball/GT/00000.png")
+
+
+def open_store(job, reporter):
+    return stores.open_stores(job, job.stages[0], job.source, ("TINY_train",), reporter)[0]
+
+
+def test_a_store_is_not_replaced_while_a_run_reads_it(source, tmp_path, quiet, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    first, second = (small_job.job(source, tmp_path / name) for name in ("first", "second"))
+    with second.claims:
+        with first.claims:
+            store = open_store(first, quiet)
+            mask = store.read(0, 0, "gt")
+            correct_mask()
+            assert open_store(second, quiet).url.endswith(SECOND.name)
+            with pytest.raises(UsageError, match="is training on it"):
+                packing.pack_job.run(PackOptions("TINY_train", out=str(STORE)), quiet)
+            assert (store.read(0, 0, "gt") == mask).all()
+        assert not STORE.exists(), "the superseded store outlives its run"
+    assert SECOND.exists()
+
+
+@pytest.mark.slow
+def test_an_interrupted_run_keeps_its_store_until_it_is_deleted(train, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch:
+        patch.setattr(loop, "train_step", interrupt)
+        train("--run", "first", code=130)
+    correct_mask()
+    assert f"streams from {SECOND}" in train() and STORE.exists()
+    shutil.rmtree("first")
+    assert "packing" not in train() and not STORE.exists()
+    shutil.copy("datasets/TINY_train/ball/GT/00003.png", "datasets/TINY_train/ball/GT/00001.png")
+    assert f"{SECOND}: packing TINY_train at 32x32, again" in train()
+
+
+@pytest.mark.slow
+def test_a_store_of_the_user_stays_whatever_its_name(train, vsodpipe):
+    train()
+    assert (
+        vsodpipe("pack", "TINY_train", "--compression", "jpeg", "--out", STORE, "--force")[0] == 0
+    )
+    fingerprint = Store(str(STORE)).fingerprint
+    correct_mask()
+    assert f"streams from {SECOND}" in train()
+    assert Store(str(STORE)).fingerprint == fingerprint

@@ -102,8 +102,9 @@ def test_nodes_may_keep_the_backbone_weights_of_a_recipe_elsewhere(source, tmp_p
     ],
 )
 def test_rank_0_computes_remote_features_first(backend, monkeypatch, quiet, place, rank, expected):
-    monkeypatch.setattr(stores.for_stage, "locate_stores", lambda source: place)
-    monkeypatch.setattr(stores, "_find_or_pack", backend.pack)
+    monkeypatch.setattr(stores.store_names, "locate_stores", lambda source: place)
+    monkeypatch.setattr(stores.StageStore, "find", Mock())
+    monkeypatch.setattr(stores.StageStore, "provide", backend.pack)
     monkeypatch.setattr(stores, "add_features", backend.add_features)
     (stage,) = small_job.stages("data.features=true")
     job = Mock(ranks=Distributed(rank, 2))

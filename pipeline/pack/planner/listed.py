@@ -28,7 +28,7 @@ from vsodpipe.pack.sources import changes, screening
 from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.sources.dataset_flow import DatasetFlow
 from vsodpipe.pack.sources.settings import DecodeSettings
-from vsodpipe.resolve import names, stores
+from vsodpipe.resolve import names, store_names, stores
 from vsodpipe.resolve.store_inputs import has_vector_files
 
 
@@ -155,7 +155,7 @@ def _plan_member(
     origin = f"the files of {split.dataset}" if store is None else store.url
     has_flow = split.flow is not None or chosen.has_vectors
     return PackPlan(
-        source=f"a part of {origin}" if parts.is_part(source, split) else origin,
+        source=f"a part of {origin}" if store_names.is_part(source, split) else origin,
         url=place.url,
         settings=settings,
         flow="" if not has_flow else "from the flow files" if store is None else "copied",
@@ -194,11 +194,11 @@ def choose_target(
 ) -> str:
     """Return the path or URL of the store of a dataset."""
     options = context.options
-    name = parts.name_store(source, split)
+    name = store_names.name_store(source, split)
     if options.out is not None:
         url = options.out.rstrip("/")
     elif options.container == "hdf5":
-        url = f"{for_stage.locate_stores(source)}/{name}.h5"
+        url = f"{store_names.locate_stores(source)}/{name}.h5"
     elif context.stage is not None:
         nowhere = Place("", {}, None)
         values = plan.list_values(choose_file_settings(context, nowhere, {}, has_vectors))
@@ -216,7 +216,7 @@ def _protect_whole(context: PlanContext, source: Source, split: Split, place: Pl
     if place.attributes.get("dataset") != split.original_name:
         return
     # a store or folder that was made from a selection is all there, and yet a part
-    if split.selections or split.origin or parts.is_part(source, split):
+    if split.selections or split.origin or store_names.is_part(source, split):
         videos = [video.name for video in split.videos]
         part = parts.DatasetPart(context.options.name, videos, split.frames, split.selections or ())
         parts.protect_whole(place.url, place.attributes, part)

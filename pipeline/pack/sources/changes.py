@@ -14,7 +14,8 @@ from vsodpipe.datasets.importing import data_folder
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source
-from vsodpipe.pack.sources import file_rows, scan
+from vsodpipe.pack.remedies import format_commands, shorten_url
+from vsodpipe.pack.sources import dataset_changes, file_rows, scan
 from vsodpipe.pack.sources.scanned import ScannedVideo
 from vsodpipe.pack.sources.videos import load_scanned_videos
 from vsodpipe.pack.stored import SOURCES
@@ -32,9 +33,11 @@ class Change(NamedTuple):
     reason: str
     commands: list[str]
     """They bring it up to date."""
+    is_wrong: bool = False
+    """Whether the store contradicts the dataset beside it, so that loading refuses it."""
 
     def __str__(self) -> str:
-        return f"{self.place}: {self.reason}. Run: {' && '.join(self.commands)}"
+        return f"{self.place}: {self.reason}. {format_commands(self.commands)}"
 
 
 def warn_of_changes(
@@ -60,6 +63,15 @@ def compare_dataset(folder: Path) -> Change | None:
 
 
 def compare_store(store: Store) -> Change | None:
+    """Return how the sources of a store have changed since it was packed, if at all."""
+    found = dataset_changes.compare_with_folder(store)
+    if found is None or not found.differences:
+        return _compare_videos(store)
+    commands = dataset_changes.propose_update(store, found.differences, found.folder.parent)
+    return Change(shorten_url(store.url), str(found.differences[0]), commands, found.is_wrong)
+
+
+def _compare_videos(store: Store) -> Change | None:
     """Return how the video files and masks that a store was packed from have changed, if at all."""
     path = Path(store.url)
     if "://" in store.url or len(store.videos) > MAX_COMPARED_VIDEOS or not (path / ROOT).is_file():

@@ -2,20 +2,20 @@
 
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
-from vsodpipe.arrays import get_array, sort_names
 from vsodpipe.datasets import catalogue
-from vsodpipe.errors import DataError, UsageError, counted, few, shell
-from vsodpipe.io import derived
+from vsodpipe.errors import DataError, UsageError, counted
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.build import split_of
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Split
+from vsodpipe.pack.remedies import format_commands
 from vsodpipe.pack.sources import added_maps, file_rows, labels, scan
-from vsodpipe.pack.sources.copied import is_copy, open_listed_source
-from vsodpipe.pack.sources.files import FileSource, list_inputs
+from vsodpipe.pack.sources.copied import is_copy
+from vsodpipe.pack.sources.dataset_changes import propose_update
+from vsodpipe.pack.sources.files import FileSource
 from vsodpipe.pack.sources.scanned import ScannedVideo, decompress
 from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
 from vsodpipe.pack.sources.videos import load_scanned_videos
@@ -65,38 +65,6 @@ class Originals:
         elif name in self._videos:
             files = _compare_video(self._videos[name], result)
         _compare_frame_sources(store, number, files, result)
-
-
-def describe_changes(store: Store, source: Source, split: Split) -> str | None:
-    """Return how the files of `split` differ from those that a store was packed from, if at all."""
-    settings = parse_settings(store.attributes, store.url)
-    if isinstance(settings, DecodeSettings):
-        return f"was packed from decoded videos, not from the files of {source.file}"
-    deleted: tuple[str, ...] = ()
-    try:
-        videos = open_listed_source(split, source.root, settings).videos
-    except DataError:  # raw flow is large, and often deleted after packing
-        if not settings.has_vectors:
-            raise
-        videos = open_listed_source(split, source.root, replace(settings, flow="picture")).videos
-        deleted = ("/flow", "/flow (u, v)")
-    changed = derived.list_changed_keys(read_record(store).inputs, list_inputs(videos))
-    changed = [name for name in changed if not name.endswith(deleted)]
-    stored = {array.kind: array.name for array in store.maps.values()}
-    arrays = map(get_array, sort_names(name for video in videos for name in video.present))
-    changed += [a.kind for a in arrays if stored.get(a.kind, a.name) != a.name]  # grey, or colour
-    return f"these files have changed since packing: {few(changed)}" if changed else None
-
-
-def has_dataset_in(store: Store, root: Path) -> bool:
-    """Return whether a local store may have been packed from its dataset in the folder `root`."""
-    return "://" not in store.url and not is_copy(store) and (root / store.dataset).is_dir()
-
-
-def read_record(store: Store) -> derived.Record:
-    """Return what a store says about its sources. Raises DataError."""
-    remedy = f"Run: {shell('vsodpipe', 'pack', store.dataset, '--force')}"
-    return derived.parse_record(store.attributes.get("packed_from"), store.url, remedy)
 
 
 def _compare_frame_sources(
@@ -175,10 +143,8 @@ def _find_file_source(store: Store, root: Path, reporter: Reporter) -> FileSourc
         if video.name in store.videos or f"{store.dataset}/{video.name}" not in skipped
     ]
     if listed != [(name, store.frames(number)) for number, name in enumerate(store.videos)]:
-        raise DataError(
-            f"{store.url}: its frames differ from those in {dataset.root}. "
-            f"{format_update(store, root)}"
-        )
+        remedy = format_commands(propose_update(store, (), root))
+        raise DataError(f"{store.url}: its frames differ from those in {dataset.root}. {remedy}")
     return source
 
 
@@ -190,18 +156,3 @@ def _select_stored_frames(split: Split, store: Store) -> Split:
         if frames := tuple(f for f in video.frames if f.name in stored.get(video.name, ())):
             videos.append(video.model_copy(update={"frames": frames}))
     return split.model_copy(update={"videos": tuple(videos)}) if videos else split
-
-
-def format_update(store: Store, root: Path) -> str:
-    """Return the remedy for a store whose dataset in `root` has changed. It keeps its settings."""
-    settings = parse_settings(store.attributes, store.url)
-    if inheritance.ATTRIBUTE in store.attributes and not isinstance(settings, DecodeSettings):
-        return "It holds a part of them: write its manifest again, and pack that."
-    suffix = ".h5" if settings.container == "hdf5" else ".zarr"
-    is_usual = os.path.realpath(store.url) == os.path.realpath(root / f"{store.dataset}{suffix}")
-    options = [
-        *(["--format", "hdf5"] if settings.container == "hdf5" else []),
-        *([] if is_usual else ["--out", store.url]),
-        *catalogue.data_option(root),
-    ]
-    return f"Run: {shell('vsodpipe', 'pack', store.dataset, *options)}"

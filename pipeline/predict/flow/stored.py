@@ -1,13 +1,14 @@
 """The stored flow vectors of a dataset, which validation and `test` read as training does."""
 
 from collections.abc import Sequence
-from contextlib import suppress
+from dataclasses import replace
 
 from vsodpipe.errors import DataError
 from vsodpipe.flows.record import FlowAtCuts
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
-from vsodpipe.pack import fit, for_stage
+from vsodpipe.resolve.choice import describe_need, open_dataset
+from vsodpipe.resolve.differences import Kind
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import packed
@@ -58,11 +59,15 @@ def open_vectors(source: Source, split: Split, data: Data) -> StoredVectors | No
     source = source.of(split)
     if data.takes_backward_flow:
         return StoredVectors(source, split, packed.open_both_directions(source, split))
-    store = for_stage.open_root_store(source)
-    if store is None and "://" not in source.root:
-        whole = source.split(split.dataset)
-        store = for_stage.find_store(source, whole, data)
-        with suppress(DataError):  # there is none of another size either
-            store = store or fit.choose_store(source, whole)
+    whole = source.split(split.dataset)
+    need = describe_need(whole, replace(data, aux_inputs=(), features=False))
+    # any size will do, so a store that the manifest lists needs no copy
+    size = None if source.store else need.size
+    need = replace(need, size=size, accepts=need.accepts | {Kind.OTHER_SIZE})
+    choice = open_dataset(source, whole, need)
+    for refused in choice.refused if choice.store is None else ():
+        if refused.store is None:
+            raise DataError(str(refused.differences[0]))
+    store = choice.store
     has_vectors = store is not None and "flow" in store.arrays and store.has("flow").all()
     return StoredVectors(source, split, store) if store is not None and has_vectors else None

@@ -31,8 +31,8 @@ from vsodpipe.models.choose import (
     warn_of_full_recipe,
 )
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
-from vsodpipe.pack import fit
 from vsodpipe.pack import job as pack_job
+from vsodpipe.pack import remedies
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.predict import job as predict_job
 from vsodpipe.resolve.names import open_source
@@ -361,7 +361,7 @@ def _pack_pseudo_dataset(
     source: Source, trained: str, labelled: Source, name: str, store: Path, reporter: Reporter
 ) -> None:
     """Pack a training set with pseudo labels like the store of the original."""
-    opened = fit.choose_store(source, source.split(trained))
+    opened = remedies.require_store(source, source.split(trained))
     videos = range(len(opened.videos))
     sizes = {opened.stored_size(int(opened.offsets[video])) for video in videos}
     own = all(opened.stored_size(int(opened.offsets[v])) == opened.size(v) for v in videos)

@@ -1,0 +1,157 @@
+"""The commands that give a dataset the store that it needs."""
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.datasets import catalogue, flow_hints
+from vsodpipe.errors import DataError, shell, use_slashes
+from vsodpipe.io.files import shorten_path
+from vsodpipe.manifest import inheritance
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.pack.options import PackOptions
+from vsodpipe.pack.sources.settings import has_computed_flow
+from vsodpipe.resolve import store_names
+from vsodpipe.resolve.choice import Candidate, open_dataset
+from vsodpipe.resolve.differences import Difference, Kind, Need, is_decoded
+from vsodpipe.resolve.store_inputs import has_vector_files
+from vsodpipe.store import view
+from vsodpipe.store.reader import CACHE_BYTES, Store
+
+
+def shorten_url(url: str) -> str:
+    """Return the path or URL of a store as a message names it."""
+    return url if "://" in url else str(shorten_path(Path(url)))
+
+
+def format_commands(commands: Sequence[str]) -> str:
+    """Return the advice to run `commands`; without any, to repeat the one that made a store."""
+    return f"Run: {' && '.join(commands)}" if commands else "Pack it again as you did before."
+
+
+def _make_options(name: object, root: str | Path, **options: Any) -> PackOptions:
+    data = shorten_path(Path(root)) if catalogue.data_option(root) else None
+    return PackOptions(use_slashes(str(name)), data=data, **options)
+
+
+def format_update(
+    store: Store, differences: Sequence[Difference], name: object, root: str | Path, usual: str
+) -> str:
+    """Return the command that rids a store of `differences`; it keeps its settings.
+
+    `name` is what it is packed from, in the data `root`. `usual` is its name without `--out`.
+    """
+    kinds = {difference.kind for difference in differences}
+    is_usual = Path(store.url).with_suffix("").resolve() == Path(root, usual).resolve()
+    options = _make_options(
+        name,
+        root,
+        container="hdf5" if store.container == "hdf5" else "zarr",
+        out=None if is_usual or "://" in store.url else shorten_url(store.url),
+        remove=[name for own in differences if own.kind is Kind.MORE_FRAMES for name in own.names],
+        force=Kind.OTHER_FILES in kinds and not is_decoded(store),  # it may lose an array
+    )
+    return options.format_command()
+
+
+def explain_refusal(refused: Candidate, source: Source, split: Split) -> str:
+    """Return why a store does not serve a dataset, and what mends that."""
+    source = source.of(split)
+    first = refused.differences[0]
+    store = refused.store
+    if store is None:
+        return str(first)
+    has_own_content = is_decoded(store) and (
+        first.kind in (Kind.DECODED, Kind.OTHER_MASKS) or inheritance.ATTRIBUTE in store.attributes
+    )
+    if first.kind is Kind.TWIN:
+        remedy = "Delete the one that you do not need."
+    elif first == Difference(Kind.LACKS, ("flow",)):
+        remedy = propose_vectors(source, split)
+    elif has_own_content and first.kind is not Kind.CHANGED_FILES:
+        remedy = f"To read it, name it in place of {split.dataset}."
+    else:
+        # a manifest may set how masks are read, which packing by name would detect anew
+        is_of_folder = Path(store.url).stem == split.original_name and (
+            catalogue.is_dataset(Path(source.root, split.original_name))
+            and Kind.OTHER_READING not in refused.kinds
+        )
+        name = split.original_name if is_of_folder else source.file
+        usual = Path(store.url).stem
+        remedy = f"Run: {format_update(store, refused.differences, name, source.root, usual)}"
+    return f"{shorten_url(store.url)}: {first}. {remedy}"
+
+
+def explain_absence(refused: Sequence[Candidate], source: Source, split: Split) -> str:
+    """Return why a dataset has no store, given the `refused` ones, and how it gets one."""
+    if refused:
+        return explain_refusal(refused[0], source, split)
+    url = shorten_url(f"{source.of(split).root}/{store_names.name_store(source, split)}.zarr")
+    return (
+        f"{url}: no such store. Run: {PackOptions(use_slashes(str(source.file))).format_command()}"
+    )
+
+
+def require_store(
+    source: Source, split: Split, cache: Path | None = None, cache_bytes: int = CACHE_BYTES
+) -> Store:
+    """Return the frames of a dataset in a store of any size. Raises DataError with a remedy."""
+    choice = open_dataset(source, split, Need(is_required=True), cache, cache_bytes)
+    if choice.store is None:
+        raise DataError(explain_absence(choice.refused, source, split))
+    return view.select_frames(choice.store, split)
+
+
+def propose_vectors(source: Source, split: Split, record: Mapping[str, Any] | None = None) -> str:
+    """Return a sentence on how image files get a store with flow vectors.
+
+    That is the store of their whole dataset, which also serves its selections and splits. Vectors
+    that are missing are computed as the flow `record` says, else like the flow in the data root.
+    """
+    source = source.of(split)
+    root = Path(source.root)
+    name = split.original_name
+    if "://" in source.root or not (root / name).is_dir():
+        return "For vectors, pack its videos with --engine, such as dis or raft_large."
+    options = _make_options(name, root, flow="both")
+    if (root / f"{name}.zarr").exists():
+        options = replace(options, force=True)
+    elif (root / f"{name}.h5").exists():
+        options = replace(options, container="hdf5", force=True)
+    commands = [options.format_command()]
+    if not has_vector_files(split, source.root):
+        settings = (
+            flow_hints.read_options(record) if record else flow_hints.propose_settings(name, root)
+        )
+        formats = flow_hints.format_settings(settings | {"format": "vectors"})
+        commands.insert(0, shell("vsodpipe", "flow", name, *formats, *catalogue.data_option(root)))
+    return f"For vectors, run: {' && '.join(commands)}"
+
+
+def propose_backward_flow(source: Source, split: Split) -> str:
+    """Return a sentence on how a dataset gets a store with backward flow."""
+    source = source.of(split)
+    name = split.original_name
+    url = source.store[0] if source.store else f"{source.root}/{name}.zarr"
+    path = Path(f"{name}.zarr" if "://" in url else url)
+    root = path.parent
+    has_folder = catalogue.is_dataset(root / name)
+    options = _make_options(name, root) if has_folder else PackOptions("VIDEOS")
+    if "://" not in url and _is_decoded_with_flow(path):  # it keeps its engine and other settings
+        options = replace(options, force=True)
+    else:
+        defaults = flow_hints.ENGINE_OPTIONS
+        settings = {"engine": defaults["engine"], **flow_hints.propose_settings(name, root)}
+        options = replace(options, **{k: v for k, v in settings.items() if k in defaults})
+        if path.exists():
+            path = root / f"{name}.both.zarr"
+    command = options.format_command(direction="both", out=shorten_path(path))
+    return f"Pack a store with it, and name that store: {command}"
+
+
+def _is_decoded_with_flow(path: Path) -> bool:
+    with suppress(DataError):
+        return path.is_dir() and has_computed_flow(Store(str(path)).attributes)
+    return False

@@ -1,0 +1,160 @@
+"""The one choice of the store that serves a dataset, for loading, training, `test` and `trace`."""
+
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
+from vsodpipe.errors import DataError
+from vsodpipe.manifest import maps
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.models.recipe import Data
+from vsodpipe.resolve import source_files, store_names
+from vsodpipe.resolve.differences import (
+    INEXACT,
+    OUTDATED,
+    Difference,
+    Kind,
+    Need,
+    compare,
+    compare_arrays,
+)
+from vsodpipe.store import filesystem
+from vsodpipe.store.reader import CACHE_BYTES, Store
+
+WITH_OWN_FLOW = frozenset(Kind) - OUTDATED - {Kind.LACKS}
+"""What a caller accepts that takes the flow of any store with the right frames and masks."""
+
+
+class Candidate(NamedTuple):
+    """A store, unless it cannot be opened, and how it differs from what is needed."""
+
+    url: str
+    store: Store | None
+    differences: list[Difference]
+
+    @property
+    def kinds(self) -> set[Kind]:
+        """The kinds of its differences."""
+        return {difference.kind for difference in self.differences}
+
+
+@dataclass(frozen=True)
+class Choice:
+    """The store that serves a dataset, if any. It may hold more; see `view.select_frames`."""
+
+    store: Store | None
+    accepted: list[Difference]
+    refused: list[Candidate]
+    """The user's stores that do not serve, with the differences that rule them out."""
+
+
+def describe_need(split: Split, data: Data, *, is_required: bool = False) -> Need:
+    """Return what a stage reads of a dataset. If a store `is_required`, any size will do."""
+    reading = MaskEncoding.parse(split.masks) if split.masks else WHITE_ON_BLACK
+    arrays = sorted(maps.list_maps(split, reading).keys() & {*data.inputs, *data.aux_inputs})
+    may_have_flow = split.flow is not None or (data.flow == "vectors" and not split.is_still)
+    if may_have_flow and (data.takes_flow or "flow" in data.aux_inputs):
+        arrays.append("flow" if data.flow == "vectors" else "flow_picture")
+    if data.takes_backward_flow:
+        arrays.append("flow_backward")
+    accepts = INEXACT | {Kind.OTHER_SIZE} if is_required else INEXACT
+    return Need(arrays, (data.size[0], data.size[1]), accepts, data.features, is_required)
+
+
+def open_dataset(
+    source: Source,
+    split: Split,
+    need: Need,
+    cache: Path | None = None,
+    cache_bytes: int = CACHE_BYTES,
+) -> Choice:
+    """Return the first store that has the frames of `split` as they are now, and all of `need`.
+
+    `cache` and `cache_bytes` are as in `Store`. Raises DataError if the store that the manifest
+    lists has changed.
+    """
+    source = source.of(split)
+    is_part = store_names.is_part(source, split)
+
+    def inspect(url: str) -> Candidate:
+        try:
+            store = Store(url, cache, cache_bytes)
+            inputs = source_files.read_inputs(store, source, split)
+        except DataError as error:
+            return Candidate(url, None, [Difference(Kind.UNREADABLE, (str(error),))])
+        return Candidate(url, store, compare(store, split, is_part, inputs, need))
+
+    def list_candidates() -> Iterator[Candidate]:
+        if source.store is not None:  # it is the dataset, so it can only lack what is needed
+            root = Store(source.store[0], cache, cache_bytes)
+            filesystem.check_fingerprint(root, source.store[1])
+            yield Candidate(root.url, root, list(compare_arrays(root, need)))
+        yield from map(inspect, _list_places(source, split, is_part, need))
+
+    serving = []
+    refused = []
+    for candidate in list_candidates():
+        if faults := [own for own in candidate.differences if own.kind not in need.accepts]:
+            is_root = source.store is not None and candidate.url == source.store[0]
+            if is_root or not store_names.is_sized(candidate.url):
+                refused.append(candidate._replace(differences=faults))
+        elif Kind.OTHER_SIZE in candidate.kinds or (need.is_required and _has_twin(candidate.url)):
+            serving.append(candidate)
+        else:
+            return Choice(candidate.store, candidate.differences, refused)
+    return _choose_among(serving, refused)
+
+
+def _choose_among(serving: list[Candidate], refused: list[Candidate]) -> Choice:
+    """Return the first of the `serving` stores, unless an HDF5 file is an equal choice."""
+    if not serving:
+        return Choice(None, [], refused)
+    first = serving[0]
+    for twin in (own for own in serving if own.url == _name_twin(first.url)):
+        if _read_settings(twin) != _read_settings(first):
+            return Choice(
+                None, [], [first._replace(differences=[Difference(Kind.TWIN, (twin.url,))])]
+            )
+    return Choice(first.store, first.differences, refused)
+
+
+def _name_twin(url: str) -> str:
+    return f"{url.removesuffix('.zarr')}.h5"
+
+
+def _has_twin(url: str) -> bool:
+    return all(os.path.exists(os.path.splitext(url)[0] + suffix) for suffix in (".zarr", ".h5"))
+
+
+def _read_settings(candidate: Candidate) -> dict[str, object]:
+    assert candidate.store is not None
+    return {**candidate.store.attributes["packed_from"]["settings"], "container": None}
+
+
+def _list_places(source: Source, split: Split, is_part: bool, need: Need) -> list[str]:
+    """Return where stores of a dataset are, in order of preference.
+
+    A stage takes those that `train` has packed first. Other callers take them last, and only for
+    what files cannot give.
+    """
+    folder = store_names.locate_stores(source)
+    is_remote = "://" in folder
+    if is_remote and not (need.features or (need.is_required and source.store is None)):
+        return []  # looking would cost requests
+    part = [store_names.name_store(source, split), split.dataset, split.original_name]
+    names = part if is_part else [split.dataset]
+    suffixes = (".zarr",) if need.features or is_remote else (".zarr", ".h5")
+    places = []
+    for name in dict.fromkeys(names if need.size or need.is_required else reversed(names)):
+        if not is_remote and need.accepts:
+            places += store_names.list_sized_stores(folder, name, need.size)
+        elif need.features and need.size:
+            places.append(store_names.name_sized_store(folder, name, need.size))
+        urls = (f"{folder}/{name}{suffix}" for suffix in suffixes if source.store is None)
+        places += (url for url in urls if is_remote or os.path.exists(url))
+    if need.size is None:
+        places.sort(key=store_names.is_sized)
+    return places

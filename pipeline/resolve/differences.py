@@ -1,0 +1,175 @@
+"""What a caller needs of a store, and how a store differs from that. Nothing here reads a file."""
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+from enum import Enum
+from typing import NamedTuple
+
+import numpy as np
+
+from vsodpipe.errors import DataError, few
+from vsodpipe.io import derived
+from vsodpipe.manifest.schema import Split
+from vsodpipe.resolve.store_inputs import FLOW_KIND, MASK_READING, name_input
+from vsodpipe.store import schema, view
+from vsodpipe.store.reader import Store
+
+MIN_FEATURE_SHARE = 0.5
+"""Share of the frames from which a part reads the store of its whole dataset although it needs
+cached features, which are computed for all frames of a store."""
+
+
+class Kind(Enum):
+    """A way in which a store can differ, and its wording."""
+
+    UNREADABLE = "{}"
+    FEWER_FRAMES = "lacks some of the frames"
+    CHANGED_FILES = "these files have changed since packing: {}"
+    OTHER_READING = "was packed with another reading of masks"
+    OTHER_MASKS = "has the masks of other frames"
+    OTHER_VECTORS = "these flow vectors have changed since packing: {}"
+    MORE_FRAMES = "holds other frames, too"
+    DECODED = "was packed from decoded videos, not from the files"
+    OTHER_FLOW = "holds another flow"
+    OTHER_FILES = "these files were added or deleted since packing: {}"
+    FEWER_CUTS = "lacks cuts that the manifest has"
+    TWIN = "{} holds the same frames, packed with different options"
+    LACKS = "has no {}"
+    OTHER_SIZE = "has another size than {}"
+    RESIZED = "pack has resized its frames to {}"
+    LOSSY = "its compression {} is lossy"
+    CONVERTED = "its {} is not a copy of the files"
+
+
+OUTDATED = frozenset(
+    {Kind.UNREADABLE, Kind.FEWER_FRAMES, Kind.CHANGED_FILES, Kind.OTHER_READING, Kind.OTHER_MASKS}
+)
+"""A store with one of these differences would give wrong samples to every caller."""
+INEXACT = frozenset({Kind.RESIZED, Kind.LOSSY, Kind.CONVERTED})
+"""What packing does to the pixels."""
+_SHARED_INPUTS = {MASK_READING: Kind.OTHER_READING, FLOW_KIND: Kind.OTHER_FLOW}
+
+
+class Difference(NamedTuple):
+    """How a store differs. `names` are the files, arrays or values concerned."""
+
+    kind: Kind
+    names: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        return self.kind.value.format(few(self.names))
+
+
+@dataclass(frozen=True)
+class Need:
+    """What a caller reads."""
+
+    arrays: Collection[str] = ()
+    """`flow` (vectors), `flow_picture`, `flow_backward`, and the keys of maps."""
+    size: tuple[int, int] | None = None
+    accepts: frozenset[Kind] = INEXACT
+    """The differences that do not matter. Even so, a store of the right size is preferred."""
+    features: bool = False
+    """Whether cached features will be added to the store."""
+    is_required: bool = False
+    """Whether the user has asked for a store, so that one at a URL is worth looking for."""
+
+
+class Inputs(NamedTuple):
+    """The fingerprints of some videos' files, by their names in the record of a store."""
+
+    packed: Mapping[str, str]
+    current: Mapping[str, str]
+
+
+def compare(
+    store: Store, split: Split, is_part: bool, inputs: Inputs, need: Need
+) -> list[Difference]:
+    """Return how `store` differs from the dataset `split` and from `need`, the gravest first.
+
+    A part of a dataset may lie among other frames. What `need` accepts is returned, too.
+    """
+    found = [
+        *_compare_frames(store, split, is_part, need),
+        *compare_inputs(inputs),
+        *compare_arrays(store, need),
+    ]
+    if is_decoded(store):
+        found.append(Difference(Kind.DECODED))
+    if _has_other_flow_images(store, split):
+        found.append(Difference(Kind.OTHER_FLOW))
+    return sorted(set(found), key=lambda own: (list(Kind).index(own.kind), own.names))
+
+
+def is_decoded(store: Store) -> bool:
+    """Return whether a store was made by decoding videos, and not by copying listed files."""
+    return "engine" in store.attributes.get("packed_from", {}).get("settings", ())
+
+
+def _compare_frames(store: Store, split: Split, is_part: bool, need: Need) -> Iterator[Difference]:
+    try:
+        rows = view.locate_frames(store, split)
+    except DataError:
+        rows = None
+    if rows is None or store.dataset not in (split.dataset, split.original_name):
+        yield Difference(Kind.FEWER_FRAMES)
+        return
+    annotated = np.concatenate([video.list_present("gt") for video in split.videos])
+    if not np.array_equal(store.has("gt")[rows], annotated):
+        yield Difference(Kind.OTHER_MASKS)
+    may_share = is_part and not (need.features and len(rows) < MIN_FEATURE_SHARE * len(store))
+    if not may_share and not np.array_equal(rows, np.arange(len(store))):
+        listed = {video.name for video in split.videos}
+        yield Difference(Kind.MORE_FRAMES, tuple(v for v in store.videos if v not in listed))
+    numbers = {name: number for number, name in enumerate(store.videos)}
+    for video in split.videos:
+        number = numbers[video.name]
+        is_whole = store.offsets[number + 1] - store.offsets[number] == len(video.frames)
+        if is_whole and video.cuts and not set(video.cuts) <= set(store.cuts(number)):
+            yield Difference(Kind.FEWER_CUTS)
+
+
+def compare_inputs(inputs: Inputs) -> list[Difference]:
+    """Return how files have changed since packing."""
+    packed, current = inputs
+    found: dict[Kind, list[str]] = {}
+    for name in derived.list_changed_keys(packed, current):
+        kind = Kind.OTHER_FILES
+        if name in packed and name in current:
+            kind = Kind.OTHER_VECTORS if name.endswith(name_input("flow")) else Kind.CHANGED_FILES
+        elif name.endswith("/gt"):
+            kind = Kind.CHANGED_FILES
+        found.setdefault(_SHARED_INPUTS.get(name, kind), []).append(name)
+    return [Difference(kind, tuple(found[kind])) for kind in Kind if kind in found]
+
+
+def compare_arrays(store: Store, need: Need) -> Iterator[Difference]:
+    """Yield what a store lacks of `need`, and what packing has done to its pixels."""
+    added = store.attributes.get("packed_from", {}).get("made", {}).get("maps", ())
+    for name in need.arrays:
+        array = store.maps.get(name)
+        if array is None and store.name_source(name) not in store.arrays:
+            yield Difference(Kind.LACKS, (name,))
+        elif array is None and name not in store.arrays:
+            yield Difference(Kind.CONVERTED, ("flow",))
+        elif array is not None and (array.name in added or array.channels > array.role.channels):
+            yield Difference(Kind.CONVERTED, (name,))
+    if need.size is not None and any(group.size != need.size for group in store.groups):
+        yield Difference(Kind.OTHER_SIZE, ("x".join(map(str, need.size)),))
+    sizes = (
+        (store.stored_size(int(row)), store.size(v)) for v, row in enumerate(store.offsets[:-1])
+    )
+    if size := next((stored for stored, native in sizes if stored != native), None):
+        yield Difference(Kind.RESIZED, ("x".join(map(str, size)),))
+    if store.attributes["compression"] not in ("raw", "lossless"):
+        yield Difference(Kind.LOSSY, (store.attributes["compression"],))
+
+
+def _has_other_flow_images(store: Store, split: Split) -> bool:
+    """Return whether the flow images of a store, stored or rendered, are not those of `split`."""
+    stored = store.attributes.get("flow") or {}
+    if store.name_source("flow_picture") == "flow" and split.flow is not None:
+        is_same_colour = stored.get("colour", "frame") == split.flow.get("colour", "frame")
+        return not (is_same_colour and schema.is_same_flow(split.flow, stored))
+    listed = (split.flow or {}).get("fingerprint")
+    return "flow_picture" in store.arrays and stored.get("fingerprint") != listed

@@ -1,0 +1,67 @@
+"""Where the stores of a dataset lie.
+
+`pack` writes `NAME.zarr` or `NAME.h5`. `train` packs `NAME.HEIGHTxWIDTH.zarr`, and while another
+run needs that, `NAME.HEIGHTxWIDTH.2.zarr` and so on. For a part of a dataset, such as a selection
+or one side of a split, NAME is `DATASET.MANIFEST`.
+"""
+
+import os
+import re
+from contextlib import suppress
+from pathlib import Path
+
+from vsodpipe.datasets import catalogue, folders
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.manifest.schema import Source, Split
+
+Size = tuple[int, int]
+
+SIZED_STORE = re.compile(r"(?P<family>(?P<name>.+)\.(\d+)x(\d+))(\.(?P<number>\d+))?\.zarr")
+"""The name of a store for the size of a stage."""
+
+
+def is_part(source: Source, split: Split) -> bool:
+    """Return whether a dataset of a manifest is only a part of the one that it is named after."""
+    source = source.of(split)
+    is_written = source.manifest.made_by is not None
+    if not is_written and (split.files is not None or source.store is not None):
+        return False  # all of a folder or store, even if that was made from a selection
+    if split.selections or split.origin:
+        return True
+    # lists have no marks, nor have the samples and splits of earlier versions
+    if "://" not in source.root and Path(source.root, split.dataset).is_dir():
+        with suppress(DataError, UsageError):
+            videos = catalogue.find(split.dataset, Path(source.root)).videos
+            return split.frames < sum(len(video.frames) for video in videos)
+    return False
+
+
+def name_store(source: Source, split: Split) -> str:
+    """Return the name of a dataset's store without its suffix."""
+    return f"{split.dataset}.{source.manifest.name}" if is_part(source, split) else split.dataset
+
+
+def locate_stores(source: Source) -> str:
+    """Return the folder or URL of the stores of a manifest: its root, or where its store lies."""
+    return source.root if source.store is None else os.path.dirname(source.store[0])
+
+
+def name_sized_store(folder: str, name: str, size: Size, number: int = 1) -> str:
+    """Return the place of a store that `train` packs."""
+    return f"{folder}/{name}.{size[0]}x{size[1]}{f'.{number}' if number > 1 else ''}.zarr"
+
+
+def is_sized(url: str) -> bool:
+    """Return whether a store has the name of one for a stage."""
+    return SIZED_STORE.fullmatch(os.path.basename(url)) is not None
+
+
+def list_sized_stores(folder: str, name: str, size: Size | None) -> list[str]:
+    """Return the stores of `size` in a local folder; for None all, the largest first."""
+    found = []
+    for path in folders.list_entries(Path(folder)):
+        if (match := SIZED_STORE.fullmatch(path.name)) and match["name"] == name:
+            height, width = int(match[3]), int(match[4])
+            if size in (None, (height, width)):
+                found.append((-height * width, int(match["number"] or 1), f"{folder}/{path.name}"))
+    return [url for *_, url in sorted(found)]
