@@ -111,7 +111,7 @@ def test_a_store_of_other_files_is_refused(source: Source, tmp_path: Path, quiet
         open_reader(source, "TINY_train", "store")
     fewer = split.model_copy(update={"videos": split.videos[:1]})
     pack_job.pack(fewer, source.root, target, PackSettings((48, 64)), quiet, force=True)
-    with pytest.raises(DataError, match="other frames or another flow"):
+    with pytest.raises(DataError, match="lacks some of the frames"):
         open_reader(source, "TINY_train", "store")
 
 
