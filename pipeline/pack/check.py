@@ -1,6 +1,10 @@
 """`store --check`: verifying the checksums of a store, and comparing it with its source files."""
 
-from dataclasses import dataclass
+import math
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from functools import partial
+from operator import call
 from pathlib import Path
 
 from vsodpipe.errors import DataError, VsodpipeError
@@ -9,8 +13,13 @@ from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack import damage
 from vsodpipe.pack.journal import PackJournal
 from vsodpipe.pack.sources.originals import Originals, SourceComparison
+from vsodpipe.runtime.background import map_in_threads
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
+
+FRAMES_PER_TASK = 32
+"""Frames that a thread checks in one go, so that all threads share a long video."""
 
 
 @dataclass
@@ -19,6 +28,15 @@ class CheckResult(SourceComparison):
 
     chunks: int = 0
     """Frames checked in the store, over all arrays."""
+
+
+@dataclass
+class _CheckedPart(CheckResult):
+    """What one task has found."""
+
+    frames: int = 0
+    damaged: set[str] = field(default_factory=set)
+    """The files of damaged shards."""
 
 
 def check_store(store: Store, root: Path, reporter: Reporter) -> tuple[CheckResult, str]:
@@ -30,19 +48,47 @@ def check_store(store: Store, root: Path, reporter: Reporter) -> tuple[CheckResu
     result = CheckResult()
     originals = Originals(store, root, reporter)
     damaged: set[str] = set()
-    with reporter.task(f"check {store.url}", len(store), "frame") as counter:
-        for number in range(len(store.videos)):
-            originals.compare_video(number, result)
-            for index in range(store.offsets[number], store.offsets[number + 1]):
-                for array in store.arrays:
-                    try:
-                        result.chunks += store.chunk(index, array) is not None
-                    except DataError as error:
-                        result.faults.append(str(error))
-                        damaged.add(damage.name_shard_file(store, index, array))
-                counter.advance()
+    pixels = max(math.prod(store.size(number)) for number in range(len(store.videos)))
+    threads = choose_threads(THREAD_BYTES_PER_PIXEL * pixels)
+    with (
+        reporter.task(f"check {store.url}", len(store), "frame") as counter,
+        map_in_threads(call, _list_tasks(store, originals), threads) as parts,
+    ):
+        for part in parts:
+            result.sources += part.sources
+            result.chunks += part.chunks
+            result.faults += part.faults
+            damaged |= part.damaged
+            counter.advance(part.frames)
     result.faults = list(dict.fromkeys(result.faults))  # the frames of a shard share its fault
     return result, _prepare_repair(store, damaged, reporter) if result.faults else ""
+
+
+def _list_tasks(store: Store, originals: Originals) -> Iterator[Callable[[], _CheckedPart]]:
+    """Yield the comparison of each video with its sources, and the checks of its frames."""
+    for number in range(len(store.videos)):
+        yield partial(_compare_video, originals, number)
+        indices = range(store.offsets[number], store.offsets[number + 1])
+        for start in range(0, len(indices), FRAMES_PER_TASK):
+            yield partial(_check_frames, store, indices[start : start + FRAMES_PER_TASK])
+
+
+def _compare_video(originals: Originals, number: int) -> _CheckedPart:
+    part = _CheckedPart()
+    originals.compare_video(number, part)
+    return part
+
+
+def _check_frames(store: Store, indices: range) -> _CheckedPart:
+    part = _CheckedPart(frames=len(indices))
+    for index in indices:
+        for array in store.arrays:
+            try:
+                part.chunks += store.chunk(index, array) is not None
+            except DataError as error:
+                part.faults.append(str(error))
+                part.damaged.add(damage.name_shard_file(store, index, array))
+    return part
 
 
 def _prepare_repair(store: Store, damaged: set[str], reporter: Reporter) -> str:

@@ -10,12 +10,13 @@ Results appear only when complete. An interrupted run continues with the frames 
 import hashlib
 import json
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import Future
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import cached_property, partial
 from itertools import chain, islice
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.datasets.folders import MAPS_RECORD
@@ -30,11 +31,13 @@ from vsodpipe.predict.inference import video_pass
 from vsodpipe.predict.inference.frame_pass import NetworkTask, PredictedFrame
 from vsodpipe.predict.inference.tracking_state import StateRelay
 from vsodpipe.predict.inputs import scene, scene_check, video_source
+from vsodpipe.predict.manifest_maps import CRF_BYTES_PER_PIXEL
 from vsodpipe.predict.options import PredictOptions
 from vsodpipe.predict.outputs import overlay
 from vsodpipe.predict.outputs.exports import SIGNATURE_PREFIX, SUFFIXES, Export, WriteFrame
 from vsodpipe.predict.predictor import Predictor
 from vsodpipe.runtime.background import run_behind
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
 
 MIN_QUEUED_FRAMES = 4
@@ -45,6 +48,15 @@ FLOW_FOLDER = ".flow"
 """Folder in unfinished maps: flow images for the overlay, should the run be interrupted."""
 STATE_FOLDER = ".handovers"
 """Likewise: the tracking states of the latest clips."""
+
+
+class _EncodedFrame(NamedTuple):
+    """A frame that is ready to be written."""
+
+    frame: PredictedFrame
+    maps: dict[str, Image]
+    """Its saliency maps in 8 bits, by network."""
+    files: dict[Path, bytes]
 
 
 def make_jobs(
@@ -249,13 +261,19 @@ class VideoJob:
             finished = min(finished, _count_finished(flow_folder, source, "jpg"))
         finished = max(0, finished - 1)  # the last file of a killed run may be incomplete
 
-        def write(frame: PredictedFrame) -> None:
+        def encode(frame: PredictedFrame) -> _EncodedFrame:
             name = source.frame_name(frame.number)
-            maps = self._save_maps(frame, name, drafts, reads_others=bool(writers))
+            encoded = self._encode_maps(frame, name, drafts, reads_others=bool(writers))
             if flow_folder is not None:
-                frame = _save_flow(frame, flow_folder / f"{name}.jpg")
-            for export, write_frame in writers.items():
-                write_frame(frame, [maps[label] for label in export.labels])
+                encoded = _encode_flow(encoded, flow_folder / f"{name}.jpg")
+            _add_to_exports(encoded, writers, in_order=False)
+            return encoded
+
+        def write(future: Future[_EncodedFrame]) -> None:
+            encoded = future.result()
+            for file, data in encoded.files.items():
+                file.write_bytes(data)
+            _add_to_exports(encoded, writers, in_order=True)
             counter.advance()
 
         tasks = [self._make_task(label, draft, source) for label, draft in drafts.items()]
@@ -264,13 +282,19 @@ class VideoJob:
         with closing(frames), reporter.task(title, source.length, "frame") as counter:
             first = next(frames)
             queued = max(MIN_QUEUED_FRAMES, MAX_QUEUED_BYTES // (3 * first.img.nbytes))
-            with run_behind(1, queued) as submit:
-                if first.number:
-                    reporter.say(f"{source.video.name}: continuing at frame {first.number}")
-                    for number, (time, img) in enumerate(islice(source.frames(), first.number)):
-                        submit(partial(write, PredictedFrame(number, time, img, (), None)))
-                for frame in chain((first,), frames):
-                    submit(partial(write, frame))
+            if first.number:
+                reporter.say(f"{source.video.name}: continuing at frame {first.number}")
+            skipped = (
+                PredictedFrame(number, time, img, (), None)
+                for number, (time, img) in enumerate(islice(source.frames(), first.number))
+            )
+            # One thread writes the files in order, so that a kill leaves at most one incomplete.
+            with (
+                run_behind(self._choose_threads(first.img), queued) as start_encoding,
+                run_behind(1, queued) as start_writing,
+            ):
+                for frame in chain(skipped if first.number else (), (first,), frames):
+                    start_writing(partial(write, start_encoding(partial(encode, frame))))
         for draft in drafts.values():
             remove(draft / FLOW_FOLDER)
             remove(draft / STATE_FOLDER)
@@ -285,30 +309,49 @@ class VideoJob:
         network = self.networks[label]
         return NetworkTask(network, network.flow, StateRelay(draft / STATE_FOLDER), log)
 
-    def _save_maps(
-        self, frame: PredictedFrame, name: str, drafts: Mapping[str, Path], reads_others: bool
-    ) -> dict[str, Image]:
-        """Write the new saliency maps of a `frame`, and return them in 8 bits, by network.
+    def _choose_threads(self, img: Image) -> int:
+        """Return how many threads refine and encode frames like `img`."""
+        has_crf = any(network.crf for network in self.networks.values())
+        pixel_bytes = CRF_BYTES_PER_PIXEL if has_crf else THREAD_BYTES_PER_PIXEL
+        return choose_threads(pixel_bytes * img.shape[0] * img.shape[1])
 
-        With `reads_others`, also return those that an earlier run has written.
+    def _encode_maps(
+        self, frame: PredictedFrame, name: str, drafts: Mapping[str, Path], reads_others: bool
+    ) -> _EncodedFrame:
+        """Return a `frame` with its new saliency maps.
+
+        With `reads_others`, it also gets those that an earlier run has written.
         """
         predicted = dict(zip(drafts, frame.maps, strict=False))  # none in a skipped frame
         maps = {}
+        files = {}
         for label, network in self.networks.items():
             file = drafts.get(label, self.folders[label]) / f"{name}.png"
             if label in predicted:
                 maps[label] = network.finished(frame, 0, frame.number, predicted[label])
-                file.write_bytes(io_images.encode_png(maps[label]))
+                files[file] = io_images.encode_png(maps[label])
             elif reads_others:
                 maps[label] = io_images.read_map(file)
-        return maps
+        return _EncodedFrame(frame, maps, files)
 
 
-def _save_flow(frame: PredictedFrame, file: Path) -> PredictedFrame:
-    """Write the flow image of a `frame`, unless an earlier run has; return it as in the `file`."""
-    if frame.flow is not None:
-        file.write_bytes(io_images.encode_jpeg(overlay.to_flow_image(frame.flow), JPEG_QUALITY))
-    return replace(frame, flow=io_images.read_image(file))
+def _encode_flow(encoded: _EncodedFrame, file: Path) -> _EncodedFrame:
+    """Return a frame with its flow image as the `file` has it, which may be of an earlier run."""
+    frame, maps, files = encoded
+    if frame.flow is None:
+        return _EncodedFrame(replace(frame, flow=io_images.read_image(file)), maps, files)
+    data = io_images.encode_jpeg(overlay.to_flow_image(frame.flow), JPEG_QUALITY)
+    frame = replace(frame, flow=io_images.decode_image(file, data))
+    return _EncodedFrame(frame, maps, {**files, file: data})
+
+
+def _add_to_exports(
+    encoded: _EncodedFrame, writers: Mapping[Export, WriteFrame], *, in_order: bool
+) -> None:
+    """Add a frame to those exports that need their frames `in_order`, or else to the others."""
+    for export, write_frame in writers.items():
+        if export.needs_order == in_order:
+            write_frame(encoded.frame, [encoded.maps[label] for label in export.labels])
 
 
 def _collect_settings(network: Predictor) -> dict[str, Any]:

@@ -23,6 +23,7 @@ from vsodpipe.pack import remedies
 from vsodpipe.predict.flow import stored
 from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency, eval_mode
 from vsodpipe.runtime.background import run_behind
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.metrics.frame import FrameScores, frame_scores
 from vsodpipe.stream.loader import Clips
@@ -35,8 +36,8 @@ from vsodpipe.train.state import TrainState
 
 METRICS = ("j", "f_boundary", "s", "f_adaptive", "mae")
 """Metrics, as fields of `FrameScores`."""
-MAX_QUEUED_MAPS = 8
-"""Maximum number of maps waiting to be evaluated."""
+MIN_QUEUED_MAPS = 8
+"""Maps that may wait to be evaluated, however few threads there are."""
 PREVIEWS = 4
 """Number of samples whose predictions are logged as images every epoch."""
 
@@ -103,18 +104,20 @@ def is_better(stage: Stage, metrics: dict[str, float], best: float | None) -> bo
 def _evaluate_video(predictor: FramePredictor, files: FileReader, video: int) -> dict[str, float]:
     """Return the mean metrics over the annotated frames of a video; empty if there are none."""
     annotated = files.annotated(video)
-    frames: list[FrameScores] = []
+    frames: dict[int, FrameScores] = {}
 
     def evaluate_frame(frame: int, saliency: Saliency) -> None:
         gt = files.read(video, frame, "gt").view(bool)
         prediction = predictor.finished(files, video, frame, saliency)
-        frames.append(frame_scores(prediction, gt, frozenset(METRICS)))
+        frames[frame] = frame_scores(prediction, gt, frozenset(METRICS))
 
-    with run_behind(1, MAX_QUEUED_MAPS) as run:  # evaluate in the background
+    threads = choose_threads(THREAD_BYTES_PER_PIXEL * math.prod(files.size(video)))
+    with run_behind(threads, max(MIN_QUEUED_MAPS, 2 * threads)) as run:
         for frame, saliency in predictor.video(files, video):
             if annotated[frame]:
                 run(partial(evaluate_frame, frame, saliency))
-    rows = [{name: getattr(scores, name) for name in METRICS} for scores in frames]
+    # The order of a sum changes its last bits, so it must not be that of the threads.
+    rows = [{name: getattr(frames[frame], name) for name in METRICS} for frame in sorted(frames)]
     return _average_rows(rows) if rows else {}
 
 

@@ -11,7 +11,10 @@ from helpers.stores import pack_train, use_small_shards
 from helpers.videos import read_store, render_shot, write_file
 from vsodpipe import commands
 from vsodpipe.io import video_index
+from vsodpipe.pack import check
 from vsodpipe.pack.sources import file_rows
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.reader import Store
 
 
 @pytest.fixture
@@ -40,11 +43,14 @@ def test_a_store_does_not_depend_on_the_cores(clips, monkeypatch, compression):
 @pytest.mark.slow
 def test_files_do_not_depend_on_the_cores(clips, monkeypatch):
     commands.pack("clips", out="a.zarr", size="32x40", quiet=True)
+    checks = []
     for cores in (1, 16):
         monkeypatch.setattr(dask.system, "CPU_COUNT", cores)
         options = {"engine": "dis", "format": "flo", "gap": 2, "direction": "both"}
         commands.flow("clips", out=f"{cores}/flow", quiet=True, **options)
+        checks.append(commands.store("a.zarr", check=True, quiet=True))
         commands.unpack("a.zarr", out=f"{cores}/frames", quiet=True)
+    assert checks[0] == checks[1]
     for pattern in ("*.flo", "*.png"):
         assert read_files("1", pattern) == read_files("16", pattern)
 
@@ -63,6 +69,22 @@ def test_threads_work_on_several_shards_at_once(source, tmp_path, monkeypatch):
 
     monkeypatch.setattr(file_rows.FileRows, "_read_row", meet_and_read)
     assert pack_train(source, tmp_path / "a.zarr").shards > 3
+
+
+def test_threads_check_one_video_together(clips, monkeypatch):
+    commands.pack("clips/0.mp4", out="a.zarr", size="32x40", quiet=True)
+    monkeypatch.setattr(dask.system, "CPU_COUNT", 16)
+    monkeypatch.setattr(check, "FRAMES_PER_TASK", 3)
+    together = threading.Barrier(4, timeout=60)
+    check_frames = check._check_frames
+
+    def meet_and_check(*arguments):
+        together.wait()
+        return check_frames(*arguments)
+
+    monkeypatch.setattr(check, "_check_frames", meet_and_check)
+    result, _ = check.check_store(Store("a.zarr"), Path("datasets"), Reporter(quiet=True))
+    assert (result.chunks, result.sources, result.faults) == (11, 1, [])
 
 
 def test_a_video_is_opened_once_for_all_its_shards(clips, monkeypatch):

@@ -56,6 +56,11 @@ class Export:
     """The networks whose maps it shows."""
     signature: str
 
+    @property
+    def needs_order(self) -> bool:
+        """Whether its frames have to be added in order. Others may be added by several threads."""
+        return self.form != "cutout"
+
     def is_up_to_date(self, force: bool) -> bool:
         """Return whether it exists, made from the same. Raises DataError for files of others."""
         if not self.path.exists():
