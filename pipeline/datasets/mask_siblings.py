@@ -17,21 +17,28 @@ _MASK_NAME = re.compile(f"(.+)(?:{'|'.join(_ENDINGS)})")
 
 def select_masks(paths: Collection[Path]) -> set[Path]:
     """Return those of `paths` that are the masks of another one, by their names and pixels."""
-    videos = set(map(_strip_suffix, paths))
-    names = ((path, _MASK_NAME.fullmatch(_strip_suffix(path).name)) for path in paths)
+    videos = set(map(strip_suffix, paths))
+    names = ((path, _MASK_NAME.fullmatch(strip_suffix(path).name)) for path in paths)
     named = (path for path, name in names if name and path.with_name(name[1]) in videos)
     return set(filter(_shows_masks, named))
 
 
 def find_masks(place: Path) -> Path | None:
     """Return the folder or video with the masks of the video at `place`, if it has one."""
-    stem = _strip_suffix(place)
+    stem = strip_suffix(place)
     suffixes = dict.fromkeys(("", place.name.removeprefix(stem.name), ".mp4"))
     paths = (Path(f"{stem}{ending}{suffix}") for ending in _ENDINGS for suffix in suffixes)
     return next((path for path in paths if path.exists() and _shows_masks(path)), None)
 
 
-def _strip_suffix(path: Path) -> Path:
+def list_masked_names(folder: Path) -> set[str]:
+    """Return the names of the videos for which `find_masks` may find something in `folder`."""
+    names = (_MASK_NAME.fullmatch(strip_suffix(path).name) for path in folders.list_entries(folder))
+    return {name[1] for name in names if name}
+
+
+def strip_suffix(path: Path) -> Path:
+    """Return the path of a video without the suffix of a video file."""
     return path.with_suffix("") if path.suffix.lower() in images.VIDEO_SUFFIXES else path
 
 

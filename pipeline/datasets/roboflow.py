@@ -35,17 +35,22 @@ def _locate_split(frame: Path) -> Path:
     return frame.parent.parent if frame.parent.name == "images" else frame.parent
 
 
+def list_frames(folder: Path) -> list[Path]:
+    """Return the frames of all splits of the export in `folder`; none if it is no export."""
+    splits = (folder, *(folder / split for split in SPLITS))
+    places = (place for split in splits for place in (split, split / "images"))
+    files = [file for place in places for file in folders.list_images(place)]
+    files = sorted(file for file in files if not file.stem.endswith(MASK_SUFFIX))
+    return files if all(is_exported(file.stem) for file in files) else []
+
+
 def find_clips(folder: Path, name: str, reporter: Reporter) -> Dataset | None:
     """Return the clips of the export in `folder`; None if it is none, or simply one video.
 
     A clip whose frames have only numbers is called `name`. Raises DataError for several versions
     of a frame, and for an export of still images.
     """
-    splits = (folder, *(folder / split for split in SPLITS))
-    places = (place for split in splits for place in (split, split / "images"))
-    files = [file for place in places for file in folders.list_images(place)]
-    files = sorted(file for file in files if not file.stem.endswith(MASK_SUFFIX))
-    if not files or not all(is_exported(file.stem) for file in files):
+    if not (files := list_frames(folder)):
         return None
     clips = _group_frames(files, name)
     if len(clips) == 1 and set(folders.list_images(files[0].parent)) == set(files):

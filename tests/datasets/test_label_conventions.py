@@ -1,6 +1,5 @@
 """Labels as other tools write them give the right masks, object IDs and ignored pixels."""
 
-import hashlib
 import json
 import shutil
 from pathlib import Path
@@ -13,6 +12,18 @@ from PIL import Image
 
 import vsodpipe
 from helpers import videos as video_helpers
+from helpers.label_files import (
+    FIRST,
+    IDS,
+    POLYGONS,
+    SECOND,
+    H,
+    W,
+    format_yolo,
+    write_json,
+    write_mask,
+    write_roboflow,
+)
 from helpers.moving_discs import KeptLines, render_discs, save_image
 from vsodpipe import commands
 from vsodpipe.curate import job as manifest_job
@@ -30,13 +41,6 @@ from vsodpipe.manifest.txt import read_txt_manifest
 from vsodpipe.pack.sources import listing
 from vsodpipe.score import match_maps
 
-H, W = 40, 64
-FIRST = np.zeros((H, W), bool)
-FIRST[10:20, 8:16] = True
-SECOND = np.roll(FIRST, 32, axis=1)
-IDS = FIRST + 2 * SECOND
-POLYGONS = [[x, 10, x + 8, 10, x + 8, 20, x, 20] for x in (8, 40)]
-
 
 @pytest.fixture(autouse=True)
 def work_in_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -46,14 +50,6 @@ def work_in_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def write_frames(folder: str, count: int = 4, seed: int = 0) -> None:
     for n, (frame, _) in enumerate(render_discs(seed, count, (H, W))):
         save_image(Path(folder, f"{n:05d}.jpg"), frame)
-
-
-def write_mask(path: str, mask: np.ndarray) -> None:
-    save_image(Path(path), mask.astype(np.uint8) * 255)
-
-
-def write_json(path: str, content: Any) -> None:
-    write_bytes(Path(path), json.dumps(content).encode())
 
 
 def run_import(source: str, masks: str | None = None, **options: Any) -> KeptLines:
@@ -75,31 +71,6 @@ def list_videos() -> list[str]:
 def encode_rle(mask: np.ndarray) -> dict[str, Any]:
     ends = np.flatnonzero(np.diff(mask.T.ravel().astype(int))) + 1
     return {"size": [H, W], "counts": np.diff([0, *ends, mask.size]).tolist()}
-
-
-def format_yolo(kind: int) -> str:
-    return " ".join(map(str, [kind, *(np.reshape(POLYGONS[kind], (-1, 2)) / (W, H)).ravel()]))
-
-
-def write_roboflow(form: str) -> None:
-    cocos: dict[str, Any] = {}
-    for kind, clip in enumerate(("cat", "horse")):
-        for n, (frame, _) in enumerate(render_discs(kind, 4, (H, W))):
-            split = ("train", "valid", "train", "test")[n]
-            name = f"{clip}_mp4-{n:04d}_jpg.rf.{hashlib.md5(f'{clip}{n}'.encode()).hexdigest()}"
-            folder = Path("export", split, "images" if form == "yolo" else "")
-            save_image(folder / f"{name}.jpg", frame)
-            if form == "yolo":
-                write_bytes(Path(f"export/{split}/labels/{name}.txt"), format_yolo(kind).encode())
-            elif form == "png":
-                write_mask(f"{folder}/{name}_mask.png", IDS == kind + 1)
-            categories = [{"id": 1, "name": "animal"}]
-            coco = cocos.setdefault(split, dict(images=[], annotations=[], categories=categories))
-            coco["images"].append(dict(id=name, file_name=f"{name}.jpg", height=H, width=W))
-            shape = {"image_id": name, "category_id": 1, "segmentation": [POLYGONS[kind]]}
-            coco["annotations"].append(shape)
-    for split, coco in cocos.items() if form == "coco" else ():
-        write_json(f"export/{split}/_annotations.coco.json", coco)
 
 
 @pytest.mark.parametrize("form", ["coco", "yolo", "png"])

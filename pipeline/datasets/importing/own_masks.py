@@ -217,12 +217,16 @@ def find_mask_sources(video: Path) -> list[Path]:
             if folders.KIND_OF.get(path.stem.lower()) == "gt"
             and (path.suffix.lower() in suffixes or (not path.suffix and is_folder(path)))
         ]
-        has_export = any(path.suffix.lower() in annotation_masks.LABEL_SUFFIXES for path in inside)
-        frames = {path.stem for path in inside if path.suffix.lower() in images.IMAGE_SUFFIXES}
-        has_yolo = any(path.suffix == yolo.SUFFIX and path.stem in frames for path in inside)
-        if level < 2 and (has_export or has_yolo):
+        if level < 2 and has_label_files(inside):
             exports.append(folder)
     return [*named, *exports]
+
+
+def has_label_files(entries: Sequence[Path]) -> bool:
+    """Return whether some `entries` of a folder may be the files of a labelling tool."""
+    frames = {path.stem for path in entries if path.suffix.lower() in images.IMAGE_SUFFIXES}
+    has_yolo = any(path.suffix == yolo.SUFFIX and path.stem in frames for path in entries)
+    return has_yolo or any(p.suffix.lower() in annotation_masks.LABEL_SUFFIXES for p in entries)
 
 
 def match_masks(video: OwnVideo, names: Sequence[str], masks: Sequence[Path]) -> OwnVideo:

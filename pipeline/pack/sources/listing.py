@@ -73,6 +73,8 @@ def is_video_argument(name: str) -> bool:
         return is_plain or _is_remote_video_folder(name)
     path = Path(name)
     if path.is_dir():
+        if roboflow.list_frames(path):
+            return True
         is_dataset = catalogue.has_videos(path) or bool(folders.list_images(path))
         return not is_dataset and select.has_video_files(path, depth=2)
     if path.is_file():

@@ -4,18 +4,17 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
-from vsodpipe.datasets import catalogue, file_tree, folders, mask_siblings
-from vsodpipe.datasets.importing import own_masks
+from vsodpipe.datasets import catalogue, file_tree, folders, mask_siblings, roboflow
+from vsodpipe.datasets.importing import annotation_masks, own_masks
 from vsodpipe.datasets.importing.mask_folders import MaskFolders
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io import archive, images, remote_listing
-from vsodpipe.pack.sources import listing
+from vsodpipe.pack.sources import label_exports, listing
 from vsodpipe.pack.sources.listing import ListedVideo
 from vsodpipe.runtime.progress import Reporter
 
 NO_MASKS = "none"
 """The value of `--masks` with which none are looked for."""
-_EXPORTS = "For the exports of labelling tools, use vsodpipe import --own, then pack its dataset."
 
 
 def attach_masks(
@@ -23,46 +22,51 @@ def attach_masks(
 ) -> Sequence[ListedVideo]:
     """Return `videos` with their folders in `masks`, or else in such a folder beside them.
 
-    `masks` is a folder, an archive or a URL, and `root` the data root. Raises DataError if it has
-    the masks of no video.
+    `masks` is a folder, an archive, a URL, or a file that `label_exports` converts. `root` is the
+    data root. Raises DataError if it has the masks of no video.
     """
     if masks == NO_MASKS:
         return videos
     if masks is None:
-        return _attach_masks_beside(videos, reporter)
+        return _attach_masks_beside(videos, root, reporter)
     source = _locate_source(masks, root, reporter)
-    chosen = _choose_folders(source, videos, belongs=len(videos) == 1)
+    chosen = {}
+    is_export = any(v.frames and roboflow.is_exported(v.frames[0].name) for v in videos)
+    if "://" in source or (Path(source).is_dir() and not is_export):
+        chosen = _choose_folders(source, videos, belongs=len(videos) == 1)
+    if not chosen and "://" not in source:
+        chosen = label_exports.convert_named(videos, Path(source), root, reporter)
     if not chosen:
-        names = few([video.name for video in videos])
         raise DataError(
-            f"--masks {masks}: has no folder of images named like a video ({names}). {_EXPORTS}"
+            f"--masks {masks}: has no folder of images named like a video "
+            f"({few([video.name for video in videos])}), and no labels of one. Check the path; "
+            "exports of labelling tools have to be on this machine."
         )
     return [replace(video, mask_folder=chosen.get(video.url)) for video in videos]
 
 
 def _locate_source(masks: str, root: Path, reporter: Reporter) -> str:
-    """Return the folder of `--masks` for any worker; an archive is unpacked."""
+    """Return the place of `--masks` for any worker; an archive is unpacked."""
     if "://" in masks:
         return masks.rstrip("/")
     path = Path(masks).absolute()
-    if path.is_file() and archive.is_archive(path):
+    is_array = path.suffix.lower() in annotation_masks.ARRAY_SUFFIXES  # npz is a zip
+    if path.is_file() and archive.is_archive(path) and not is_array:
         folder = archive.choose_target(listing.choose_unpacked_folder(path, root))
         archive.extract_archive(path, folder, reporter)
         wrapper = folder / archive.strip_suffixes(path)
         return str(wrapper if wrapper.is_dir() else folder)
-    if not path.is_dir():
-        raise DataError(
-            f"--masks {masks}: expected a folder with a folder of images for each video. {_EXPORTS}"
-        )
+    if not path.exists():
+        raise DataError(f"--masks {masks}: no such file or folder. Check the path.")
     return str(path)
 
 
 def _attach_masks_beside(
-    videos: Sequence[ListedVideo], reporter: Reporter
+    videos: Sequence[ListedVideo], root: Path, reporter: Reporter
 ) -> Sequence[ListedVideo]:
     """Return `videos`; local files get masks from a folder `masks` or so, beside or above them.
 
-    Frames in `VIDEO/RGB` get those in `VIDEO/GT`.
+    Frames in `VIDEO/RGB` get those in `VIDEO/GT`. The others may have labels to convert.
     """
     by_parent: dict[str, list[ListedVideo]] = {}
     for video in videos:
@@ -85,6 +89,11 @@ def _attach_masks_beside(
             count = counted(len(matches), "video")
             reporter.say(f"note: {source} has masks of {count}; --masks {NO_MASKS} ignores it")
             chosen |= matches
+    rest = [v for v in videos if not (v.url in chosen or v.has_masks or "://" in v.url)]
+    if converted := label_exports.convert_beside(rest, root, reporter):
+        count = counted(len(converted), "video")
+        reporter.say(f"note: {count} came with labels; --masks {NO_MASKS} ignores them")
+        chosen |= converted
     return [
         replace(video, mask_folder=chosen[video.url], is_mask_folder_named=False)
         if video.url in chosen
