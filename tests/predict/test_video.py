@@ -610,3 +610,36 @@ def test_a_waiting_thread_gets_the_error(clip: Path, tmp_path: Path) -> None:
     for thread in threads:
         thread.join()
     assert [str(error) for error in errors] == ["broken"] * 2
+
+
+@pytest.mark.slow
+def test_results_do_not_depend_on_the_cores(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, quiet: Reporter
+) -> None:
+    run = write_run(tmp_path / "run", "plainnet", {"A_train": record()})
+    write_film(tmp_path / "a.mp4", [i / 25 for i in range(12)])
+    together = threading.Barrier(2, timeout=60)
+    waiting = threading.Semaphore(2)
+    encode_flow = video_maps._encode_flow
+
+    def meet_and_encode(*arguments: Any) -> Any:
+        if waiting.acquire(blocking=False):
+            together.wait()
+        return encode_flow(*arguments)
+
+    for threads in (1, 8):
+        monkeypatch.setattr(video_maps, "choose_threads", lambda _, threads=threads: threads)
+        options = predict_job.PredictOptions(
+            names=[str(tmp_path / "a.mp4")],
+            checkpoint=[str(run)],
+            out=tmp_path / str(threads),
+            write="overlay,cutout,boxes",
+            device="cpu",
+        )
+        predict_job.run(options, quiet)
+        monkeypatch.setattr(video_maps, "_encode_flow", meet_and_encode)
+    one, many = (
+        [file.read_bytes() for file in sorted((tmp_path / name).rglob("*")) if file.is_file()]
+        for name in "18"
+    )
+    assert one == many and len(one) > 24
