@@ -451,7 +451,7 @@ def test_a_dry_run_writes_nothing(pack):
         (("clips/*.avi",), "no video or folder matches"),
         (("clips/*.mp4", "--out", "clips"), "already exists and is not a store"),
         (("clips/*.mp4", "--masks", "clips"), "has no folder of images named like a video"),
-        (("clips/*.mp4", "--masks", "clips/a.mp4"), "expected a folder"),
+        (("clips/*.mp4", "--masks", "clips/a.mp4"), "no labels of one"),
         (("memory://nowhere/all.zip", "--engine", "dis"), "Download it first"),
     ],
 )

@@ -25,9 +25,10 @@ from vsodpipe.datasets import folders, mask_siblings, objects, roboflow
 from vsodpipe.datasets.importing import annotation_masks, mask_rules, own_masks, source_record
 from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER, ImportFrame
 from vsodpipe.datasets.importing.own_masks import MaskFinder, OwnVideo
-from vsodpipe.errors import DataError, few
+from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io.files import link_or_copy, name_in_project, read_bytes, shorten_path, write_bytes
 from vsodpipe.pack.sources.listing import ListedVideo
+from vsodpipe.pack.sources.scanned import ScannedVideo
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 
@@ -188,24 +189,31 @@ def _encode_objects(mask: Path) -> bytes:
     return buffer.getvalue()
 
 
-def list_outdated(masks: Iterable[str]) -> dict[tuple[str, ...], list[str]]:
-    """Return the options of `pack` -> its videos, for those `masks` whose export has changed.
-
-    `masks` are one stored file of each video.
-    """
+def propose_updates(videos: Iterable[ScannedVideo], store: Path) -> list[str]:
+    """Return the commands that pack those `videos` of a store again whose export has changed."""
 
     @cache
     def read_version(export: Path) -> str | None:
         return None if source_record.list_changed(export) else _hash_record(export)
 
     outdated: dict[tuple[str, ...], list[str]] = {}
-    for folder in (Path(mask).parent.parent for mask in masks if str(_FOLDER) in mask):
+    for folder in filter(None, map(_find_converted, videos)):
         with suppress(DataError, ValidationError):  # it is gone, which is no change
             origin = _Origin.model_validate_json(read_bytes(folder / _ORIGIN_FILE))
             if origin.version != read_version(folder.parent):
                 options = ("--masks", _locate_place(origin.masks, folder)) if origin.masks else ()
                 outdated.setdefault(options, []).append(_locate_place(origin.video, folder))
-    return {options: list(dict.fromkeys(videos)) for options, videos in outdated.items()}
+    return [
+        shell("vsodpipe", "pack", *dict.fromkeys(places), *options, "--out", shorten_path(store))
+        for options, places in outdated.items()
+    ]
+
+
+def _find_converted(video: ScannedVideo) -> Path | None:
+    """Return the folder that has the origin of a video's masks, if they were converted."""
+    masks = video.labels.list_files().get("gt", ()) if video.labels.arrays else ()
+    first = next(filter(None, masks), None)
+    return Path(first).parents[1] if isinstance(first, str) and str(_FOLDER) in first else None
 
 
 def _locate_place(name: str, folder: Path) -> str:
