@@ -15,7 +15,7 @@ from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source
 from vsodpipe.pack.remedies import format_commands, shorten_url
-from vsodpipe.pack.sources import dataset_changes, file_rows, scan
+from vsodpipe.pack.sources import dataset_changes, file_rows, label_exports, scan
 from vsodpipe.pack.sources.scanned import ScannedVideo
 from vsodpipe.pack.sources.videos import load_scanned_videos
 from vsodpipe.pack.stored import SOURCES
@@ -79,7 +79,10 @@ def _compare_videos(store: Store) -> Change | None:
     packed_ns = (path / ROOT).stat().st_mtime_ns
     numbers = {name: number for number, name in enumerate(store.videos)}
     changed: dict[str, list[str]] = {}
-    for video in load_scanned_videos(store.url) if (path / SOURCES).is_file() else ():
+    scanned = load_scanned_videos(store.url) if (path / SOURCES).is_file() else []
+    if commands := label_exports.propose_updates(scanned, path):
+        return Change(str(shorten_path(path)), "its labels have changed since packing", commands)
+    for video in scanned:
         if video.name in numbers and "://" not in video.url:
             if files := list(_find_changed_files(store, numbers[video.name], video, packed_ns)):
                 changed[video.url] = files
