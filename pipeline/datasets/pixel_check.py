@@ -1,7 +1,8 @@
 """Check against the pixels what names said: the order of frames, and the frames of masks.
 
 A fault of names affects a whole dataset, and a false alarm is worse than a miss. So a few videos
-vote, and a single one needs stronger evidence. The thresholds were chosen on DAVIS_train.
+vote, and a single one needs stronger evidence. The thresholds were chosen on DAVIS_train, and the
+quorum for shifted masks also with DAVIS's validation videos.
 """
 
 import hashlib

@@ -82,7 +82,10 @@ def measure_order(frames: dict[int, Image]) -> OrderMeasure:
     """Return the differences between some frames of a video, by position; some are neighbours."""
     positions = sorted(frames)
     small = [cv2.resize(frames[n], THUMBNAIL_SIZE, interpolation=cv2.INTER_AREA) for n in positions]
-    rows = np.array(small, np.float32).reshape(len(small), -1)
+    thumbnails = np.array(small, np.float32)
+    # Under flickering light, the frames of a fixed camera would be more like distant ones.
+    brightness = np.maximum(thumbnails.mean(axis=(1, 2), keepdims=True), 1)
+    rows = (thumbnails * (brightness.mean(axis=0) / brightness)).reshape(len(small), -1)
     differences = np.array([np.abs(rows - row).mean(axis=1) for row in rows])
     is_next = np.array([second == first + 1 for first, second in pairwise(positions)])
     is_distant = np.abs(np.subtract.outer(positions, positions)) > 2

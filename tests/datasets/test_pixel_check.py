@@ -86,6 +86,13 @@ def test_dilated_masks_and_noise_get_no_warning(videos: list[CheckedVideo], tmp_
     assert check([CheckedVideo("noise", (24, 32), frames, [None] * 14)]) == []
 
 
+def test_a_fixed_camera_under_flickering_light_gets_no_warning(tmp_path: Path) -> None:
+    ((scene, _),) = render_discs(0, 1)
+    lit = ((scene * (0.9 + 0.1 * np.sin(2.3 * n))).astype(np.uint8) for n in range(16))
+    frames = [save_image(tmp_path / f"{n}.jpg", frame) for n, frame in enumerate(lit)]
+    assert check([CheckedVideo("hall", (100, 160), frames, [None] * 16)]) == []
+
+
 def test_unchanged_files_are_not_decoded_again(
     videos: list[CheckedVideo], monkeypatch: pytest.MonkeyPatch
 ) -> None:
