@@ -100,8 +100,8 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
         next_steps.append(_propose_flow_of_lists(source, source.manifest.datasets, options))
         next_steps.append(progress.propose_after(saved, command=_format_unrecorded(options, saved)))
     if failures:
-        for error in failures[1:]:
-            reporter.warn(str(error))
+        for failure in failures[1:]:
+            reporter.warn(str(failure))
         raise failures[0]
     return Outcome(files, next=next(filter(None, next_steps), ""))
 

@@ -75,7 +75,7 @@ def convert_beside(videos: Sequence[ListedVideo], root: Path, reporter: Reporter
             source = place
         if source is not None:
             by_source.setdefault(source, []).append(video)
-    chosen = {}
+    chosen: dict[str, str] = {}
     for source, own in by_source.items():
         chosen |= _convert_export(own, source, root, reporter, is_named=False)
     return chosen
