@@ -5,6 +5,7 @@ path may be in both train and test; else `curate.check` compares the images them
 """
 
 import collections
+import math
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, field
@@ -20,7 +21,7 @@ from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.faults import NO_DIGEST, PROBLEMS, DatasetCheck, Fault
 from vsodpipe.manifest.schema import Frame, Source, Video
 from vsodpipe.runtime.background import map_ahead
-from vsodpipe.runtime.cores import count_cores
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Counter, Reporter
 
 MAX_LISTED_FAULTS = 5
@@ -89,7 +90,9 @@ def check_manifests(
     verdict = Verdict(quick)
     seen: _Seen = {"train": {}, "test": {}, "": {}}
     # reading headers is not faster with threads (benchmarks/manifest.py)
-    threads = threads or (1 if quick else count_cores())
+    videos = (v for source in sources for split in source.manifest.datasets for v in split.videos)
+    pixels = max((math.prod(video.size) for video in videos), default=1)
+    threads = threads or (1 if quick else choose_threads(THREAD_BYTES_PER_PIXEL * pixels))
     for source in sources:
         verdict.manifests.append(str(source.file))
         for split in source.manifest.datasets:

@@ -63,6 +63,7 @@ def test_a_removed_video_leaves_nothing_and_stays_out(update: Callable[..., str]
     assert "3 videos, 12 frames" in update("clips")
 
 
+@pytest.mark.slow
 def test_a_video_that_has_left_its_source_is_named(update: Callable[..., str]) -> None:
     Path("files").mkdir()
     for name in ("ant", "bee"):

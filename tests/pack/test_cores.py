@@ -1,4 +1,4 @@
-"""`pack`, `flow` and `unpack` use all cores, and write the same bytes with any number."""
+"""The commands that work on many frames use all cores, and write the same bytes with any number."""
 
 import threading
 from pathlib import Path
@@ -49,9 +49,10 @@ def test_files_do_not_depend_on_the_cores(clips, monkeypatch):
         options = {"engine": "dis", "format": "flo", "gap": 2, "direction": "both"}
         commands.flow("clips", out=f"{cores}/flow", quiet=True, **options)
         checks.append(commands.store("a.zarr", check=True, quiet=True))
+        commands.import_("toy", "clips", own=True, data=f"{cores}/imported", quiet=True)
         commands.unpack("a.zarr", out=f"{cores}/frames", quiet=True)
     assert checks[0] == checks[1]
-    for pattern in ("*.flo", "*.png"):
+    for pattern in ("*.flo", "*.png", "*.jpg"):
         assert read_files("1", pattern) == read_files("16", pattern)
 
 

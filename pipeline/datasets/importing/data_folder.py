@@ -1,5 +1,6 @@
 """The folder of an imported dataset: links to its frames, masks in white on black, and records."""
 
+import functools
 import json
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -25,6 +26,8 @@ from vsodpipe.io.files import (
 )
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
 from vsodpipe.runtime import locks
+from vsodpipe.runtime.background import run_behind
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
 
 UNPACKED_FOLDER = ".sources"
@@ -258,12 +261,26 @@ def import_masks(
     ) as draft:
         if draft is None:
             return
-        for name, frame in masked.items():
+
+        def place_mask(name: str, frame: ImportFrame) -> None:
             if mask_rules.linked(rule, frame.masks):
                 link_or_copy(frame.masks[0], draft / name, relative=True)
             else:
                 mask = mask_rules.read_for_frame(rule, frame.masks, frame.img)
                 (draft / name).write_bytes(images.encode_png(mask))
+
+        _convert_frames(place_mask, masked)
+
+
+def _convert_frames(
+    convert: Callable[[str, ImportFrame], None], frames: Mapping[str, ImportFrame]
+) -> None:
+    """Call `convert` with each of the `frames` and its name, in threads."""
+    height, width = images.image_size(next(iter(frames.values())).img)
+    threads = choose_threads(THREAD_BYTES_PER_PIXEL * height * width)
+    with run_behind(threads, 2 * threads) as run:
+        for name, frame in frames.items():
+            run(functools.partial(convert, name, frame))
 
 
 def _import_objects(
@@ -299,11 +316,14 @@ def _import_objects(
         if ids is None:
             return
         void = {}
-        for name, frame in masked.items():
+
+        def write_objects(name: str, frame: ImportFrame) -> None:
             found = mask_rules.read_objects(rule, frame.masks, numbers, frame.img)
             (ids / name).write_bytes(array_files.encode_array(id_array, found.object_ids)[1])
             if found.ignore.any():
                 void[name] = array_files.encode_array(void_array, found.ignore)[1]
+
+        _convert_frames(write_objects, masked)
         record.made["void"] = len(void)
         _remove_converted(target / void_array.folder)
         if void and not (target / void_array.folder).exists():  # or it is a map of the user

@@ -11,6 +11,8 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import chain, islice
 from pathlib import Path
 
 from vsodpipe import arrays
@@ -38,8 +40,11 @@ from vsodpipe.io import archive, derived, images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import read_link, remove
 from vsodpipe.io.fingerprints import compute_digests
+from vsodpipe.io.memory import Image
 from vsodpipe.io.stacks import is_stack
 from vsodpipe.io.text import make_name_key
+from vsodpipe.runtime.background import run_behind
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Counter, Reporter
 
 RECORD = ".source.json"
@@ -351,6 +356,21 @@ class _VideoImporter:
         self.counter.advance(len(frames))
         return video
 
+    def _save_frames(self, frames: Iterator[Image], folder: Path) -> int:
+        """Write every `stride`-th frame as JPEG, in threads; return the number of all `frames`."""
+        step = self.settings.stride or 1
+        start = list(islice(frames, 1))
+        pixels = max((image.shape[0] * image.shape[1] for image in start), default=1)
+        threads = choose_threads(THREAD_BYTES_PER_PIXEL * pixels)
+        length = 0
+        with run_behind(threads, 2 * threads) as run:
+            for image in chain(start, frames):
+                if length % step == 0:
+                    run(partial(_save_jpeg, image, folder / f"{length:05d}.jpg"))
+                length += 1
+                self.counter.advance()
+        return length
+
     def _decode_video(self, video: OwnVideo, target: Path) -> OwnVideo:
         """Write the frames of a video file, and its masks."""
         rgb = target / "RGB"
@@ -380,11 +400,7 @@ class _VideoImporter:
                 self.counter.advance(video_files.length(video.place))
             elif draft is not None:
                 warn = self.reporter.warn if settings.damaged else refuse
-                for image in video_files.frames(video.place, warn=warn):
-                    if length % step == 0:
-                        (draft / f"{length:05d}.jpg").write_bytes(images.encode_jpeg(image))
-                    length += 1
-                    self.counter.advance()
+                length = self._save_frames(video_files.frames(video.place, warn=warn), draft)
             video = own_masks.match_maps(
                 _attach_decoded_frames(video, length, draft or rgb), length
             )
@@ -395,6 +411,10 @@ class _VideoImporter:
             data_folder.import_masks(encoding, target, frames, settings.force, say)
             data_folder.import_maps(target, frames, settings.force)
         return video
+
+
+def _save_jpeg(image: Image, file: Path) -> None:
+    file.write_bytes(images.encode_jpeg(image))
 
 
 def _locate_origin(link: Path) -> str:
