@@ -38,7 +38,7 @@ from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.io import archive, derived, images
 from vsodpipe.io import video as video_files
-from vsodpipe.io.files import read_link, remove
+from vsodpipe.io.files import read_link, remove, shorten_path
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.memory import Image
 from vsodpipe.io.stacks import is_stack
@@ -380,6 +380,7 @@ class _VideoImporter:
         earlier = derived.read_record(rgb / RECORD)
         record = _make_record(video, step, earlier)
         is_other = earlier is None or earlier.inputs.keys() != record.inputs.keys()
+        is_other = is_other and not _has_moved_with_project(video, earlier, target.parent)
         if rgb.is_dir() and is_other and not settings.force:
             raise _make_conflict_error(video, rgb)
 
@@ -442,6 +443,19 @@ def _make_conflict_error(video: OwnVideo, rgb: Path) -> UsageError:
     return UsageError(
         f"{rgb}: already exists, with other frames than {video.place}. Choose another name, or "
         "replace it with --force."
+    )
+
+
+def _has_moved_with_project(video: OwnVideo, earlier: derived.Record | None, folder: Path) -> bool:
+    """Return whether a video file is the recorded one, at its place in a copy of the project."""
+    if earlier is None or not data_folder.is_imported(folder):
+        return False
+    calls = (call for call in data_folder.read_calls(folder) if video.name in (call.videos or ()))
+    inner = f"{os.sep}{shorten_path(video.place)}"
+    return any(name.endswith(inner) for name in earlier.inputs) and any(
+        Path(os.path.realpath(video.place)).is_relative_to(os.path.realpath(place))
+        for call in calls
+        for place in call.list_paths()
     )
 
 

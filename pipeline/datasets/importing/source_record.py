@@ -33,6 +33,8 @@ class _Folder(BaseModel):
     names: str | None = None
     """A hash of the names of its files; None if only some of them were named."""
     digests: dict[str, str] = {}
+    inner: list[str] | None = None
+    """Its folders, if it was named and has any; a further one may be a new video."""
 
 
 _RECORD = TypeAdapter(dict[str, _Folder])
@@ -42,6 +44,7 @@ def record_places(dataset: Path, places: Iterable[str]) -> None:
     """Remember the files at `places`, which are files, folders and globs."""
     files = []
     listed = []
+    parents = {}
     outputs = {os.path.realpath(path) for path in (dataset.parent, *_OUTPUT_FOLDERS)}
     for place in places:
         for path in [place] if os.path.exists(place) else glob.glob(place, recursive=True):
@@ -49,10 +52,16 @@ def record_places(dataset: Path, places: Iterable[str]) -> None:
                 files.append(Path(path))
             for folder, inner, _ in os.walk(path):
                 inner[:] = (n for n in inner if not _is_left_out(Path(folder, n), outputs))
+                if inner:
+                    parents[Path(folder)] = sorted(inner)
                 if names := _list_names(Path(folder)):
                     files += (Path(folder, name) for name in names)
                     listed.append(Path(folder))
     record_files(dataset, files, {folder: _hash_names(_list_names(folder)) for folder in listed})
+    record = _read_record(dataset)
+    for parent, own in parents.items():
+        record.setdefault(name_in_project(parent, dataset), _Folder()).inner = own
+    _write_record(dataset, record)
 
 
 def record_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]) -> None:
@@ -71,7 +80,9 @@ def record_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]
     for folder, entry in fresh.items():
         name = name_in_project(folder, dataset)
         if entry.names is None and name in record:
-            entry = _Folder(names=record[name].names, digests=record[name].digests | entry.digests)
+            entry = record[name].model_copy(
+                update={"digests": record[name].digests | entry.digests}
+            )
         record[name] = entry
     _write_record(dataset, record)
 
@@ -98,11 +109,11 @@ def forget_videos(
         digests = {f: digest for f, digest in entry.digests.items() if not is_forgotten(folder / f)}
         present = _list_names(folder)
         if is_forgotten(folder):
-            entry.names = None
+            entry.names = entry.inner = None
         elif entry.names == _hash_names({*present, *(entry.digests.keys() - digests.keys())}):
             entry.names = _hash_names(present)  # the file of a video was deleted first
-        if digests or entry.names:
-            record[name] = _Folder(names=entry.names, digests=digests)
+        if digests or entry.names or entry.inner:
+            record[name] = _Folder(names=entry.names, digests=digests, inner=entry.inner)
     _write_record(dataset, record)
 
 
@@ -116,10 +127,25 @@ def list_changed(dataset: Path) -> list[Path]:
         names = _list_names(folder) if entry.names is not None else []
         if names and _hash_names(names) != entry.names:
             changed.append(folder)
+        if entry.inner is not None:
+            changed += _list_new_folders(folder, entry.inner, dataset)
         digests |= {folder / file: digest for file, digest in entry.digests.items()}
     present = [file for file in digests if os.access(file, os.R_OK)]
     pairs = zip(present, compute_digests(present), strict=True)
     return changed + [file for file, digest in pairs if digest != digests[file]]
+
+
+def _list_new_folders(parent: Path, known: Collection[str], dataset: Path) -> list[Path]:
+    """Return the folders in `parent` that are not `known`, and have files to import."""
+    outputs = {os.path.realpath(path) for path in (dataset.parent, *_OUTPUT_FOLDERS)}
+    _, inner, _ = next(os.walk(parent), ("", [], []))
+    new = (parent / name for name in sorted(set(inner) - set(known)))
+    return [
+        folder
+        for folder in new
+        if not _is_left_out(folder, outputs)
+        and any(_list_names(Path(below)) for below, _, _ in os.walk(folder))
+    ]
 
 
 def _read_record(dataset: Path) -> dict[str, _Folder]:
