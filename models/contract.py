@@ -14,6 +14,9 @@ used:
                       without a default get the keys of the batch by name, such as a map
     objective         function objective(network, sample, stage, epoch) -> scalar in the same file,
                       which replaces the call of forward and loss; with further arguments alike
+    augment_batch, count_loss_terms   functions in the same file, as in `vsodpipe.models`
+
+A warning names whatever else the file has of that interface, as it is not used.
 
 Legend: B batch size, T frames per clip, N annotated frames in a batch, H W height and width.
 """
@@ -21,6 +24,7 @@ Legend: B batch size, T frames per clip, N annotated frames in a batch, H W heig
 from __future__ import annotations
 
 import inspect
+import logging
 import sys
 import typing
 from collections.abc import Callable, Mapping, Sequence
@@ -46,7 +50,21 @@ INPUT_KEYS = ("img", *FLOW_KEYS, *arrays.USUAL_MAPS)
 RECIPE_TYPES = (bool, int, float, str)
 """Types supported in recipes."""
 
+HOOKS = {
+    "objective": ("network", "sample", "stage", "epoch"),
+    "augment_batch": ("sample", "stage"),
+    "count_loss_terms": ("batch",),
+}
+"""The optional functions of a file, and their arguments."""
+BUILD_NAMES = (
+    *("STAGES", "CHAIN", "CPU_CHAIN", "SAMPLING", "LOSSES", "TAKES", "TRAINS_ON"),
+    *("INFERENCE_TRAITS", "REVISION", "FLOW", "PUBLISHED", "PUBLISHED_UNDER"),
+)
+"""Constants that only count in a file with `build`."""
+
 Loss = Callable[..., Tensor]
+
+log = logging.getLogger(__name__)
 
 
 class ModuleModel:
@@ -220,11 +238,47 @@ def wrap_class(
     own = getattr(module, "loss", None)
     loss = loss or (own if callable(own) else None)
     model = ModuleModel(network, loss, getattr(module, "__file__", None))
-    objective = getattr(module, "objective", None)
-    # with fewer arguments it has another purpose, as in a search of hyperparameters
-    if inspect.isfunction(objective) and objective.__code__.co_argcount >= 4:
-        model.use_objective(objective)
+    for name, function in (_find_hooks(module) if module else {}).items():
+        if name == "objective":
+            model.use_objective(function)
+        else:
+            setattr(model, name, function)
     return cast("Model", model)
+
+
+@cache
+def _find_hooks(module: ModuleType) -> dict[str, Callable[..., Any]]:
+    """Return the HOOKS of a file without `build`, and warn of all that it defines in vain."""
+    source = getattr(module, "__file__", module.__name__)
+    hooks = {}
+    for name, arguments in HOOKS.items():
+        function = getattr(module, name, None)
+        if not callable(function) or isinstance(function, type):
+            continue
+        signature = inspect.signature(getattr(function, "forward", function))
+        if _takes_arguments(signature, len(arguments), may_take_more=name == "objective"):
+            hooks[name] = function
+        elif list(signature.parameters) != ["trial"]:  # that of a search of hyperparameters
+            log.warning(
+                f"{source}: {name} is not used, as it does not take ({', '.join(arguments)}). "
+                "Give it these arguments, or another name."
+            )
+    unused = [name for name in BUILD_NAMES if hasattr(module, name)]
+    if unused and not hasattr(module, "build"):
+        log.warning(
+            f"{source}: has no build, so these are not used: {', '.join(unused)}. Add build, "
+            "Options, STAGES and loss, or choose other names."
+        )
+    return hooks
+
+
+def _takes_arguments(signature: inspect.Signature, count: int, may_take_more: bool) -> bool:
+    bind = signature.bind_partial if may_take_more else signature.bind
+    try:
+        bind(*range(count))
+    except TypeError:
+        return False
+    return True
 
 
 def find_networks(
