@@ -178,13 +178,16 @@ def trace(
     from vsodpipe.report import status
     from vsodpipe.report import trace as tracing
 
-    steps = status.trace_project() if path is None else tracing.trace_provenance(path)
+    found = status.Status(tracing.trace_provenance(path)) if path else status.trace_project()
+    steps = found.steps
     lines = [] if steps else ["This folder has no datasets, manifests or runs."]
     for step in steps:
         details = f": {step.about}" if step.about else ""
         lines.append(f"{step.what:9} {step.place}{details}")
         if step.fault:
             lines.append(f"{'':9} OUTDATED: {step.fault}")
+    if found.commands:
+        lines += ["To bring it up to date, run:", *(f"  {command}" for command in found.commands)]
     is_current = not any(step.fault for step in steps)
-    value = {"fits": is_current, "steps": [asdict(step) for step in steps]}
+    value = {"fits": is_current, "steps": list(map(asdict, steps)), "commands": found.commands}
     app.print_outcome(Outcome(value, shown=tuple(lines)), Reporter(), as_json=as_json)

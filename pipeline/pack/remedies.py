@@ -37,7 +37,12 @@ def _make_options(name: object, root: str | Path, **options: Any) -> PackOptions
 
 
 def format_update(
-    store: Store, differences: Sequence[Difference], name: object, root: str | Path, usual: str
+    store: Store,
+    differences: Sequence[Difference],
+    name: object,
+    root: str | Path,
+    usual: str,
+    masks: str | None = None,
 ) -> str:
     """Return the command that rids a store of `differences`; it keeps its settings.
 
@@ -50,6 +55,7 @@ def format_update(
         root,
         container="hdf5" if store.container == "hdf5" else "zarr",
         out=None if is_usual or "://" in store.url else shorten_url(store.url),
+        masks=masks,
         remove=[name for own in differences if own.kind is Kind.MORE_FRAMES for name in own.names],
         force=Kind.OTHER_FILES in kinds and not is_decoded(store),  # it may lose an array
     )
@@ -80,7 +86,14 @@ def explain_refusal(refused: Candidate, source: Source, split: Split) -> str:
         )
         name = split.original_name if is_of_folder else source.file
         usual = Path(store.url).stem
-        remedy = f"Run: {format_update(store, refused.differences, name, source.root, usual)}"
+        differences = refused.differences
+        if is_of_folder:  # whatever `split` has of it, the store gets the whole folder
+            bad: dict[str, str] = {}
+            videos = catalogue.find(split.original_name, Path(source.root), faults=bad).videos
+            gone = tuple(sorted(set(store.videos) - {video.name for video in videos} - set(bad)))
+            others = (own for own in differences if own.kind is not Kind.MORE_FRAMES)
+            differences = [*others, Difference(Kind.MORE_FRAMES, gone)]
+        remedy = f"Run: {format_update(store, differences, name, source.root, usual)}"
     return f"{shorten_url(store.url)}: {first}. {remedy}"
 
 

@@ -117,7 +117,9 @@ class _StoreUpdate(Generic[V]):
         if request.is_disposable:  # for other stores, the plan has seen to that
             damage.restore_metadata(place.output, reporter.say)
         self._attributes = self._read_attributes()
-        self._source = add_maps(request.source, request.maps, self._attributes, reporter)
+        self._source = add_maps(
+            request.source, request.maps, place.name, self._attributes, reporter
+        )
         self._removal = losses.Removal(request.remove)
 
     def run(self) -> PackResult:

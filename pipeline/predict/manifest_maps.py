@@ -43,6 +43,7 @@ from vsodpipe.predict.inputs import scene, video_source
 from vsodpipe.predict.inputs.scene_check import SceneLog
 from vsodpipe.predict.predictor import Predictor
 from vsodpipe.redaction import redact
+from vsodpipe.resolve import stores
 from vsodpipe.runtime import devices, locks
 from vsodpipe.runtime.background import check_cancelled, map_in_threads, run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads, use_cores
@@ -94,8 +95,8 @@ def predict(
     Raises DataError if the manifest is outdated, if a folder has other files or, unless `force`,
     maps of other weights, and for frames that cannot be decoded.
     """
-    _check_manifest(saved, source, datasets)
     changes.warn_of_changes(source, datasets, reporter.warn)
+    _check_manifest(saved, source, datasets)
     if changed_code := models.describe_code_change(saved.model, saved.provenance.get("network")):
         reporter.warn(
             f"{changed_code} has changed since the training, so its weights run through other "
@@ -144,6 +145,8 @@ def _check_manifest(saved: checkpoint.Checkpoint, source: Source, datasets: Sequ
     splits = []
     for split in map(source.split, datasets):
         source = source.of(split)
+        if source.store is not None and "://" not in source.location:
+            stores.open_unchanged(*source.store, source.local_file)
         if loader.needs_flow(saved.stage, split):
             if split.flow is None:
                 remedy = _suggest_flow_commands(saved, source, split.original_name)

@@ -13,6 +13,7 @@ from vsodpipe.datasets.folders import find_run_folder
 from vsodpipe.errors import DataError, UsageError, check_suffix, few
 from vsodpipe.io.files import shorten_path, write_bytes
 from vsodpipe.manifest.schema import Source
+from vsodpipe.pack.sources import changes
 from vsodpipe.report import page, reproduce
 from vsodpipe.report import runs as report_runs
 from vsodpipe.report import scores as report_scores
@@ -69,6 +70,9 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
     if options.quoted is not None:
         for name, rows in report_scores.read_published_scores(options.quoted, datasets).items():
             datasets[name]["quoted"] = rows
+    warnings = _warn_of_older_data(runs, reporter)
+    for folder in {folder.split.dataset: folder for folder in folders}.values():
+        changes.warn_of_changes(folder.source, [folder.split.dataset], warnings.append)
     names = [*result["methods"], *(str(run) for run in runs if not folders)]
     data: dict[str, Any] = {
         "title": escape_unprintable(few(names, 3)),
@@ -82,7 +86,7 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         "comparison": _compare_methods(result),
         "statistics": statistics,
         "strips": strips,
-        "notes": [*notes, *_warn_of_older_data(runs, reporter)],
+        "notes": [*notes, *warnings],
         "runs": [report_runs.describe_run(run) for run in runs],
         "fingerprints": report_runs.list_fingerprints(folders, used or sources, runs),
         "commands": reproduce.list_commands(folders, used or sources, runs, options.words),
@@ -96,7 +100,7 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         "datasets": list(datasets),
         "runs": [run["name"] for run in data["runs"]],
         "videos_shown": len(thumbnails),
-        "notes": [*notes, *_warn_of_older_data(runs, reporter)],
+        "notes": [*notes, *warnings],
     }
     written = f"wrote {out} ({len(content) / 1e6:.1f} MB). Open it in a browser."
     return Outcome(value, (*(f"note: {note}" for note in notes), written))

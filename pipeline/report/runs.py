@@ -2,7 +2,7 @@
 
 import json
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -17,6 +17,7 @@ from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
 from vsodpipe.score.frames import VALUES
 from vsodpipe.score.match_maps import Folder
+from vsodpipe.train import data_hashes
 
 MAX_CURVE_POINTS = 400
 """Maximum number of points in a training curve; each is the mean of several steps."""
@@ -34,7 +35,7 @@ class TrainingData(NamedTuple):
 
 
 def compare_training_data(
-    provenance: Mapping[str, Any], stages: Iterable[str], file: Path
+    provenance: Mapping[str, Any], stages: Collection[str], file: Path
 ) -> TrainingData:
     """Return the training data of some `stages`, compared with today's by content.
 
@@ -43,12 +44,24 @@ def compare_training_data(
     manifest = shorten_path(saved.resolve_path(str(provenance.get("manifest")), file))
     by_stage = provenance.get("trained_on", {})
     noted = {name: own for stage in stages for name, own in by_stage.get(stage, {}).items()}
+    validated = provenance.get("validated_on", {})
+    held_out = {name: own for stage in stages for name, own in validated.get(stage, {}).items()}
     if not noted:
         return TrainingData(str(manifest), "", None)
     try:
         source = open_source(manifest)
         latest = {name: current.fingerprint_frames(source, source.split(name)) for name in noted}
-        lost = [video for name in noted for video in list_changed_keys(noted[name], latest[name])]
+        lost = [
+            video
+            for name in noted
+            for video in list_changed_keys(held_out.get(name, {}) | noted[name], latest[name])
+        ]
+        hashes = provenance.get("frames_and_masks", {})
+        lost = lost or [
+            f"the masks of {name}"
+            for name in noted.keys() & hashes.keys()
+            if data_hashes.hash_contents(source, source.split(name)) not in (None, hashes[name])
+        ]
         fault = f"{few(lost)} have changed since the training" if lost else None
     except VsodpipeError as error:
         fault = str(error)

@@ -1,16 +1,24 @@
-"""The status of a project: its datasets, stores, manifests and runs, and what is outdated."""
+"""The status of a project: its datasets, manifests, stores and runs, and what is outdated."""
 
-from collections.abc import Iterator
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue, folders, manifest_commands
-from vsodpipe.errors import VsodpipeError, counted, shell
+from vsodpipe.datasets import catalogue, flow_hints, folders, manifest_commands
+from vsodpipe.errors import VsodpipeError, counted, few, shell
+from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.flow_options import name_format
+from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.io.files import shorten_path
-from vsodpipe.manifest import current
-from vsodpipe.pack.sources import changes
+from vsodpipe.manifest import current, schema
+from vsodpipe.pack import ledger
+from vsodpipe.pack.sources import changes, dataset_changes
 from vsodpipe.report.runs import compare_run_data, read_run_record
 from vsodpipe.report.trace import Step
-from vsodpipe.resolve import stores
+from vsodpipe.resolve import compact, store_names, stores
+from vsodpipe.resolve.differences import is_decoded
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved
 from vsodpipe.store.reader import Store
@@ -18,25 +26,54 @@ from vsodpipe.store.reader import Store
 RUNS = Path("runs")
 
 
-def trace_project() -> list[Step]:
-    """Return the parts of the project in the working directory, in the order of their updates."""
+@dataclass
+class Status:
+    """The parts of a project, and the commands that bring them up to date, in order."""
+
+    steps: list[Step] = field(default_factory=list)
+    commands: list[str] = field(default_factory=list)
+    outdated: set[str] = field(default_factory=set)
+    """The real paths of the parts that these commands change."""
+
+    def add(
+        self, what: str, path: Path, about: str, fault: str | None, commands: Sequence[str] = ()
+    ) -> None:
+        """Add a part; its `commands` count only if it has a `fault`."""
+        self.steps.append(Step(what, str(shorten_path(path)), about, fault))
+        if fault is not None and commands:
+            self.commands += (command for command in commands if command not in self.commands)
+            self.outdated.add(os.path.realpath(path))
+
+    def describe_dependence(self, sources: Iterable[Path | str]) -> str | None:
+        """Return the fault of a part whose `sources` are about to change, if any."""
+        names = [
+            str(shorten_path(Path(s))) for s in sources if os.path.realpath(s) in self.outdated
+        ]
+        return f"it is made from {few(list(dict.fromkeys(names)))}" if names else None
+
+
+def trace_project() -> Status:
+    """Return the status of the project in the working directory."""
     root = catalogue.data_root(None)
-    entries = sorted(folders.list_entries(root))
+    manifests = {file: _list_stores(file) for file in _list_manifests()}
+    in_root = (p for p in sorted(folders.list_entries(root)) if p.suffix in folders.STORE_SUFFIXES)
+    listed = (path for paths in manifests.values() for path in paths)
+    all_stores = {os.path.realpath(path): path for path in (*in_root, *listed)}
     parts = (
-        ("dataset", _inspect_dataset, [root / name for name in catalogue.present(root)]),
-        ("store", _inspect_store, [path for path in entries if path.suffix in (".zarr", ".h5")]),
-        ("manifest", _inspect_manifest, _list_manifests()),
-        ("run", _inspect_run, sorted(file.parent for file in RUNS.glob("*/run.json"))),
+        ("dataset", _add_dataset, [root / name for name in catalogue.present(root)]),
+        ("manifest", _add_manifest, [file for file in manifests if not manifests[file]]),
+        ("store", _add_store, all_stores.values()),
+        ("manifest", _add_manifest, [file for file in manifests if manifests[file]]),
+        ("run", _add_run, sorted(file.parent for file in RUNS.glob("*/run.json"))),
     )
-    steps = []
-    for what, inspect, paths in parts:
+    status = Status()
+    for what, add_part, paths in parts:
         for path in paths:
             try:
-                about, fault = inspect(path)
+                add_part(status, path)
             except VsodpipeError as error:
-                about, fault = "", str(error)
-            steps.append(Step(what, str(shorten_path(path)), about, fault))
-    return steps
+                status.add(what, path, "", str(error))
+    return status
 
 
 def _list_manifests() -> Iterator[Path]:
@@ -44,36 +81,140 @@ def _list_manifests() -> Iterator[Path]:
     return (file for file in files if not file.name.endswith(".schema.json"))
 
 
-def _inspect_dataset(folder: Path) -> tuple[str, str | None]:
-    change = changes.compare_dataset(folder)
-    return counted(len(catalogue.find(folder.name, folder.parent).videos), "video"), _format(change)
+def _list_stores(file: Path) -> list[Path]:
+    """Return the local stores of a manifest."""
+    with suppress(VsodpipeError):  # its own line says what is wrong
+        outline = schema.read_outline(file)
+        places = (compact.locate_store(outline, split, file) for split in outline.datasets)
+        return [Path(place[0]) for place in places if place and "://" not in place[0]]
+    return []
 
 
-def _inspect_store(path: Path) -> tuple[str, str | None]:
+def _add_dataset(status: Status, folder: Path) -> None:
+    if change := changes.compare_dataset(folder):
+        # its links may be broken, so its flow is found without listing its frames
+        places = [(file.parent, "") for file in folder.glob(f"*/*/{folders.FLOW_RECORD}")]
+        flows = _read_flow_records(dict.fromkeys(FLOW_FORMATS, places))
+        commands = [
+            *change.commands,
+            *(_format_flow(folder, n, own[0]) for n, own in flows.items()),
+        ]
+        return status.add("dataset", folder, "", change.reason, commands)
+    videos = catalogue.find(folder.name, folder.parent).videos
+    flows = _read_flow_records(
+        {
+            name: [(video.flow_beside(form.folder), video.name) for video in videos]
+            for name, form in FLOW_FORMATS.items()
+        }
+    )
+    fault = None
+    if any(len(records) < len(videos) for records in flows.values()):
+        fault = "some of its videos have no flow"
+    elif flows and not _has_current_flow(folder):
+        fault = "its flow was made from other frames"
+    commands = [_format_flow(folder, name, records[0]) for name, records in flows.items()]
+    status.add("dataset", folder, counted(len(videos), "video"), fault, commands)
+
+
+def _read_flow_records(
+    places: Mapping[str, Sequence[tuple[Path, str]]],
+) -> dict[str, list[dict[str, object]]]:
+    """Return the records of flow by format, given the folders and videos where each may be."""
+    flows: dict[str, list[dict[str, object]]] = {}
+    for name, own in places.items():
+        for record in (flow_record.read_metadata(*place) for place in own):
+            if record and record.get("format") == FLOW_FORMATS[name].words:
+                flows.setdefault(name, []).append(record)
+    return flows
+
+
+def _has_current_flow(folder: Path) -> bool:
+    with suppress(VsodpipeError):
+        source = open_source(folder.name, data=folder.parent)
+        (split,) = source.manifest.datasets
+        return not (
+            current.find_flow_fault(split, source.root) or changes.compare_flow(source, split)
+        )
+    return False
+
+
+def _format_flow(folder: Path, name: str, record: dict[str, object]) -> str:
+    options = flow_hints.read_options(record)
+    changed = {key: value for key, value in options.items() if value != flow_hints.OPTIONS.get(key)}
+    words = flow_hints.format_settings(changed | {"format": name_format(name)})
+    return shell("vsodpipe", "flow", folder.name, *words, *catalogue.data_option(folder.parent))
+
+
+def _add_store(status: Status, path: Path) -> None:
     store = Store(str(path))
     about = f"{store.dataset}, {counted(len(store.videos), 'video')}"
-    return about, _format(changes.compare_store(store))
+    fault = None
+    commands: list[str] = []
+    if change := changes.compare_store(store):
+        fault, commands = change.reason, change.commands
+    if status.outdated and (found := dataset_changes.compare_with_folder(store)):
+        fault = fault or status.describe_dependence([found.folder])
+        commands = commands or dataset_changes.propose_update(store, (), found.folder.parent)
+    if ledger.is_made_by_train(store.url) or (store_names.is_sized(store.url) and not commands):
+        about += (
+            ", older than its data; train packs what it needs" if fault else ", packed by train"
+        )
+        fault = None
+    elif fault and not commands:
+        fault += ". Pack it again as you did before"
+    status.add("store", path, about, fault, commands)
 
 
-def _inspect_manifest(file: Path) -> tuple[str, str | None]:
-    source = open_source(file)
-    local = [split for split in source.manifest.datasets if "://" not in source.of(split).location]
-    for split in local:
-        stores.open_store(source, split)
-    names = [split.dataset for split in local if current.has_local_files(source, split)]
-    return ", ".join(source.names()), current.describe_outdated(source, names)
+def _add_manifest(status: Status, file: Path) -> None:
+    outline = schema.read_outline(file)
+    about = ", ".join(split.dataset for split in outline.datasets)
+    sources: list[Path] = _list_stores(file)
+    try:
+        source = open_source(file)
+        if change := changes.compare_lists(source):
+            return status.add("manifest", file, about, change.reason, change.commands)
+        local = [s for s in source.manifest.datasets if "://" not in source.of(s).location]
+        for split in local:
+            if stores.open_store(source, split) is None:
+                sources.append(Path(source.of(split).root, split.original_name))
+        names = [split.dataset for split in local if current.has_local_files(source, split)]
+        fault = current.describe_outdated(source, names)
+    except VsodpipeError as error:
+        fault = str(error)
+    fault = fault or status.describe_dependence(sources)
+    status.add("manifest", file, about, fault, _propose_rewrite(status, file, outline, sources))
 
 
-def _inspect_run(run: Path) -> tuple[str, str | None]:
-    """Name a run on older data; only its scores can be brought up to date."""
-    record = read_run_record(run)
-    training = compare_run_data(run)
-    about = f"{record.get('model')}{', trained on older data' if training.fault else ''}"
-    file = run / saved.NAME
-    reasons = saved.find_outdated(file).values() if file.is_file() else ()
-    fault = next((f"{reason}. See: {shell('vsodpipe', 'trace', run)}" for reason in reasons), None)
-    return about, fault
+def _propose_rewrite(
+    status: Status, file: Path, outline: schema.Outline, sources: Sequence[Path]
+) -> list[str]:
+    """Return the commands that write a manifest again; none if its `sources` are unknown."""
+    if rewrite := manifest_commands.format_rewrite(file):
+        return rewrite.split(" && ")
+    if outline.store is not None and sources:
+        store = Store(str(sources[0]))
+        is_of_pack = is_decoded(store) and outline.name == store.dataset
+        if is_of_pack and os.path.realpath(store.url) in status.outdated:
+            return []  # packing writes it again
+        name = () if file.stem == outline.name else ("--name", file.stem)
+        return [shell("vsodpipe", "manifest", shorten_path(sources[0]), *name)]
+    root = catalogue.data_root(None)
+    is_of_root = all(path.resolve().parent == root.resolve() for path in sources)
+    exist = sources and is_of_root and all(map(Path.exists, sources))
+    return [shell("vsodpipe", "manifest", outline.name)] if exist else []
 
 
-def _format(change: changes.Change | None) -> str | None:
-    return None if change is None else str(change).removeprefix(f"{change.place}: ")
+def _add_run(status: Status, run: Path) -> None:
+    """Add a run. It is a result, so older data is only named."""
+    about = [str(read_run_record(run).get("model"))]
+    if compare_run_data(run).fault:
+        about.append("trained on older data")
+    if (file := run / saved.NAME).is_file() and not _has_current_scores(file):
+        about.append(f"evaluated on older data; see {shell('vsodpipe', 'trace', run)}")
+    status.add("run", run, ", ".join(about), None)
+
+
+def _has_current_scores(file: Path) -> bool:
+    with suppress(VsodpipeError):
+        return not saved.find_outdated(file)
+    return False

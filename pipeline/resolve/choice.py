@@ -11,7 +11,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.manifest import maps
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
-from vsodpipe.resolve import source_files, store_names
+from vsodpipe.resolve import source_files, store_names, stores
 from vsodpipe.resolve.differences import (
     INEXACT,
     OUTDATED,
@@ -21,7 +21,6 @@ from vsodpipe.resolve.differences import (
     compare,
     compare_arrays,
 )
-from vsodpipe.store import filesystem
 from vsodpipe.store.reader import CACHE_BYTES, Store
 
 WITH_OWN_FLOW = frozenset(Kind) - OUTDATED - {Kind.LACKS}
@@ -89,8 +88,7 @@ def open_dataset(
 
     def list_candidates() -> Iterator[Candidate]:
         if source.store is not None:  # it is the dataset, so it can only lack what is needed
-            root = Store(source.store[0], cache, cache_bytes)
-            filesystem.check_fingerprint(root, source.store[1])
+            root = stores.open_unchanged(*source.store, source.local_file, cache, cache_bytes)
             yield Candidate(root.url, root, list(compare_arrays(root, need)))
         yield from map(inspect, _list_places(source, split, is_part, need))
 

@@ -16,6 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe.datasets import card, catalogue, folders, manifest_commands
+from vsodpipe.datasets.importing import data_folder
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io import images
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key
@@ -219,7 +220,13 @@ def _open_group(
         if name in in_root:
             parts.append(_describe_store(in_root[name], root, masks_as))
             continue
-        manifest = build.describe_folders(group, [name], root, reporter, masks_as)
+        try:
+            manifest = build.describe_folders(group, [name], root, reporter, masks_as)
+        except DataError as error:
+            if (changed := data_folder.describe_changes(root / name)) is None:
+                raise
+            reason, commands = changed  # such as a link to a mask that was deleted
+            raise DataError(f"{root / name}: {reason}. Run: {' && '.join(commands)}") from error
         parts.append(Source(manifest, root / name, manifest.root))
     source = subset.join_sources(parts, group)
     # relative, so that its hash is the same after the project has moved

@@ -8,10 +8,10 @@ from pathlib import Path
 import numpy as np
 
 from vsodpipe.datasets import array_files, catalogue, manifest_commands
+from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.io.text import LIST_SUFFIXES
 from vsodpipe.manifest import current, maps, mask_reading
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.resolve import names, store_inputs
@@ -30,7 +30,7 @@ def read_inputs(store: Store, source: Source, split: Split) -> Inputs:
         return _read_copied_inputs(store, filesystem.open_store(*source.store), split)
     if "://" in source.root or not current.has_local_files(source, split):
         return Inputs({}, {})
-    files = _list_files(source, split)
+    files = list_files(source, split)
     numbers = (n for n, name in enumerate(store.videos) if name in files)
     if any(len(store.frames(n)) > len(files[store.videos[n]]) for n in numbers):
         whole = _list_whole(source, split)  # a fingerprint covers all stored frames of a video
@@ -83,7 +83,8 @@ def list_dataset_files(dataset: catalogue.Dataset) -> Files:
     return {video.name: {f.name: f.files() for f in video.frames} for video in dataset.videos}
 
 
-def _list_files(source: Source, split: Split) -> Files:
+def list_files(source: Source, split: Split) -> Files:
+    """Return the files of a dataset of a manifest."""
     return {
         video.name: {
             frame.name: {kind: source.path(path) for kind, path in frame.files().items()}
@@ -93,17 +94,20 @@ def _list_files(source: Source, split: Split) -> Files:
     }
 
 
+def find_lists(source: Source) -> list[str]:
+    """Return the local lists of frames that a manifest was selected from."""
+    commands = manifest_commands.split_commands(source.manifest.made_by)
+    return [word for words in commands for word in words if is_list(word)]
+
+
 def _list_whole(source: Source, split: Split) -> Files:
     """Return the files of the folder or list that `split` was selected from, if that is here."""
     with suppress(DataError, UsageError):
         if catalogue.is_dataset(Path(source.root, split.original_name)):
             return list_dataset_files(catalogue.find(split.original_name, Path(source.root)))
-        commands = manifest_commands.split_commands(source.manifest.made_by)
-        for word in (word for words in commands for word in words):
-            if word.lower().endswith(tuple(LIST_SUFFIXES)):
-                listed = names.open_source(word)
-                if split.original_name in listed.names():
-                    return _list_files(listed, listed.split(split.original_name))
+        for listed in map(names.open_source, find_lists(source)):
+            if split.original_name in listed.names():
+                return list_files(listed, listed.split(split.original_name))
     return {}
 
 

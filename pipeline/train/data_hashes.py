@@ -5,10 +5,12 @@ millions. Some runs have recorded hashes of the whole text instead.
 """
 
 import hashlib
+import json
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from typing import Any
 
 from vsodpipe.arrays import USUAL_MAPS
+from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Stage
 
@@ -63,6 +65,14 @@ def hash_data(
         "training_data_sha256": hash_chosen(("train", None), trained_names),
         "validation_data_sha256": hash_chosen(("val",), {s.validate.split for s in stages}),
     }
+
+
+def hash_contents(source: Source, split: Split) -> str | None:
+    """Return a hash of the frames and masks of a dataset; None if its files are not here."""
+    if not current.has_local_files(source, split):
+        return None
+    contents = json.dumps(current.fingerprint_videos(source, split, ("img", "gt")), sort_keys=True)
+    return hashlib.sha256(contents.encode()).hexdigest()[:16]
 
 
 def has_same_data(

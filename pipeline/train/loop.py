@@ -75,10 +75,8 @@ def _train(job: Job, reporter: Reporter, resume: bool) -> Path:
     ranks.run_on_main(lambda: loggers.check_installed(job.logs))
     stages = [train_data.apply_training_inputs(job.model, stage) for stage in job.stages]
     stages = [train_data.add_ignored_pixels(job.model, stage, job.source) for stage in stages]
-    data = ranks.run_on_each(lambda: _select_data(job, stages))
+    data = ranks.run_on_each(lambda: _select_data(job, stages, reporter))
     nodes.check_same_data(job, data)
-    used = [name for own in data for name in own.datasets]
-    ranks.run_on_main(lambda: changes.warn_of_changes(job.source, used, reporter.warn))
     saved = _read_last(job) if resume else None
     position = Position(**saved.training["position"]) if saved else Position()
     if saved is not None:
@@ -121,9 +119,13 @@ def _train(job: Job, reporter: Reporter, resume: bool) -> Path:
     return job.last
 
 
-def _select_data(job: Job, stages: Sequence[Stage]) -> list[StageData]:
+def _select_data(job: Job, stages: Sequence[Stage], reporter: Reporter) -> list[StageData]:
     """Return the data of each stage. Raises DataError if the manifest is outdated for it."""
     data = [train_data.select_data(stage, job.source, strict=job.strict_data) for stage in stages]
+    if job.ranks.is_main:
+        used = [name for own in data for name in own.datasets]
+        used += [split.dataset for own in data for split in own.validation]
+        changes.warn_of_changes(job.source, used, reporter.warn)
     train_data.check_current(job.source, data)
     return data
 

@@ -230,15 +230,9 @@ def identify_data(job: Job, selections: Sequence[StageData]) -> dict[str, Any]:
 
 def _hash_frames_and_masks(source: Source, selections: Sequence[StageData]) -> dict[str, str]:
     """Return dataset -> hash of its frames and masks, for local files."""
-    hashes = {}
-    for name in dict.fromkeys(name for data in selections for name in data.datasets):
-        split = source.split(name)
-        if current.has_local_files(source, split):
-            contents = json.dumps(
-                current.fingerprint_videos(source, split, ("img", "gt")), sort_keys=True
-            )
-            hashes[name] = hashlib.sha256(contents.encode()).hexdigest()[:16]
-    return hashes
+    names = dict.fromkeys(name for data in selections for name in data.datasets)
+    hashes = {name: data_hashes.hash_contents(source, source.split(name)) for name in names}
+    return {name: digest for name, digest in hashes.items() if digest is not None}
 
 
 def describe_stores(clips: Sequence[Clips]) -> dict[str, str]:

@@ -14,6 +14,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
+from sequences.edits import play_edits  # noqa: E402
 from sequences.journey import travel  # noqa: E402
 from sequences.machine import play_sequences  # noqa: E402
 from sequences.table import TABLE  # noqa: E402
@@ -29,6 +30,11 @@ def main() -> int:
     parser.add_argument(
         "--pixels", action="store_true", help="follow known pixels from files to metrics instead"
     )
+    parser.add_argument(
+        "--edits",
+        action="store_true",
+        help="edit a project and compare it with a fresh one instead",
+    )
     asked = parser.parse_args()
     first = random.randrange(10**9) if asked.seed is None else asked.seed
     end = time.monotonic() + 60 * asked.minutes
@@ -38,6 +44,8 @@ def main() -> int:
         try:
             if asked.pixels:
                 travel(TABLE.sample(seed))
+            elif asked.edits:
+                play_edits(seed)
             else:
                 play_sequences(seed, SEQUENCES_PER_SEED)
         except Exception as error:
@@ -46,6 +54,7 @@ def main() -> int:
             print(*notes, f"FAULT with --seed {seed}: {error!r}\n", sep="\n", flush=True)
         seed += 1
     each = "a combination" if asked.pixels else f"up to {SEQUENCES_PER_SEED} sequences"
+    each = "a sequence" if asked.edits else each
     print(f"seeds {first} to {seed - 1}, {each} each")
     for kind, count in faults.most_common():
         print(f"{count} x {kind}")

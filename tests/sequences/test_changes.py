@@ -1,7 +1,6 @@
 """After a user's edit, a command gives today's result, or names the command that leads to it."""
 
 import os
-import shlex
 import shutil
 import sys
 from dataclasses import replace
@@ -13,8 +12,12 @@ from PIL import Image
 
 import vsodpipe as vp
 from sequences import files, footage
+from sequences.edits import play_edits
 from sequences.journey import ENGINE, SHORT
 from sequences.shell import refuse, succeed
+from vsodpipe.io import fingerprints
+from vsodpipe.models import own_file
+from vsodpipe.pack.sources import video_changes
 from vsodpipe.runtime import own_code
 
 NETWORK = """from torch import nn
@@ -48,6 +51,14 @@ def list_faults(path=""):
     return [step["fault"] for step in succeed(f"trace {path}").value["steps"] if step["fault"]]
 
 
+def follow_status():
+    commands = succeed("trace").value["commands"]
+    for command in commands:
+        succeed(command.removeprefix("vsodpipe "))
+    assert not list_faults()
+    return commands
+
+
 def read_masks():
     return np.array([sample["gt"][0] for sample in vp.VideoDataset("toy_test", keys=["gt"])])
 
@@ -61,10 +72,7 @@ def test_corrected_and_added_masks_are_named_with_a_remedy(command, before, capl
     write_masks(SHORT)
     read_masks()
     assert "sources have changed" in caplog.text
-    for _ in range(2):  # the manifest of a store follows it
-        for fault in list_faults()[:1]:
-            succeed(fault.partition("Run: vsodpipe ")[2])
-    assert not list_faults()
+    follow_status()
     assert (255 * read_masks() == [footage.render_mask(SHORT, n) for n in SHORT.frames]).all()
     shutil.rmtree("masks")
     shutil.rmtree("clips")
@@ -81,9 +89,7 @@ def test_a_copy_of_a_project_has_its_own_masks(encoding, monkeypatch):
     monkeypatch.chdir("../second")
     assert not list_faults()
     write_masks(replace(SHORT, empty_masks=(2,)), encoding)
-    for fault in list_faults():
-        assert shlex.split(fault.partition("Run: vsodpipe ")[2]) == IMPORT.split()
-        succeed(IMPORT)
+    assert follow_status() == ([f"vsodpipe {IMPORT}"] if encoding == "palette" else [])
     assert not read_masks()[2].any()
 
 
@@ -145,3 +151,78 @@ def test_the_flow_of_a_store_is_found():
     assert "--manifest datasets/toy_train.zarr" in refuse(f"{TRAIN} --manifest toy_train").error
     clips = vp.VideoDataset.from_recipe("net.py", "toy_train", settings=["data.flow=vectors"])
     assert clips[0]["flow"].shape[0] == 2
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(4))
+def test_random_edits_give_what_a_fresh_project_gives(seed):
+    play_edits(seed)
+
+
+@pytest.mark.slow
+def test_the_status_lists_all_commands_in_order():
+    write_clip()
+    succeed(IMPORT)
+    succeed("flow toy_test --engine dis")
+    succeed("pack toy_test --size 16")
+    succeed("manifest datasets/toy_test.zarr --where 'frame > 0' --name part")
+    files.save_video_file(Path("clips/dog.avi"), replace(SHORT, recording=1))
+    names = [command.split()[1] for command in follow_status()]
+    assert names == ["import", "flow", "pack", "manifest"]
+    assert len(vp.VideoDataset("part", keys=["img"])) == 12
+
+
+@pytest.mark.slow
+def test_a_store_notices_its_maps_and_added_videos_in_a_copy(monkeypatch):
+    os.mkdir("first")
+    monkeypatch.chdir("first")
+    write_clip()
+    edge = Path("edges/cat/00000.png")
+    files.save_image(edge, footage.render_depth(SHORT, 0))
+    succeed(f"{PACK} --map edge=edges")
+    shutil.copytree(".", "../second")
+    monkeypatch.chdir("../second")
+    assert not list_faults()
+    files.save_image(edge, np.zeros(SHORT.size, np.uint8))
+    assert "edges" in list_faults()[0] and follow_status()
+    assert not vp.VideoDataset("toy_test", keys=["edge"])[0]["edge"].any()
+    files.save_video_file(Path("clips/dog.avi"), replace(SHORT, recording=1))
+    assert "clips/dog.avi" in list_faults()[0] and follow_status()
+    succeed("pack datasets/toy_test.zarr --remove dog")
+    assert not list_faults()
+
+
+@pytest.mark.slow
+def test_a_correction_outlasts_the_packing_of_another_video(monkeypatch):
+    write_clip(video=replace(SHORT, empty_masks=(2,)))
+    succeed(PACK)
+    with monkeypatch.context() as patch:
+        patch.setattr(fingerprints, "SETTLE_SECONDS", -60)
+        assert not list_faults()
+        patch.setattr(video_changes, "load_scanned_videos", None)  # the cache suffices
+        assert not list_faults()
+    write_masks(SHORT)
+    files.save_video_file(Path("more/dog.avi"), replace(SHORT, recording=1))
+    succeed("pack more --out datasets/toy_test.zarr")
+    assert "masks/cat/00002.png" in list_faults()[0]
+
+
+@pytest.mark.slow
+def test_a_run_is_older_than_its_masks_but_not_than_its_held_out_videos():
+    files.add_dataset("datasets/toy_train", 2)
+    Path("net.py").write_text(NETWORK)
+    Path("layers.py").write_text("def finish(logits): return logits\n")
+    succeed(f"{TRAIN} --manifest toy_train --set validate.split=train")
+    assert "older" not in succeed("trace").value["steps"][-1]["about"]
+    shutil.copy("datasets/toy_train/v0/GT/00003.png", "datasets/toy_train/v0/GT/00000.png")
+    status = succeed("trace").value
+    assert status["fits"] and "trained on older data" in status["steps"][-1]["about"]
+
+
+def test_what_a_network_file_defines_is_used_or_named(caplog):
+    text = NETWORK.replace("from layers import finish", "TRAINS_ON = ('img',)")
+    hooks = "def augment_batch(sample, stage): return 1\ndef objective(network, sample): pass\n"
+    Path("hooks.py").write_text(text + hooks)
+    model = vp.models.load(own_file.register_network("hooks.py"))
+    assert model.augment_batch(None, None) == 1
+    assert "objective is not used" in caplog.text and "not used: TRAINS_ON" in caplog.text

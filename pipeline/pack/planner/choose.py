@@ -36,6 +36,7 @@ from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.sources import listing
 from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.sources.dataset_flow import Completion
+from vsodpipe.pack.sources.named_places import WatchedSource, choose_places
 from vsodpipe.pack.sources.remainder import RemainderSource
 from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
 from vsodpipe.pack.sources.videos import DecodedSource, load_scanned_videos
@@ -75,7 +76,10 @@ def _plan_removal(context: PlanContext, named: Store) -> PackPlan:
     source: PackSource[Any] = RemainderSource(store, ReadContext(settings))
     if isinstance(settings, DecodeSettings):
         split = store.attributes.get("split")
-        source = DecodedSource(dataset=store.dataset, split=split, videos=(), settings=settings)
+        places = choose_places(store.url, store.attributes, (), is_removing=True)
+        source = WatchedSource(
+            dataset=store.dataset, split=split, videos=(), settings=settings, places=places
+        )
     return PackPlan(
         source=f"its videos without {few(options.remove)}",
         url=store.url,

@@ -29,8 +29,8 @@ from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.sources import listing, mask_search, naming
 from vsodpipe.pack.sources.labels import MaskSettings
 from vsodpipe.pack.sources.listing import ListedVideo
+from vsodpipe.pack.sources.named_places import WatchedSource, choose_places
 from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
-from vsodpipe.pack.sources.videos import DecodedSource
 from vsodpipe.redaction import redact
 from vsodpipe.resolve import names
 from vsodpipe.store import hdf5_format
@@ -73,7 +73,8 @@ def plan_decoding(context: PlanContext) -> PackPlan:
     def open_source() -> PackSource[Any]:
         is_official = is_complete and card.find_card(dataset, context.root) is not None
         masks = options.masks or (mask_search.NO_MASKS if frame_list else None)
-        source = DecodedSource(
+        named = () if is_complete else options.names
+        source = WatchedSource(
             dataset=dataset,
             split=catalogue.group_in(card.load_cards(context.root), dataset)[1],
             videos=mask_search.attach_masks(list_videos(), masks, context.root, context.reporter),
@@ -83,6 +84,7 @@ def plan_decoding(context: PlanContext) -> PackPlan:
             skip_bad=options.skip_bad,
             unreadable=context.screened.unreadable if is_dataset else {},
             default_url=place.url if options.out is None and not is_dataset else None,
+            places=choose_places(place.url, place.attributes, named, bool(options.remove)),
         )
         return attach_engine(source, options, context.reporter) if has_engine else source
 

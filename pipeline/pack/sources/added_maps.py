@@ -32,6 +32,7 @@ from vsodpipe.pack.source import (
     SourceSample,
 )
 from vsodpipe.pack.sources.file_rows import plan_file_rows
+from vsodpipe.pack.sources.relocation import Relocator
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
@@ -46,6 +47,8 @@ class StoredMap(BaseModel):
     """The latest first."""
     videos: dict[str, str]
     """A hash of the files of each video that has any."""
+    files: str | None = None
+    """A fingerprint of all files of the store's videos in its folders, matched or not."""
 
 
 def read_stored_maps(attributes: Mapping[str, Any]) -> dict[str, StoredMap]:
@@ -61,12 +64,39 @@ def read_stored_maps(attributes: Mapping[str, Any]) -> dict[str, StoredMap]:
 def add_maps(
     source: PackSource[Any],
     given: Mapping[MapName, Path],
+    url: str,
     attributes: Mapping[str, Any],
     reporter: Reporter,
 ) -> PackSource[Any]:
-    """Return `source` with the `given` maps, and those of the store with these `attributes`."""
+    """Return `source` with the `given` maps, and those of the store at `url`."""
     stored = read_stored_maps(attributes)
-    return MappedSource(source, given, stored, reporter) if given or stored else source
+    if not given and not stored:
+        return source
+    return MappedSource(source, given, stored, Relocator(url), reporter)
+
+
+def find_changed_folders(store: Store) -> list[str]:
+    """Return the folders of `--map` whose files have changed since a store was packed."""
+    changed = []
+    relocator = Relocator(store.url)
+    for array, entry in read_stored_maps(store.attributes).items():
+        name = MapName(get_array(array).key)
+        places = [place for place in map(relocator.locate, entry.folders) if os.path.isdir(place)]
+        if entry.files is not None and len(places) == len(entry.folders):
+            folders = [MapFolder(name, Path(place), store.videos) for place in places]
+            if any(folder.files for folder in folders) and _fingerprint(folders) != entry.files:
+                changed += places
+    return changed
+
+
+def _fingerprint(folders: Sequence[MapFolder]) -> str:
+    files = {
+        f"{number}/{file.relative_to(folder.root).as_posix()}": file
+        for number, folder in enumerate(folders)
+        for own in folder.files.values()
+        for file in own
+    }
+    return compute_fingerprints([files])[0]
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,6 +162,7 @@ class MappedSource:
         source: PackSource[Any],
         given: Mapping[MapName, Path],
         stored: Mapping[str, StoredMap],
+        relocator: Relocator,
         reporter: Reporter,
     ) -> None:
         self._source = source
@@ -140,7 +171,10 @@ class MappedSource:
         self._reporter = reporter
         self._folders: dict[MapName, list[str]] = {}
         """Where each map is looked for, in order."""
-        earlier = {get_array(name).key: entry.folders for name, entry in stored.items()}
+        earlier = {
+            get_array(name).key: list(map(relocator.locate, entry.folders))
+            for name, entry in stored.items()
+        }
         for name, folder in given.items():
             folders = dict.fromkeys([str(folder), *earlier.pop(name.key, ())])
             self._folders[name.inherit_role(stored)] = list(folders)
@@ -178,12 +212,18 @@ class MappedSource:
         listing = self._source.list_videos(others)
         stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
         maps: list[dict[str, _VideoMap]] = [{} for _ in listing.videos]
-        for name, folders in self._folders.items():
+        names = [video.name for video in listing.videos]
+        for name, places in self._folders.items():
+            folders = [MapFolder(name, Path(p), names) for p in places if os.path.isdir(p)]
             array, found = self._find_map(name, folders, listing.videos, stored)
             if array is not None and any(found):
                 pairs = [(v.name, own) for v, own in zip(listing.videos, found, strict=True) if own]
                 contents = {video: own.content for video, own in pairs}
-                self._record[array.name] = StoredMap(folders=folders, videos=contents)
+                self._record[array.name] = StoredMap(
+                    folders=places,
+                    videos=contents,
+                    files=self._fingerprint_map(array, places, folders),
+                )
                 for by_array, own in zip(maps, found, strict=True):
                     by_array |= {array.name: own} if own else {}
         keys = {name.key for name in self._folders}
@@ -191,22 +231,29 @@ class MappedSource:
         is_stored = listing.is_stored and self._record == self._stored
         return Listing(videos, listing.skipped, is_stored, listing.unlisted)
 
+    def _fingerprint_map(
+        self, array: Array, places: Sequence[str], folders: Sequence[MapFolder]
+    ) -> str | None:
+        """Return the fingerprint of a map's `folders`; the stored one if some `places` are gone."""
+        if len(folders) == len(places):
+            return _fingerprint(folders)
+        return self._stored[array.name].files if array.name in self._stored else None
+
     def _find_map(
         self,
         name: MapName,
-        places: Sequence[str],
+        folders: Sequence[MapFolder],
         videos: Sequence[PackVideo],
         stored: Mapping[str, MappedVideo],
     ) -> tuple[Array | None, list[_VideoMap | None]]:
         """Return the array of a map, and what each video has of it. Raises DataError."""
         names = [video.name for video in videos]
-        folders = [MapFolder(name, Path(place), names) for place in places if os.path.isdir(place)]
         given = next((own for own in self._given if own.key == name.key), None)
         if given is not None:
             folders[0].require_files(names)
         earlier = next((a for a in map(get_array, self._stored) if a.key == name.key), None)
         array = next((_choose_array(folder) for folder in folders if folder.files), earlier)
-        may_keep = len(folders) < len(places) and array == earlier
+        may_keep = len(folders) < len(self._folders[name]) and array == earlier
         found: list[_VideoMap | None] = []
         for video in videos:
             files = next((f.files[video.name] for f in folders if video.name in f.files), None)

@@ -4,26 +4,29 @@ Only local sources are compared, and one that is gone is no change.
 """
 
 import os
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from vsodpipe.datasets import catalogue, folders
+from vsodpipe.datasets import catalogue, flow_hints, manifest_commands
 from vsodpipe.datasets.importing import data_folder
-from vsodpipe.errors import DataError, few, shell
-from vsodpipe.io.files import shorten_path
-from vsodpipe.manifest.schema import Source
+from vsodpipe.errors import DataError, UsageError, few, shell
+from vsodpipe.flows import record as flow_record
+from vsodpipe.manifest import inheritance
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.remedies import format_commands, shorten_url
-from vsodpipe.pack.sources import dataset_changes, file_rows, label_exports, scan
-from vsodpipe.pack.sources.scanned import ScannedVideo
-from vsodpipe.pack.sources.videos import load_scanned_videos
-from vsodpipe.pack.stored import SOURCES
+from vsodpipe.pack.sources import (
+    added_maps,
+    dataset_changes,
+    label_exports,
+    named_places,
+    video_changes,
+)
+from vsodpipe.pack.sources.video_changes import VideoComparison
+from vsodpipe.resolve import names, source_files
 from vsodpipe.store.reader import Store
-from vsodpipe.store.zarr_format import ROOT
-
-MAX_COMPARED_VIDEOS = 20_000
-"""Videos of a store up to which commands look at their sources; `store --check` always does."""
 
 
 class Change(NamedTuple):
@@ -32,7 +35,7 @@ class Change(NamedTuple):
     place: str
     reason: str
     commands: list[str]
-    """They bring it up to date."""
+    """They bring it up to date; none if only the user knows them."""
     is_wrong: bool = False
     """Whether the store contradicts the dataset beside it, so that loading refuses it."""
 
@@ -44,14 +47,18 @@ def warn_of_changes(
     source: Source, datasets: Iterable[str] | None, warn: Callable[[str], None]
 ) -> None:
     """Warn if some `datasets` of a manifest, by default all, are older than their sources."""
+    if listed := compare_lists(source):
+        warn(str(listed))
     places: dict[str, bool] = {}
     for split in source.manifest.datasets if datasets is None else map(source.split, datasets):
         own = source.of(split)
+        if change := compare_flow(own, split):
+            warn(str(change))
         places[own.store[0] if own.store else f"{own.root}/{split.original_name}"] = bool(own.store)
     for place, is_store in places.items():
         if "://" not in place:
             with suppress(DataError):  # reading it reports the damage
-                change = compare_store(Store(place)) if is_store else compare_dataset(Path(place))
+                change = compare_chain(Store(place)) if is_store else compare_dataset(Path(place))
                 if change is not None:
                     warn(str(change))
 
@@ -59,70 +66,121 @@ def warn_of_changes(
 def compare_dataset(folder: Path) -> Change | None:
     """Return how the sources of an imported dataset have changed, if at all."""
     found = data_folder.describe_changes(folder)
-    return None if found is None else Change(str(shorten_path(folder)), *found)
+    return None if found is None else Change(shorten_url(str(folder)), *found)
+
+
+def compare_flow(source: Source, split: Split) -> Change | None:
+    """Return whether flow leads to frames that have been deleted from their dataset since."""
+    folder = Path(source.root, split.original_name)
+    if split.flow is None or "://" in source.root or not folder.is_dir():
+        return None
+    for video in split.videos:
+        first = video.frames[0]
+        image, flow = (Path(source.path(file or "")) for file in (first.img, first.flow))
+        if first.flow is None or flow.is_symlink() or not image.is_file():
+            continue
+        with suppress(DataError):  # reading the flow reports that
+            record = flow_record.read_beside(flow) or {}
+            known = () if "made_from" in record else record.get("source", ())
+            others = set(known).difference(Path(frame.img).stem for frame in video.frames)
+            is_cut = image.stem in known and not all(image.with_stem(n).exists() for n in others)
+            if is_cut and not inheritance.read_folder(image.parent).selections:
+                options = flow_hints.propose_options(folder.name, folder.parent)
+                data = catalogue.data_option(folder.parent)
+                command = shell("vsodpipe", "flow", folder.name, *options, *data)
+                reason = f"frames of {video.name} were deleted after its flow was computed"
+                return Change(shorten_url(str(folder)), reason, [command])
+    return None
+
+
+def compare_lists(source: Source) -> Change | None:
+    """Return how a manifest differs from the lists of frames that it was made of, if at all."""
+    for file in source_files.find_lists(source) if source.local_file else ():
+        with suppress(DataError, UsageError):  # commands that name the list report it
+            listed = names.open_source(file)
+            for split in (s for s in source.manifest.datasets if s.original_name in listed.names()):
+                if not _is_selected_from(source, split, listed):
+                    options = flow_hints.propose_options(split.original_name, Path(file))
+                    flow = [shell("vsodpipe", "flow", file, *options)] if split.flow else []
+                    rewrite = manifest_commands.format_rewrite(Path(source.file)).split(" && ")
+                    return Change(str(source.file), f"{file} has changed since", flow + rewrite)
+    return None
+
+
+def _is_selected_from(source: Source, split: Split, listed: Source) -> bool:
+    """Return whether a list still has the rows of `split`, and as many as it had."""
+    whole = listed.split(split.original_name)
+
+    def list_rows(owner: Source, own: Split) -> set[tuple[str | None, ...]]:
+        pairs = ((frame.img, frame.gt) for video in own.videos for frame in video.frames)
+        return {tuple(p and os.path.abspath(owner.path(p)) for p in pair) for pair in pairs}
+
+    frames = split.selections[0].of_frames if split.selections else split.frames
+    is_as_long = frames == whole.frames or (split.origin is not None and not split.selections)
+    return is_as_long and list_rows(source.of(split), split) <= list_rows(listed, whole)
+
+
+def compare_chain(store: Store) -> Change | None:
+    """Return how the sources of a store's imported dataset have changed, or else its own."""
+    found = dataset_changes.compare_with_folder(store)
+    change = _compare_sources(store, found)
+    if found is None or (imported := compare_dataset(found.folder)) is None:
+        return change
+    return imported._replace(is_wrong=change is not None and change.is_wrong)
 
 
 def compare_store(store: Store) -> Change | None:
     """Return how the sources of a store have changed since it was packed, if at all."""
-    found = dataset_changes.compare_with_folder(store)
-    if found is None or not found.differences:
-        return _compare_videos(store)
-    commands = dataset_changes.propose_update(store, found.differences, found.folder.parent)
-    return Change(shorten_url(store.url), str(found.differences[0]), commands, found.is_wrong)
+    return _compare_sources(store, dataset_changes.compare_with_folder(store))
 
 
-def _compare_videos(store: Store) -> Change | None:
-    """Return how the video files and masks that a store was packed from have changed, if at all."""
-    path = Path(store.url)
-    if "://" in store.url or len(store.videos) > MAX_COMPARED_VIDEOS or not (path / ROOT).is_file():
+def _compare_sources(store: Store, dataset: dataset_changes.Comparison | None) -> Change | None:
+    if "://" in store.url:
         return None
-    packed_ns = (path / ROOT).stat().st_mtime_ns
-    numbers = {name: number for number, name in enumerate(store.videos)}
-    changed: dict[str, list[str]] = {}
-    scanned = load_scanned_videos(store.url) if (path / SOURCES).is_file() else []
-    if commands := label_exports.propose_updates(scanned, path):
-        return Change(str(shorten_path(path)), "its labels have changed since packing", commands)
-    for video in scanned:
-        if video.name in numbers and "://" not in video.url:
-            if files := list(_find_changed_files(store, numbers[video.name], video, packed_ns)):
-                changed[video.url] = files
-    if not changed:
+    place = shorten_url(store.url)
+    update = []
+    if dataset is not None:
+        update = dataset_changes.propose_update(store, dataset.differences, dataset.folder.parent)
+        if dataset.differences:
+            return Change(place, str(dataset.differences[0]), update, dataset.is_wrong)
+    videos = video_changes.compare_videos(store)
+    if commands := label_exports.propose_updates(videos.converted, Path(store.url)):
+        return Change(place, "its labels have changed since packing", commands)
+    added = named_places.find_added_videos(store.url, store.attributes, videos.urls)
+    files = [file for video in videos.changed for file in video.files] + added
+    if dataset is not None:
+        roots = dict.fromkeys(video.masks for video in videos.changed if video.masks)
+        with_masks = (
+            dataset_changes.propose_update(
+                store, (), dataset.folder.parent, masks=shorten_url(root)
+            )
+            for root in roots
+        )
+        update = [command for commands in with_masks for command in commands] or update
+    else:
+        update = _propose_videos(place, videos, added)
+    if maps := added_maps.find_changed_folders(store):
+        # every update of a store reads its maps again
+        first = next(filter(os.path.exists, videos.urls), None)
+        update = update or ([_format_pack(place, [first], None)] if first else [])
+    if not files and not maps:
         return None
-    names = few([str(shorten_path(Path(file))) for files in changed.values() for file in files])
-    videos = [shorten_path(Path(url)) for url in changed]
-    has_dataset = folders.is_folder(path.with_name(store.dataset))
-    named = [store.dataset, *catalogue.data_option(path.parent)] if has_dataset else videos
-    command = shell("vsodpipe", "pack", *named, "--out", shorten_path(path))
-    reason = f"its sources have changed since packing: {names}"
-    return Change(str(shorten_path(path)), reason, [command])
+    shown = few([shorten_url(file) for file in (*files, *maps)])
+    return Change(place, f"its sources have changed since packing: {shown}", update)
 
 
-def _find_changed_files(
-    store: Store, number: int, video: ScannedVideo, packed_ns: int
-) -> Iterator[str]:
-    """Yield the changed sources of a video. Only files written after `packed_ns` are read."""
+def _propose_videos(store: str, videos: VideoComparison, added: Sequence[str]) -> list[str]:
+    """Return the commands that give a store its changed videos and the `added` ones."""
+    by_masks: dict[str | None, list[str]] = {}
+    for video in videos.changed:
+        by_masks.setdefault(video.masks, []).append(video.url)
+    for file in added:
+        roots = (root for root in videos.mask_roots if Path(root, Path(file).stem).is_dir())
+        by_masks.setdefault(next(roots, None), []).append(file)
+    return [_format_pack(store, urls, masks) for masks, urls in by_masks.items()]
 
-    def is_newer(file: str | Path) -> bool:
-        with suppress(OSError):
-            status = os.stat(file)
-            return max(status.st_mtime_ns, status.st_ctime_ns) >= packed_ns
-        return False
 
-    is_file = not video.frames.files
-    if is_file and is_newer(video.url) and scan.hash_file(video.url) != video.frames.content:
-        yield video.url
-    if "gt" not in store.arrays:
-        return
-    checksums = store.source_crc32c[store.offsets[number] :, store.arrays.index("gt")]
-    known: set[str] = set()
-    for own, checksum in zip(video.labels.list_files().get("gt", ()), checksums, strict=False):
-        masks = [own] if isinstance(own, str) else own or []
-        known.update(masks)
-        if all(map(os.path.isfile, masks)) and any(map(is_newer, masks)):
-            if file_rows.compute_source_crc("gt", own, "", file_rows.VectorFiles(())) != checksum:
-                yield masks[0]
-    for folder in {os.path.dirname(mask) for mask in known if not video.labels.left_out}:
-        if is_newer(folder) and os.path.basename(folder) == video.name:
-            present = set(map(str, folders.list_images(Path(folder))))
-            if present and present != known:
-                yield folder
+def _format_pack(store: str, urls: Sequence[str], masks: str | None) -> str:
+    name, *more = map(shorten_url, urls)
+    options = PackOptions(name, more, out=store, masks=masks and shorten_url(masks))
+    return options.format_command()

@@ -1,6 +1,6 @@
 """Comparing a store with the folder of the dataset that it was packed from."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -35,21 +35,26 @@ def compare_with_folder(store: Store) -> Comparison | None:
     name = inheritance.read_part(store.attributes, store.url).origin or store.attributes["dataset"]
     beside = Path(store.url).parent
     for root in (root for root in (beside, catalogue.data_root(None)) if (root / name).is_dir()):
+        if not any(key.endswith("/img") for key in store.attributes["packed_from"]["inputs"]):
+            return None  # it was packed from video files
+        faults: dict[str, str] = {}
+        files: source_files.Files = {}
         with suppress(DataError, UsageError):  # the frames were deleted once they were packed
-            files = source_files.list_dataset_files(catalogue.find(name, root))
-            packed, current = _fingerprint_folder(store, files, name, root)
-            frames = [key for key in packed if key.endswith("/img")]
-            if not any(root == beside or packed[key] == current.get(key) for key in frames):
-                continue  # it was packed from something else of this name
-            found = [*compare_inputs(Inputs(packed, current)), *_compare_frames(store, files)]
-            changed = (key for own in found if own.kind is Kind.CHANGED_FILES for key in own.names)
-            is_wrong = any(key in packed and key in current for key in changed)
-            is_beside = root == beside and name == store.dataset
-            return Comparison(root / name, found, is_beside and is_wrong)
+            files = source_files.list_dataset_files(catalogue.find(name, root, faults=faults))
+        packed, current = _fingerprint_folder(store, files, name, root)
+        is_same = (packed[key] == current.get(key) for key in packed if key.endswith("/img"))
+        if root != beside and not any(is_same):
+            continue  # it was packed from another dataset of this name
+        found = [*compare_inputs(Inputs(packed, current)), *_compare_frames(store, files, faults)]
+        changed = (key for own in found if own.kind is Kind.CHANGED_FILES for key in own.names)
+        is_wrong = any(key in packed and key in current for key in changed)
+        return Comparison(root / name, found, is_wrong and root == beside and name == store.dataset)
     return None
 
 
 def _fingerprint_folder(store: Store, files: source_files.Files, name: str, root: Path) -> Inputs:
+    if not files:
+        return Inputs({}, {})
     videos = tuple(Video.model_construct(name=video) for video in store.videos if video in files)
     outline = Split.model_construct(dataset=name, files="", videos=videos)
     packed, current = source_files.fingerprint_files(store, files, outline, str(root))
@@ -58,8 +63,17 @@ def _fingerprint_folder(store: Store, files: source_files.Files, name: str, root
     return Inputs(kept, from_folder)
 
 
-def _compare_frames(store: Store, files: source_files.Files) -> list[Difference]:
-    """Return whether frames or videos were added to the folder, or videos removed from it."""
+def _compare_frames(
+    store: Store, files: source_files.Files, faults: Mapping[str, str]
+) -> list[Difference]:
+    """Return whether frames or videos were added to the folder, or videos removed from it.
+
+    `faults` has the errors of the videos that can no longer be listed.
+    """
+    if not files:  # they link to sources that are gone
+        return []
+    if broken := tuple(faults[name] for name in store.videos if name in faults):
+        return [Difference(Kind.UNREADABLE, (broken[0].removesuffix("."),))]
     part = inheritance.read_part(store.attributes, store.url)
     if part.origin or not parts.is_only_rate(part.selections or ()):
         return []
@@ -77,13 +91,15 @@ def _compare_frames(store: Store, files: source_files.Files) -> list[Difference]
     return found
 
 
-def propose_update(store: Store, differences: Sequence[Difference], root: Path) -> list[str]:
+def propose_update(
+    store: Store, differences: Sequence[Difference], root: Path, masks: str | None = None
+) -> list[str]:
     """Return the commands that update a store from its dataset in `root`; none if unknown."""
     dataset = store.attributes["dataset"]
     part = inheritance.read_part(store.attributes, store.url)
     is_whole = not part.selections or (is_decoded(store) and parts.is_only_rate(part.selections))
     if is_whole and not part.origin:
-        return [remedies.format_update(store, differences, dataset, root, dataset)]
+        return [remedies.format_update(store, differences, dataset, root, dataset, masks)]
     stem = Path(store.url).stem
     file = manifest_commands.MANIFESTS / f"{stem.removeprefix(f'{dataset}.')}.json"
     if not (rewrite := manifest_commands.format_rewrite(file)):

@@ -197,7 +197,7 @@ def propose_updates(videos: Iterable[ScannedVideo], store: Path) -> list[str]:
         return None if source_record.list_changed(export) else _hash_record(export)
 
     outdated: dict[tuple[str, ...], list[str]] = {}
-    for folder in filter(None, map(_find_converted, videos)):
+    for folder in filter(None, map(find_converted, videos)):
         with suppress(DataError, ValidationError):  # it is gone, which is no change
             origin = _Origin.model_validate_json(read_bytes(folder / _ORIGIN_FILE))
             if origin.version != read_version(folder.parent):
@@ -209,7 +209,7 @@ def propose_updates(videos: Iterable[ScannedVideo], store: Path) -> list[str]:
     ]
 
 
-def _find_converted(video: ScannedVideo) -> Path | None:
+def find_converted(video: ScannedVideo) -> Path | None:
     """Return the folder that has the origin of a video's masks, if they were converted."""
     masks = video.labels.list_files().get("gt", ()) if video.labels.arrays else ()
     first = next(filter(None, masks), None)

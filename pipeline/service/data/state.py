@@ -1,6 +1,7 @@
 """HTTP routes that list datasets, videos, frames, runs, and what this machine can train."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from importlib import resources
 from pathlib import Path
 from typing import Any
@@ -13,7 +14,9 @@ from starlette.routing import BaseRoute, Route
 
 from vsodpipe import models
 from vsodpipe.datasets import catalogue, flow_hints
+from vsodpipe.errors import DataError
 from vsodpipe.io.text import read_toml
+from vsodpipe.pack.sources import changes
 from vsodpipe.report.runs import read_curves
 from vsodpipe.resolve import names
 from vsodpipe.runtime.hints import has_gpu
@@ -43,14 +46,20 @@ def create_routes(settings: Settings) -> list[BaseRoute]:
         return JSONResponse({"datasets": inventory.list_datasets()})
 
     def list_videos(request: Request) -> JSONResponse:
-        """List the videos of a dataset, and the arguments of a `flow` job that fit the others."""
+        """List the videos of a dataset, and the arguments of a `flow` job that fit the others.
+
+        With `?changes=true`, `outdated` says which sources have changed since import and packing.
+        """
         name, dataset = _open_dataset(inventory, request)
         if isinstance(dataset, Store):
             videos = stores.list_videos(dataset)
         else:
             videos = _list_folder_videos(dataset, inventory)
         arguments = flow_hints.propose_arguments(name, settings.data)
-        return JSONResponse({"name": name, "videos": videos, "flow_arguments": arguments})
+        answer = {"name": name, "videos": videos, "flow_arguments": arguments}
+        if request.query_params.get("changes") == "true":
+            answer["outdated"] = list(map(settings.hide_paths, _list_changes(dataset)))
+        return JSONResponse(answer)
 
     def list_frames(request: Request) -> JSONResponse:
         """List the frames of a video: URLs of img, gt, flow, objects, and maps from runs."""
@@ -133,6 +142,19 @@ def _read_training_size() -> list[int]:
     while "size" not in stage.get("data", {}):
         stage = stages[stage["like"]]
     return list(stage["data"]["size"])
+
+
+def _list_changes(dataset: Store | Path) -> list[str]:
+    """Return why a dataset, or the store that is prepared from it, is outdated."""
+    found = []
+    with suppress(DataError):  # the list of datasets reports damage
+        if isinstance(dataset, Store):
+            found.append(changes.compare_store(dataset))
+        elif (store := dataset.with_name(f"{dataset.name}.zarr")).is_dir():
+            found.append(changes.compare_chain(Store(str(store))))
+        else:
+            found.append(changes.compare_dataset(dataset))
+    return [f"{Path(own.place).name}: {own.reason}" for own in found if own is not None]
 
 
 def _open_dataset(inventory: Inventory, request: Request) -> tuple[str, Store | Path]:

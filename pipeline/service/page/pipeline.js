@@ -1,6 +1,6 @@
 // The main view: one dataset on its way from videos to a report, one step at a time.
-import { at, counted, h, redraw, setChoices } from "./dom.js";
-import { STEPS, findProject, isOpen, linkStep, state } from "./state.js";
+import { ask, at, counted, h, redraw, setChoices } from "./dom.js";
+import { STEPS, emit, findProject, isOpen, linkStep, state } from "./state.js";
 import { drawDataset, startDataset } from "./step_dataset.js";
 import { drawPrepare, findPreparation, startPrepare } from "./step_prepare.js";
 import { drawTrain, listOwnRuns, startTrain } from "./step_train.js";
@@ -9,15 +9,32 @@ import { countUnsent, drawVideos, startVideos } from "./step_videos.js";
 const TITLES = { videos: "Videos", prepare: "Prepare", dataset: "Dataset", train: "Train" };
 const DRAW = { videos: drawVideos, prepare: drawPrepare, dataset: drawDataset, train: drawTrain };
 
+let comparison = { dataset: null, outdated: [] };
+
+// Why the dataset is older than its sources, as the commands say it. It is asked for after each refresh.
+const listChanges = ({ name, dataset }) => {
+  if (!dataset || dataset.problem) return [];
+  if (comparison.dataset !== dataset) {
+    const asked = { dataset, outdated: comparison.dataset?.name === name ? comparison.outdated : [] };
+    comparison = asked;
+    ask(`/api/data/${encodeURIComponent(name)}?changes=true`).then(({ outdated }) => {
+      if (String(outdated) === String(asked.outdated)) return;
+      asked.outdated = outdated;
+      emit("change");
+    }, () => {}); // the dataset is gone or being written, and the next refresh shows that
+  }
+  return comparison.outdated;
+};
+
 // For each step: whether it is done, and what it has made or is for.
-const summariseSteps = (project) => {
+const summariseSteps = (project, changes) => {
   const { dataset, sources } = project;
   const videos = sources?.videos.length ?? dataset?.videos ?? 0;
   const isPreparing = findPreparation(project).some(isOpen);
   const unsent = countUnsent(project.name);
   const unpacked = dataset?.stores.length ? Math.max(0, videos - dataset.videos) : 0;
-  const isPrepared = dataset?.stores.length > 0 && dataset.manifests.length > 0 && !isPreparing && !unsent && !unpacked;
-  const toPrepare = isPreparing ? "in progress" : unpacked ? `${counted(unpacked, "new video")} to add` : "flow, store and split";
+  const isPrepared = dataset?.stores.length > 0 && dataset.manifests.length > 0 && !isPreparing && !unsent && !unpacked && !changes.length;
+  const toPrepare = isPreparing ? "in progress" : unpacked ? `${counted(unpacked, "new video")} to add` : changes.length ? "outdated" : "flow, store and split";
   const runs = listOwnRuns(project);
   const engine = dataset?.flow[0]?.engine;
   return {
@@ -32,7 +49,9 @@ export const drawPipeline = ({ step, name }) => {
   const project = findProject(name);
   const names = new Set([...state.datasets, ...state.sources].map((each) => each.name).concat(name || []));
   setChoices(at("dataset"), [["", "New dataset"], ...[...names].map((each) => [each, each])], name);
-  const summaries = summariseSteps(project);
+  const changes = findPreparation(project).some(isOpen) ? [] : listChanges(project);
+  redraw(at("outdated"), ...changes.map((change) => h("p", { class: "warning", role: "status" }, `${change}.`)));
+  const summaries = summariseSteps(project, changes);
   redraw(at("steps"), ...STEPS.map((each, i) => {
     const [isDone, summary] = summaries[each];
     return h("li", {}, h("a", { href: linkStep(each, name), class: isDone && "done", "aria-current": each === step && "step", "data-key": each },

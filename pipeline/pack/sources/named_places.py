@@ -1,0 +1,99 @@
+"""The folders and globs that a store's videos were named by, to notice videos that are added."""
+
+import glob
+import os
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from pydantic import TypeAdapter, ValidationError
+
+from vsodpipe.datasets import folders
+from vsodpipe.io import images
+from vsodpipe.pack.source import Listing, Provenance
+from vsodpipe.pack.sources.relocation import Relocator
+from vsodpipe.pack.sources.scanned import ScannedVideo
+from vsodpipe.pack.sources.videos import DecodedSource
+
+RECORD_KEY = "places"
+"""Their entry in what the record of a store has `made`."""
+
+Places = Mapping[str, Sequence[str] | None]
+"""Folder or glob -> its video files that the store was packed without; None if yet unknown."""
+_SUFFIXES = tuple(images.VIDEO_SUFFIXES)
+
+
+@dataclass(frozen=True, kw_only=True)
+class WatchedSource(DecodedSource):
+    """Videos to decode, whose store remembers the `places` that name them."""
+
+    places: Places = field(default_factory=dict)
+
+    def load_stored(self, url: str) -> list[ScannedVideo]:
+        """See `PackSource`. In a copy of the project, their files are those of the copy."""
+        return Relocator(url).locate_videos(super().load_stored(url))
+
+    def describe(self, listing: Listing[ScannedVideo]) -> Provenance:
+        """See `PackSource`."""
+        provenance = super().describe(listing)
+        if not self.places:
+            return provenance
+        urls = {video.url for video in listing.videos}
+        places = {
+            place: _list_unpacked(place, urls) if left_out is None else left_out
+            for place, left_out in self.places.items()
+        }
+        made = {**provenance.record.made, RECORD_KEY: places}
+        return replace(provenance, record=replace(provenance.record, made=made))
+
+
+def choose_places(
+    url: str, attributes: Mapping[str, Any], names: Sequence[str], is_removing: bool
+) -> Places:
+    """Return the places of the store at `url`, and those among the `names` that are packed now."""
+    earlier = _read_places(url, attributes)
+    local = (name for name in names if "://" not in name and not os.path.isfile(name))
+    named = [os.path.abspath(name) for name in local if os.path.isdir(name) or glob.has_magic(name)]
+    return {**earlier, **dict.fromkeys([*earlier, *named] if is_removing else named)}
+
+
+def find_added_videos(url: str, attributes: Mapping[str, Any], urls: Collection[str]) -> list[str]:
+    """Return the video files that have appeared in the places of a store, which has `urls`."""
+    stored = set(urls)
+    added = (
+        file
+        for place, left_out in _read_places(url, attributes).items()
+        for file in set(_list_unpacked(place, stored)) - set(left_out)
+    )
+    return sorted({file for file in added if not folders.is_mask_or_result(Path(file))})
+
+
+def _read_places(url: str, attributes: Mapping[str, Any]) -> dict[str, list[str]]:
+    try:
+        entry = attributes["packed_from"]["made"][RECORD_KEY]
+        places = TypeAdapter(dict[str, list[str]]).validate_python(entry)
+    except (KeyError, TypeError, ValidationError):
+        return {}
+    locate = Relocator(url).locate
+    for place in filter(glob.has_magic, places):  # a glob does not exist, but its folder does
+        locate(os.path.dirname(place))
+    return {locate(place): list(map(locate, files)) for place, files in places.items()}
+
+
+def _list_unpacked(place: str, urls: Collection[str]) -> list[str]:
+    """Return the video files of a place that are not among `urls`.
+
+    Of the folders below it, only those with packed videos count.
+    """
+    if not os.path.isdir(place):
+        files = glob.glob(place, recursive=True)
+    else:
+        files = []
+        below = os.path.join(place, "")
+        inner = {url.rpartition(os.sep)[0] for url in urls if url.startswith(below)}
+        for folder in {place, *inner}:
+            with suppress(OSError):
+                files += (f"{folder}{os.sep}{n}" for n in os.listdir(folder) if n[0] != ".")
+    return sorted(f for f in files if f not in urls and f.lower().endswith(_SUFFIXES))
