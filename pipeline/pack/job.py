@@ -24,7 +24,7 @@ from vsodpipe.pack.planner import workload
 from vsodpipe.pack.planner.choose import plan_packs
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.source import PackSource
-from vsodpipe.pack.sources import pixels
+from vsodpipe.pack.sources import pixels, video_changes
 from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.tasks import ShardTask
 from vsodpipe.pack.write import PackRequest, PackResult, pack_store
@@ -85,6 +85,7 @@ def _pack_stores(options: PackOptions, reporter: Reporter) -> Outcome:
             with Cluster(options.cluster, reporter.say) as cluster:
                 result = pack_store(request, cluster, reporter)
             ledger.disown(plan.url)
+            video_changes.fill_cache(result.path, len(result.layout.videos))
             pixels.warn_of_pixels(source, result, reporter)
             value, own_lines = _report_result(plan, result, reporter)
             name = use_slashes(str(plan.manifest or value["manifest"] or result.path))

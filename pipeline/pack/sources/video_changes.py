@@ -25,6 +25,9 @@ from vsodpipe.pack.sources.videos import load_scanned_videos
 from vsodpipe.pack.stored import SOURCES
 from vsodpipe.store.reader import Store
 
+MIN_CACHED_VIDEOS = 10_000
+"""Videos of a store from which the first comparison takes more than a second."""
+
 
 class ChangedVideo(NamedTuple):
     """A video whose sources have changed."""
@@ -56,7 +59,7 @@ def compare_videos(store: Store) -> VideoComparison:
         return VideoComparison([], [], [])
     place = hashlib.sha256(os.fsencode(os.path.abspath(listed))).hexdigest()[:32]
     file = fingerprints.locate_cache() / "sources" / f"{place}.json"
-    version = [os.getcwd(), *_read_stamps([str(listed)])]
+    version = [os.getcwd(), store.fingerprint, listed.stat().st_ino, *_read_stamps([str(listed)])]
     with suppress(DataError, KeyError, TypeError, ValueError):
         cached = read_json(file)
         if cached["version"] == version and all(
@@ -65,12 +68,22 @@ def compare_videos(store: Store) -> VideoComparison:
             urls = [paths[0] for paths, _ in cached["videos"].values()]
             return VideoComparison(urls, cached["mask_roots"], [])
     comparison, verified = _compare_contents(store, _read_verified(file))
-    is_enough = _is_settled(version[1:], time.time_ns()) and not comparison.converted
-    entry = {"version": version if is_enough else None, "mask_roots": comparison.mask_roots}
+    # the record of an export is found through the list of sources
+    entry = {
+        "version": None if comparison.converted else version,
+        "mask_roots": comparison.mask_roots,
+    }
     with suppress(OSError, VsodpipeError):  # it is only a cache
         file.parent.mkdir(parents=True, exist_ok=True)
         write_bytes(file, json.dumps(entry | {"videos": verified}).encode())
     return comparison
+
+
+def fill_cache(url: str, videos: int) -> None:
+    """Compare a large store that was just packed, so that the next command need not wait."""
+    if videos >= MIN_CACHED_VIDEOS and "://" not in url:
+        with suppress(DataError):  # that command reports it
+            compare_videos(Store(url))
 
 
 def _read_verified(file: Path) -> dict[str, Any]:
@@ -91,9 +104,9 @@ def _read_stamps(paths: Sequence[str]) -> list[int]:
     return stamps
 
 
-def _is_settled(stamps: Sequence[Any], now_ns: int) -> bool:
+def _is_settled(stamps: Sequence[int], now_ns: int) -> bool:
     """Return whether another change of these files would give them other stamps."""
-    return bool(max(stamps[1::2]) < now_ns - fingerprints.SETTLE_SECONDS * 1e9)
+    return max(stamps[1::2]) < now_ns - fingerprints.SETTLE_SECONDS * 1e9
 
 
 def _compare_contents(
