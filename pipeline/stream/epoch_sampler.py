@@ -72,6 +72,8 @@ class EpochSampler:
         """Whether `set_epoch` has named the epoch of the next loop."""
         self._loop: _Loop | None = None
         """The open loop that the position belongs to."""
+        self._looked_at: tuple[int, int] | None = None
+        """The restored epoch and step, if the first loop since then took only that one batch."""
 
     def __len__(self) -> int:
         """Return the number of batches per epoch, which is the same on every rank."""
@@ -132,6 +134,7 @@ class EpochSampler:
         which the state was saved keeps its position, so no batch comes twice.
         """
         check_whole("epoch", epoch, 0)
+        self._undo_look()
         if not (self._is_restored and epoch == self._epoch):
             self._epoch = int(epoch)
             self._step = 0
@@ -144,11 +147,14 @@ class EpochSampler:
         """Yield what `load` makes of the next epoch's visits, and advance the position with it.
 
         While another loop is open, the first batch is only a look, and leaves the position alone.
+        So is a single batch after `load_state_dict`: the next loop begins with that batch again.
         """
         self.ranks.check_batch(self.batch_size)
         self.ranks.warn_of_assumptions(self.batch_size)
         is_inner = self._loop is not None
+        is_first = self._is_restored and not is_inner
         loop = self._start_loop()
+        start = loop.step
         try:
             with closing(self.list_visits(loop.epoch, loop.step)) as visits:
                 for batch in load(visits):
@@ -159,6 +165,9 @@ class EpochSampler:
         finally:
             if self._loop is loop:
                 self._loop = None
+                if is_first and loop.step == start + 1:
+                    self._looked_at = (loop.epoch, start)
+        self._looked_at = None
         self._epoch = loop.epoch + 1
         self._step = 0
         self._has_started = False
@@ -169,10 +178,19 @@ class EpochSampler:
         if outer := self._loop:
             outer.inner_loops += 1
             return _Loop(outer.epoch + outer.inner_loops, 0)
+        self._undo_look()
         is_over = self._has_started or (self._step >= len(self) > 0 and not self._is_epoch_set)
         loop = _Loop(self._epoch + 1, 0) if is_over else _Loop(self._epoch, self._step)
         self._move_to(loop)
         return loop
+
+    def _undo_look(self) -> None:
+        """Go back to the restored position if only one batch was taken from there."""
+        if self._looked_at is not None:
+            self._epoch, self._step = self._looked_at
+            self._looked_at = None
+            self._has_started = False
+            self._is_restored = True
 
     def _move_to(self, loop: _Loop) -> None:
         """Make the position that of `loop`."""
@@ -218,6 +236,7 @@ class EpochSampler:
             self._step = len(self)
         self._has_started = False
         self._is_restored = True
+        self._looked_at = None
         self._loop = None
         self._is_epoch_set = False
 

@@ -3,6 +3,7 @@
 from collections import Counter
 from dataclasses import replace
 from inspect import signature
+from itertools import islice
 from unittest.mock import Mock
 
 import numpy as np
@@ -257,7 +258,7 @@ def test_a_state_loads_into_a_loader_that_is_in_use():
     batches.set_epoch(2)
     assert list_clips(batches) == epochs[2]
     batches.load_state_dict(first)
-    next(iter(batches))
+    list(islice(batches, 2))
     batches.set_epoch(0)
     assert list_clips(batches) == epochs[0]
     with pytest.raises(UsageError, match="step"):

@@ -260,3 +260,17 @@ def test_a_slow_transform_gets_one_hint(source, monkeypatch, caplog, step_second
     for _ in itertools.chain(batches, batches):
         seconds.append(step_seconds)
     assert caplog.text.count("Pass num_workers=2") == hints
+
+
+@pytest.mark.parametrize("names_epoch", [False, True])
+def test_a_look_after_resuming_skips_and_repeats_nothing(source, names_epoch):
+    first = load(train(source), 0)
+    batches = iter(first)
+    next(batches)
+    resumed = load(train(source), 0)
+    resumed.load_state_dict(first.state_dict())
+    next(iter(resumed))
+    if names_epoch:
+        resumed.set_epoch(0)
+    assert describe(list(resumed)) == describe(list(batches))
+    assert resumed.state_dict() == first.state_dict()
