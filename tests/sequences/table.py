@@ -19,7 +19,9 @@ TABLE = Table(
         *("white", "black", "0 and 1", "IDs", "palette", "colours", "alpha"),
         ("a file per object", {"form": (*IMPORTED, "video files")}),
     ),
-    depth=Choice(False, (True, {"form": ("nested", "imported frames"), "way": WITH_FLOW_FILES})),
+    depth=Choice(
+        False, (True, {"form": ("nested", "davis", "imported frames"), "way": WITH_FLOW_FILES})
+    ),
     stride=Choice(
         1,
         ("import --stride", {"form": IMPORTED}),

@@ -5,18 +5,25 @@ from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
+import pytest
 import torch
 
 from sequences import files, footage
 from sequences.journey import SHORT
+from sequences.model import Video
 from sequences.shell import succeed
-from vsodpipe.datasets import frame_names
+from vsodpipe.datasets import array_files, frame_names, objects
 from vsodpipe.datasets.lists import rows as list_rows
+from vsodpipe.datasets.masks import MaskEncoding
+from vsodpipe.errors import DataError
+from vsodpipe.flows import others
+from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.engines.raft import stream
 from vsodpipe.flows.pairs import FrameFlow
 from vsodpipe.pack.sources import listing
 from vsodpipe.pack.sources.decode import DecodedRows
 from vsodpipe.score import flow_folders
+from vsodpipe.score.frames import FrameToScore, Rules, evaluate_frame
 from vsodpipe.store.read_ahead import ReadAhead
 from vsodpipe.store.reader import Store
 
@@ -83,3 +90,79 @@ def test_cut_outs_are_read_as_masks():
     succeed("pack toy --size native")
     stored = Store("datasets/toy.zarr").read(0, frame, "gt")
     assert np.array_equal(np.squeeze(stored) > 0, mask > 0)
+
+
+def test_a_published_layout_takes_the_chosen_encoding_of_masks():
+    for frame in SHORT.frames:
+        place = "flat", "RGB", "a", frame
+        files.save_image(
+            files.locate_file("dpa/X_train", *place), footage.render_image(SHORT, frame)
+        )
+        mask = files.locate_file("dpa/X_train", "flat", "GT", "a", frame)
+        files.save_labels(mask, footage.render_labels(SHORT, frame), "white")
+    succeed("manifest dpa --layout dpa --masks-as black")
+    (written,) = Path("manifests").glob("*.json")
+    assert json.loads(written.read_text())["datasets"][0]["masks"].startswith("grey background=255")
+
+
+def test_masks_with_a_suffix_and_flow_without_a_last_frame_are_aligned():
+    for frame in SHORT.frames:
+        files.save_image(
+            Path(f"datasets/toy/a/RGB/{frame}.png"), footage.render_image(SHORT, frame)
+        )
+        mask = footage.render_mask(SHORT, frame)
+        files.save_image(Path(f"datasets/toy/a/GT/{frame}_mask.png"), mask)
+    for frame in SHORT.frames[:-1]:
+        image = flow_to_picture(footage.render_flow(SHORT, frame, frame + 1))
+        files.save_image(Path(f"datasets/toy/a/FLOW/{frame}.png"), image)
+    succeed("manifest toy")
+    succeed("manifest --check")
+
+
+def test_a_first_frame_without_flow_gets_that_of_the_second():
+    assert others.fill_end_frame("abc", {"b": 1, "c": 2})["a"] == 1
+
+
+def test_labels_that_are_saved_as_rgb_keep_their_numbers():
+    grey = np.uint8([[0, 3], [7, 7]])
+    files.save_image(Path("grey.png"), np.dstack([grey] * 3))
+    assert np.array_equal(objects.decode_labels("grey.png", Path("grey.png").read_bytes()), grey)
+
+
+def test_an_object_with_the_level_0_takes_the_number_of_the_background():
+    files.save_image(Path("mask.png"), np.uint8([[0, 1, 2]]))
+    ids = objects.read_objects("mask.png", MaskEncoding("grey", 2, None)).object_ids
+    assert ids.tolist() == [[2, 1, 0]]
+
+
+def test_one_file_of_floats_makes_a_map_of_floats():
+    np.save("0.npy", np.zeros((4, 4), np.uint8))
+    np.save("1.npy", np.full((4, 4), 0.5))
+    assert array_files.detect_role(["0.npy", "1.npy"]) == "float"
+
+
+def test_object_ids_of_another_size_are_refused():
+    files.save_image(Path("gt.png"), np.ones((8, 8), np.uint8))
+    files.save_image(Path("map.png"), np.ones((4, 4), np.uint8))
+    frame = FrameToScore("a", "gt.png", "map.png", Rules(is_by_object=True))
+    with pytest.raises(DataError, match="--resize"):
+        evaluate_frame(frame)
+
+
+def test_a_moved_video_keeps_its_masks():
+    files.add_clip("a", SHORT)
+    succeed(f"pack clips --masks {files.MASKS} --size native --out toy.zarr")
+    Path("clips").rename("moved")
+    succeed("pack moved --out toy.zarr")
+    assert np.array_equal(Store("toy.zarr").read(0, 2, "gt") > 0, footage.render_mask(SHORT, 2) > 0)
+
+
+def test_a_pretrained_network_computes_the_same_flow_in_test_and_predict():
+    files.add_video("datasets/toy_test", "a", Video(1, frames=(0, 1, 2)))
+    succeed("test motion --checkpoint motion --manifest toy_test --out maps")
+    succeed("predict datasets/toy_test/a --checkpoint motion --no-overlay --keep-flow --out new")
+    tested, predicted = (sorted(Path(name).rglob("0*.png")) for name in ("maps", "new/a_maps"))
+    assert len(tested) == 3 and [*map(Path.read_bytes, tested)] == [
+        *map(Path.read_bytes, predicted)
+    ]
+    assert list(Path("new").glob("a_FLOW*")) and not list(Path("datasets").rglob("FLOW*"))
