@@ -5,7 +5,7 @@ are known, so the flow engine and the trained network can both be evaluated, off
 """
 
 import time
-from contextlib import closing
+from contextlib import chdir, closing
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,7 +17,6 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import contact_sheet, video_writer
 from vsodpipe.io import images as io_images
 from vsodpipe.io.files import is_free, remove, write_bytes
-from vsodpipe.manifest.build import write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models.recipe import Stage
 from vsodpipe.predict import default
@@ -52,18 +51,32 @@ def run(out: Path, reporter: Reporter) -> Outcome:
     """
     started = time.monotonic()
     _prepare_folder(out)
-    root = out / "datasets"
+    reporter.say(f"working in {out}")
+    with chdir(out):  # the results record paths that start here, so the folder can be moved
+        outcome = _run_steps(reporter)
+    written = {what: out / path for what, path in outcome.value["written"].items()}
+    return Outcome(
+        outcome.value | {"written": written},
+        (f"Done in {time.monotonic() - started:.0f} s.",),
+        "follow the tutorial, docs/tutorial.md in the repository. It begins with video files.",
+        shown=(*outcome.shown, *(f"  {what}: {path}" for what, path in written.items())),
+    )
+
+
+def _run_steps(reporter: Reporter) -> Outcome:
+    """Run the demo in the working directory."""
+    root = Path("datasets")
     clips = {name: _write_clips(root / name, count) for name, count in VIDEOS.items()}
     reporter.say(f"rendered {sum(VIDEOS.values())} clips of {FRAMES} frames in {root}")
-    _write_video(out / "video.mp4", clips["DEMO_test"]["fish"])
+    _write_video(Path("video.mp4"), clips["DEMO_test"]["fish"])
 
-    networks = _choose_networks(out)
+    networks = _choose_networks()
     options = RunOptions(
         name="demo",
         networks=networks,
         engine=ENGINE,
-        out=out,
-        manifests=out / "manifests",
+        out=Path(),
+        manifests=Path("manifests"),
         data=root,
         device="cpu",
         workers=1,  # more take longer to start than to evaluate these few frames
@@ -72,9 +85,7 @@ def run(out: Path, reporter: Reporter) -> Outcome:
     comparison.raise_fault()
 
     source = read_manifest(Path(comparison.value["manifest"]))
-    # txt rows that start inside the folder, so that it can be renamed
-    write_manifest(source.manifest, options.manifests, Path(root.name))
-    _write_sheet(out / "demo.png", source, {network.name: network.maps for network in networks})
+    _write_sheet(Path("demo.png"), source, {network.name: network.maps for network in networks})
     error, motion = _measure_flow_error(
         root / "DEMO_test", clips["DEMO_test"], flows.create(ENGINE)
     )
@@ -83,22 +94,18 @@ def run(out: Path, reporter: Reporter) -> Outcome:
         "manifests": source.file,
         "store": root / "DEMO_train.zarr",
         **{f"maps of {network.name}": network.maps for network in networks if not network.run},
-        "run, weights, maps": out / "run",
+        "run, weights, maps": "run",
         "table": comparison.value["table"],
         "report": comparison.value["report"],
-        "picture": out / "demo.png",
-        "video": out / "video.mp4",
+        "picture": "demo.png",
+        "video": "video.mp4",
     }
     scores = {row["method"]: row["scores"] for row in comparison.value["rows"]}
     flow = (
         f"Flow ({ENGINE}): end-point error {error:.2f} px; the true flow is {motion:.2f} px long."
     )
-    return Outcome(
-        {"scores": scores, "end_point_error": error, "motion": motion, "written": written},
-        (f"Done in {time.monotonic() - started:.0f} s.",),
-        "vsodpipe run --help",
-        shown=(*comparison.shown, flow, *(f"  {what}: {path}" for what, path in written.items())),
-    )
+    value = {"scores": scores, "end_point_error": error, "motion": motion, "written": written}
+    return Outcome(value, shown=(*comparison.shown, flow))
 
 
 def _prepare_folder(out: Path) -> None:
@@ -110,17 +117,17 @@ def _prepare_folder(out: Path) -> None:
     write_bytes(out / MARK, b"Written by vsodpipe demo, which replaces what it wrote here.\n")
 
 
-def _choose_networks(out: Path) -> list[Network]:
+def _choose_networks() -> list[Network]:
     """Return the pretrained networks that work offline, and a small DBSNet to train."""
     names = [name for name in PRETRAINED if default.is_available_offline(name)]
     trained = Network(
         name=f"{MODEL} ({STAGE})",
         model=MODEL,
-        run=out / "run",
-        maps=out / "run" / "maps",
+        run=Path("run"),
+        maps=Path("run", "maps"),
         stages=(_choose_stage(),),
     )
-    return [*(Network(name=name, model=name, maps=out / name) for name in names), trained]
+    return [*(Network(name=name, model=name, maps=Path(name)) for name in names), trained]
 
 
 def _choose_stage() -> Stage:
