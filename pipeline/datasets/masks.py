@@ -205,14 +205,17 @@ def _rescale_levels(values: NDArray[Any], encoding: MaskEncoding) -> NDArray[np.
     high = encoding.foreground
     if (low, high, encoding.void) == (0, 255, None) and values.dtype == np.uint8:
         return values
-    table = np.arange(256 if values.dtype == np.uint8 else 2**16)
+    count = 256 if values.dtype == np.uint8 else 2**16
+    has_table = values.size > count  # unlike the few values of a histogram
+    table = np.arange(count) if has_table else values.astype(np.int64)
     if high is None:
         scaled = np.where(table == low, 0, 255)
     else:
         scaled = np.clip(np.rint((table - low) * (255 / (high - low))), 0, 255)
     if encoding.void is not None:
         scaled[table == encoding.void] = 0
-    return scaled.astype(np.uint8)[values]
+    levels: NDArray[np.uint8] = scaled.astype(np.uint8)
+    return levels[values] if has_table else levels
 
 
 def _classify_colours(values: NDArray[np.int32], encoding: MaskEncoding) -> NDArray[np.uint8]:
