@@ -119,7 +119,7 @@ def _find_inputs(
     manifests = options.manifests
     if not manifests and scored:  # those that the runs were trained with
         manifests = list(
-            dict.fromkeys(str(report_runs.read_run_record(r).get("manifest")) for r in runs)
+            dict.fromkeys(str(report_runs.find_training_manifest(run)) for run in runs)
         )
         if not manifests:
             raise UsageError("a manifest is required: --manifest manifests/davis.json")

@@ -14,7 +14,7 @@ from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.pack import plan
 from vsodpipe.pack.settings import FLOW_WORDS, format_size
 from vsodpipe.pack.sources.settings import parse_settings
-from vsodpipe.report.runs import locate_manifest, read_run_record
+from vsodpipe.report.runs import find_training_manifest, locate_manifest, read_run_record
 from vsodpipe.resolve import stores
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import escape_unprintable
@@ -41,7 +41,7 @@ def list_commands(
     checkpoint_runs = filter(None, map(_find_run_of_checkpoint, checkpoints))
     runs = list(dict.fromkeys([*runs, *checkpoint_runs]))
     complete = {str(locate_manifest(source)): source for source in sources}
-    for name in map(str, (*map(_find_training_manifest, runs), *map(_find_test_manifest, folders))):
+    for name in map(str, (*map(find_training_manifest, runs), *map(_find_test_manifest, folders))):
         if name not in complete:
             with suppress(VsodpipeError):  # it may be gone
                 complete[name] = open_source(name)
@@ -91,12 +91,6 @@ def _find_run_of_checkpoint(weights: Path | str | None) -> Path | None:
 def _find_test_manifest(folder: Folder) -> Path | str:
     """Return the manifest that the maps were made with, else the one they are evaluated with."""
     return _read_recorded_path(folder, "manifest") or locate_manifest(folder.source)
-
-
-def _find_training_manifest(run: Path) -> Path | str:
-    """Return the manifest of a run, relative to the working directory."""
-    name = str(read_run_record(run).get("manifest"))
-    return name if "://" in name else shorten_path(saved.resolve_path(name, run / "run.json"))
 
 
 def _build_data_commands(source: Source) -> Iterator[Row]:
@@ -167,7 +161,7 @@ def _build_train_command(run: Path) -> Row:
         "train",
         _read_network_argument(run),
         "--manifest",
-        _find_training_manifest(run),
+        find_training_manifest(run),
     ]
     train += ["--recipe", run / "recipe.toml", "--run", _name_rerun_folder(run)]
     for weights in init if isinstance(init, list) else [init]:

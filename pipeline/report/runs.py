@@ -180,3 +180,9 @@ def locate_manifest(source: Source) -> Path | str:
 def _format_value(value: Any) -> str:
     """Return a value of a record as text."""
     return escape_unprintable(value if isinstance(value, str) else json.dumps(value))
+
+
+def find_training_manifest(run: Path) -> Path | str:
+    """Return the manifest of a run, relative to the working directory."""
+    name = str(read_run_record(run).get("manifest"))
+    return name if "://" in name else shorten_path(saved.resolve_path(name, run / "run.json"))
