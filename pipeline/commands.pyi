@@ -96,11 +96,12 @@ def flow(
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
-            average, such as 0.1; updates is then the maximum.
+            average, such as 0.1, but not before the third; updates is then the maximum.
         preset: DIS preset (default: medium).
         precision: Precision of the convolutions of RAFT (default: fp32).
         batch: RAFT batch size in frame pairs (default: by device).
-        compile: Use torch.compile for RAFT: slow start, then faster.
+        compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
+            size, so it pays for long jobs only.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side, in pixels.
         direction: forward: frame t to t+gap; backward: t to t-gap.
@@ -194,14 +195,17 @@ def train(
     cluster: str | Path | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
-    """Train a network with its built-in recipe or your own. Multi-GPU (DDP) with torchrun.
+    """Train a network with its built-in recipe or your own. Multi-GPU (DDP) with torchrun. On a
+    CPU, it trains a small variant of a built-in network. There, --set, --recipe, --init and
+    --backbone-weights select the full network, which takes weeks, unless you add --stage cpu.
 
     Args:
         model: Network, such as dbsnet, your own FILE.py, or a2s-v2 for both its stages.
         manifest: Manifest (.json, .txt, .csv), dataset, folder or store; a name, path or URL.
         stage: Stage to run; or a list (default: the full recipe; without a GPU: cpu).
         recipe: Recipe file, as printed by `vsodpipe recipe`.
-        set: Override a recipe key, such as optim.lr=1e-4; or a list.
+        set: Change a key of the recipe; or a list. Common ones: epochs=20, batch=4,
+            'data.size=[256,448]', optim.lr=1e-4. `vsodpipe recipe` prints all.
         backbone_weights: Pretrained weights of the backbone: imagenet, a file, or none (random).
         task: For a2s-v2: c (RGB), d (RGB-D), o (video), t (RGB-T), or several jointly: cdot.
         init: Run, checkpoint or state dict to start from; repeat it to join several.
@@ -410,16 +414,18 @@ def pack(
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
-            average, such as 0.1; updates is then the maximum.
+            average, such as 0.1, but not before the third; updates is then the maximum.
         preset: DIS preset (default: medium).
         precision: Precision of the convolutions of RAFT (default: fp32).
         batch: RAFT batch size in frame pairs (default: by device).
-        compile: Use torch.compile for RAFT: slow start, then faster.
+        compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
+            size, so it pays for long jobs only.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side, in pixels.
         direction: both: also store backward flow, as vectors (default: forward).
         occlusion: Also store occlusion masks (forward-backward consistency).
-        masks: Folder, archive or URL with a folder of masks for each video.
+        masks: Folder, archive or URL with a folder of masks for each video, or the export of a
+            labelling tool.
         masks_as: What counts as foreground in the masks (default: detected).
         map: Add maps of your own as the key NAME; or a list. NAME:ROLE sets the role: image, mask,
             labels, scalar or float (default: detected).
@@ -519,11 +525,12 @@ def predict(
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
-            average, such as 0.1; updates is then the maximum.
+            average, such as 0.1, but not before the third; updates is then the maximum.
         preset: DIS preset (default: medium).
         precision: Precision of the convolutions of RAFT (default: fp32).
         flow_batch: RAFT batch size in frame pairs (default: by device).
-        compile: Use torch.compile for RAFT: slow start, then faster.
+        compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
+            size, so it pays for long jobs only.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side, in pixels.
         colour: Flow image normalisation: frame, video or radius:N (default: as in training).
@@ -584,11 +591,12 @@ def run(
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
-            average, such as 0.1; updates is then the maximum.
+            average, such as 0.1, but not before the third; updates is then the maximum.
         preset: DIS preset (default: medium).
         precision: Precision of the convolutions of RAFT (default: fp32).
         flow_batch: RAFT batch size in frame pairs (default: by device).
-        compile: Use torch.compile for RAFT: slow start, then faster.
+        compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
+            size, so it pays for long jobs only.
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side, in pixels.
         out: Folder for runs, table and report (default: runs/NAME).

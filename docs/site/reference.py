@@ -49,11 +49,11 @@ def format_environment() -> str:
 def _format_command(name: str, command: Any) -> list[str]:
     usage = f"vsodpipe {name} [OPTIONS] {command.format_arguments()}".rstrip()
     lines = [f"### {name}", "", f"    {usage}", "", _escape(inspect.cleandoc(command.help)), ""]
+    if command.epilog:
+        lines += [f"    {command.epilog}", ""]
     context = command.context_class(command, help_option_names=[])
     for title, rows in help_page.describe_parameters(command, context).items():
         lines += _format_table(title, rows)
-    if command.epilog:
-        lines += [f"    {command.epilog}", ""]
     return lines
 
 

@@ -52,7 +52,7 @@ def _list_flags(batch_flag: str) -> list[inspect.Parameter]:
             "tolerance",
             float | None,
             "Stop RAFT for a pair once an iteration moves its flow by less than this on average, "
-            "such as 0.1; --updates is then the maximum.",
+            "such as 0.1, but not before the third; --updates is then the maximum.",
             metavar="PX",
         ),
         _declare_flag("preset", choices.Preset | None, "DIS preset (default: medium)."),
@@ -68,7 +68,12 @@ def _list_flags(batch_flag: str) -> list[inspect.Parameter]:
             flag=batch_flag,
             min=1,
         ),
-        _declare_flag("compile", bool, "Use torch.compile for RAFT: slow start, then faster."),
+        _declare_flag(
+            "compile",
+            bool,
+            "Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame "
+            "size, so it pays for long jobs only.",
+        ),
         _declare_flag(
             "memory",
             float | None,

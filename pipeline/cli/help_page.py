@@ -23,6 +23,22 @@ from vsodpipe.cli.choices import hide_old_words
 PLACEHOLDERS = {Path: "PATH", int: "N", float: "NUMBER"}
 """Type of a value -> its placeholder. Strings and fixed choices are a NAME."""
 
+MAIN_OPTIONS = {
+    "import": ("--own", "--masks", "--class", "--stride", "--remove"),
+    "flow": ("--engine", "--weights", "--max-side", "--format", "--out", "--force"),
+    "manifest": ("--name", "--hold-out", "--video", "--where", "--check"),
+    "train": ("--manifest", "--run", "--stage", "--set", "--init", "--device"),
+    "test": ("--checkpoint", "--manifest", "--dataset", "--out", "--device"),
+    "eval": ("--manifest", "--protocol", "--format", "--metric", "--compare"),
+    "report": ("--manifest", "--out", "--protocol", "--quoted"),
+    "pack": ("--out", "--masks", "--engine", "--size", "--compression", "--remove"),
+    "predict": ("--checkpoint", "--out", "--write", "--network", "--device"),
+    "run": ("--network", "--with", "--engine", "--set", "--out", "--dry-run"),
+    "pseudo-labels": ("--checkpoint", "--manifest", "--out", "--task"),
+    "stats": ("--sort", "--preview", "--csv"),
+}
+"""For each command with many options, those that most people need. Its page begins with them."""
+
 Row = tuple[str, str]
 """What a user types, and its description."""
 
@@ -55,6 +71,8 @@ def print_page(command: Any, ctx: Any, usage: str, sections: Mapping[str, Sequen
     usage = f"Usage: {ctx.command_path} [OPTIONS] {usage}".rstrip()
     console.print(Padding(Text(usage, style="bold"), (1, 1, 0, 1), expand=False))
     console.print(Padding(inspect.cleandoc(command.help or ""), 1, expand=False))
+    if command.epilog:  # not wrapped, so that it can be copied
+        console.print(f" {command.epilog}\n", soft_wrap=True)
     for title, rows in sections.items():
         table = Table.grid(padding=(0, 2))
         table.add_column(style="bold cyan", width=width, overflow="fold")
@@ -62,15 +80,15 @@ def print_page(command: Any, ctx: Any, usage: str, sections: Mapping[str, Sequen
         for row in rows:
             table.add_row(*row)
         console.print(Panel(table, title=title, title_align="left", border_style="dim"))
-    if command.epilog:  # not wrapped, so that it can be copied
-        console.print(f"\n {command.epilog}", soft_wrap=True)
 
 
 def describe_parameters(command: Any, ctx: Any) -> dict[str, list[Row]]:
     """Return the rows of the arguments and options by the titles of their sections."""
     annotations = read_types(command)
-    sections: dict[str, list[Row]] = {"Arguments": [], "Options": []}
-    for parameter in command.get_params(ctx):
+    main = MAIN_OPTIONS.get(command.name, ())
+    sections: dict[str, list[Row]] = {"Arguments": [], "Main options": []}
+    ranks = {flag: rank for rank, flag in enumerate(main)}
+    for parameter in sorted(command.get_params(ctx), key=lambda p: ranks.get(p.opts[0], len(main))):
         if parameter.hidden:
             continue
         annotation = annotations.get(parameter.name)  # --help has none
@@ -78,10 +96,12 @@ def describe_parameters(command: Any, ctx: Any) -> dict[str, list[Row]]:
             title = "Arguments"
             term = _format_argument(parameter)
         else:
-            title = parameter.rich_help_panel or "Options"
+            title = parameter.rich_help_panel or ("Other options" if main else "Options")
+            title = "Main options" if parameter.opts[0] in main else title
             term = _format_option(parameter, annotation)
         sections.setdefault(title, []).append((term, _describe_parameter(parameter, annotation)))
-    return {title: rows for title, rows in sections.items() if rows}
+    titles = sorted(sections, key=lambda title: title == "Other options")
+    return {title: sections[title] for title in titles if sections[title]}
 
 
 def read_types(command: Any) -> dict[str, Any]:

@@ -133,7 +133,8 @@ MasksOption = Annotated[
     str | None,
     Option(
         metavar="PATH",
-        help="Folder, archive or URL with a folder of masks for each video.",
+        help="Folder, archive or URL with a folder of masks for each video, or the export of a "
+        "labelling tool.",
         rich_help_panel=VIDEO_SECTION,
     ),
 ]

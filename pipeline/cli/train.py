@@ -16,7 +16,8 @@ SetOption = Annotated[
     Option(
         "--set",
         metavar="KEY=VALUE",
-        help="Override a recipe key, such as optim.lr=1e-4; repeatable.",
+        help="Change a key of the recipe; repeatable. Common ones: epochs=20, batch=4, "
+        "'data.size=[256,448]', optim.lr=1e-4. `vsodpipe recipe` prints all.",
     ),
 ]
 
@@ -124,7 +125,11 @@ def train(
         ),
     ] = None,
 ) -> None:
-    """Train a network with its built-in recipe or your own. Multi-GPU (DDP) with torchrun."""
+    """Train a network with its built-in recipe or your own. Multi-GPU (DDP) with torchrun.
+
+    On a CPU, it trains a small variant of a built-in network. There, --set, --recipe, --init and
+    --backbone-weights select the full network, which takes weeks, unless you add --stage cpu.
+    """
 
 
 @app.command(

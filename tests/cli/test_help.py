@@ -10,6 +10,7 @@ import typer
 
 from vsodpipe.__main__ import app
 from vsodpipe.cli.app import GROUPS
+from vsodpipe.cli.help_page import MAIN_OPTIONS
 
 Run = Callable[..., tuple[int, str, str]]
 COMMANDS = typer.main.get_command(app).commands  # type: ignore[attr-defined]
@@ -30,7 +31,7 @@ def parse_rows(page: str) -> dict[str, str]:
 @pytest.mark.parametrize("name", sorted(COMMANDS))
 def test_every_parameter_is_listed_without_python_types(vsodpipe: Run, name: str) -> None:
     code, page, _ = vsodpipe(name, "--help")
-    assert code == 0 and not re.search(r"[<>{}]|list\[", page.partition("Example:")[0])
+    assert code == 0 and not re.search(r"[<>{}]|list\[", re.sub(r"Example:.*", "", page))
     terms = list(parse_rows(page))
     assert len(terms) == len(COMMANDS[name].params) + 1  # and --help
     for parameter in COMMANDS[name].params:
@@ -95,3 +96,11 @@ def test_placeholders_and_choices_follow_from_the_types(vsodpipe: Run) -> None:
     rows = parse_rows(vsodpipe("eval", "--help")[1])
     assert {"--truth PATH", "--workers N"} < set(rows)
     assert "Choices: davis16, davsod" in rows["--protocol NAME"]
+
+
+@pytest.mark.parametrize("name", [name for name in COMMANDS if len(COMMANDS[name].params) > 10])
+def test_a_long_page_begins_with_its_example_and_its_main_options(vsodpipe: Run, name: str) -> None:
+    page = vsodpipe(name, "--help")[1]
+    options = [re.split(",? ", term)[0] for term in parse_rows(page) if term.startswith("-")]
+    assert options[: len(MAIN_OPTIONS[name])] == list(MAIN_OPTIONS[name])
+    assert page.index("Example:") < page.index("Main options") < page.index("Other options")
