@@ -24,42 +24,20 @@ from typing import Any
 from vsodpipe.errors import unknown
 from vsodpipe.flows import engines
 from vsodpipe.flows.function import create_from_function, load_factory
-from vsodpipe.flows.interface import (
-    DIRECTIONS,
-    Engine,
-    Flow,
-    Frame,
-    Image,
-    IterationTally,
-    MemoryPlan,
-    check_clip,
-    checked,
-    cropped,
-    padded,
-    pairwise,
-    silent,
-)
+from vsodpipe.flows.interface import DIRECTIONS as DIRECTIONS
+from vsodpipe.flows.interface import Engine as Engine
+from vsodpipe.flows.interface import Flow as Flow
+from vsodpipe.flows.interface import Frame as Frame
+from vsodpipe.flows.interface import Image as Image
+from vsodpipe.flows.interface import IterationTally as IterationTally
+from vsodpipe.flows.interface import MemoryPlan, pairwise, silent
+from vsodpipe.flows.interface import check_clip as check_clip
+from vsodpipe.flows.interface import checked as checked
+from vsodpipe.flows.interface import cropped as cropped
+from vsodpipe.flows.interface import padded as padded
 from vsodpipe.runtime import own_code, plugins
 
-__all__ = [
-    "DIRECTIONS",
-    "GROUP",
-    "Engine",
-    "Flow",
-    "Frame",
-    "Image",
-    "IterationTally",
-    "MemoryPlan",
-    "check_clip",
-    "checked",
-    "create",
-    "cropped",
-    "names",
-    "options",
-    "padded",
-    "pairwise",
-    "silent",
-]
+__all__ = ["MemoryPlan", "create", "pairwise", "silent"]
 
 GROUP = "vsodpipe.engines"
 """Entry point group for engines of other packages."""
@@ -87,7 +65,17 @@ def create(
             upscaled to the original size.
         **chosen: Options of the engine; `options(name)` lists them.
 
-    Raises UsageError for unknown engines and options.
+    Returns:
+        The engine.
+
+    Raises:
+        UsageError: If the engine or an option is unknown.
+
+    Examples:
+        >>> import vsodpipe as vp
+        >>> from vsodpipe import flows
+        >>> engine = flows.create("dis", preset="fast", max_side=960)
+        >>> first = next(engine.clip(vp.read_frames("video.mp4")))  # float32 (H, W, 2)
     """
     title = name if isinstance(name, str) else "function"
     allowed = options(name)

@@ -42,7 +42,7 @@ CPU_ENGINE_COST = 0.1
 EXPECTED_SETTINGS = 6
 """Settings among which the budget is divided, with that of the job."""
 OVERSAMPLING = 2.5
-"""Longer side of the computed flow, over that of a store; measured in docs/results.md."""
+"""Longer side of the computed flow, over that of a store; measured in docs/benchmarks.md."""
 MIN_PROPOSED_SIDE = 960
 """Below this `--max-side`, the measured error grows."""
 MIN_SAVING = 0.4

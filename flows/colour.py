@@ -19,6 +19,8 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import Flow, Image
 
+__all__ = ["flow_to_picture", "turned"]
+
 _SEGMENTS = (
     (15, 1, True),  # red to yellow
     (6, 0, False),  # to green
@@ -89,6 +91,15 @@ def flow_to_picture(flow: Flow, radius: float | None = None, longest: float | No
         flow: (H, W, 2) in pixels.
         radius: Magnitude in pixels at which colours saturate; by default the largest of `flow`.
         longest: The result of `longest_motion`, if you already have it.
+
+    Returns:
+        The flow image in the Middlebury colour wheel, where white means no motion.
+
+    Examples:
+        >>> import numpy as np
+        >>> from vsodpipe.flows.colour import flow_to_picture
+        >>> flow_to_picture(np.zeros((1, 1, 2), np.float32)).tolist()
+        [[[255, 255, 255]]]
     """
     return render_components(_split_components(flow), radius, longest)
 
@@ -147,6 +158,15 @@ def turned(picture: Image, *, mirrored: bool, angle: float = 0.0) -> Image:
         picture: The flow image, uint8 RGB (H, W, 3).
         mirrored: Whether to swap left and right first.
         angle: Counter-clockwise rotation in degrees.
+
+    Returns:
+        The recoloured flow image.
+
+    Examples:
+        >>> import numpy as np
+        >>> from vsodpipe.flows.colour import flow_to_picture, turned
+        >>> image = flow_to_picture(np.ones((8, 8, 2), np.float32))
+        >>> flipped = turned(image[:, ::-1], mirrored=True)
     """
     hue, saturation, value = cv2.split(cv2.cvtColor(picture.astype(np.float32), cv2.COLOR_RGB2HSV))
     table = _make_hue_table(mirrored, angle)

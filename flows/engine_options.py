@@ -1,6 +1,13 @@
 """The options of a flow engine, which `flow`, `pack`, `predict` and `run` share.
 
-docs/architecture.md lists the steps for a new option.
+A new option takes five steps, and tests fail if one of the last four is missing:
+
+1. Add the argument to the engine. If it changes the flow, put it into the engine's `fingerprint`,
+   but only when it is given: otherwise all stored flow would count as made with other settings.
+2. Add a field here.
+3. Add its flag to `cli/engine.py`.
+4. If it changes the flow, add it with its default to `ENGINE_OPTIONS` in `datasets/flow_hints.py`.
+5. Run `python -m vsodpipe.cli.stub`.
 """
 
 from dataclasses import dataclass, fields

@@ -21,14 +21,22 @@ DIRECTIONS = ("forward", "backward", "both")
 
 @dataclass(frozen=True)
 class MemoryPlan:
-    """Batch size and memory use of an engine for one frame size."""
+    """Batch size and memory use of an engine for one frame size.
+
+    Args:
+        batch: The pairs that are computed at once.
+        volume: How the correlation volume is stored: `full`, `half`, `on demand`, or `none`.
+        bytes: The approximate peak working memory, without the weights of a network.
+
+    Examples:
+        >>> from vsodpipe import flows
+        >>> flows.create("dis").plan(480, 854).volume
+        'none'
+    """
 
     batch: int
-    """Pairs computed at once."""
     volume: str
-    """How the correlation volume is stored: `full`, `half`, `on demand`, or `none` without one."""
     bytes: int
-    """Approximate peak working memory, without the network's weights."""
 
 
 class IterationTally:
@@ -55,7 +63,15 @@ class IterationTally:
 
 
 def silent(message: str) -> None:
-    """The default of `Engine.say`: print nothing."""
+    """The default of `Engine.say`: print nothing.
+
+    Args:
+        message: What an engine says about its memory.
+
+    Examples:
+        >>> from vsodpipe import flows
+        >>> flows.silent("batches of 4 pairs")
+    """
 
 
 @runtime_checkable
@@ -120,6 +136,22 @@ def pairwise(
         least: Minimum side in pixels. Smaller frames are padded by border replication, and their
             flow is cropped back.
         multiple: Frames are also padded until each side is divisible by this.
+
+    Yields:
+        The flow of each pair; with the direction `both`, a tuple of two.
+
+    Raises:
+        UsageError: If the direction or the gap is invalid.
+        DataError: If the frames differ in size.
+
+    Examples:
+        >>> import numpy as np
+        >>> from vsodpipe import flows
+        >>> def estimate(first, second):
+        ...     return np.zeros((*first.shape[:2], 2), np.float32)
+        >>> frames = np.zeros((3, 16, 16, 3), np.uint8)
+        >>> len(list(flows.pairwise(estimate, frames, "forward", 1, least=1)))
+        2
     """
     # not a generator, so that wrong arguments fail at the call
     check_clip(direction, gap)

@@ -20,18 +20,25 @@ def optical_flow(
 
     N frames give N - gap flows, computed lazily.
 
-        for flow in optical_flow("surf.mp4", engine="dis"):
-            u, v = flow[..., 0], flow[..., 1]
-
     Args:
         video: A video file, a folder of frames, or frames in memory, as `read_frames` takes them.
         engine: raft_large, raft_small, dis, FILE.py, or a function of two frames, uint8 (H, W, 3)
             each, that returns (H, W, 2).
         direction: forward (from frame t to t + gap), backward, or both, which yields pairs.
         gap: Distance between the two frames of a pair.
-        options: Options of the engine, such as `device`, `weights` or `max_side`.
+        **options: Options of the engine, such as `device`, `weights` or `max_side`.
 
-    Raises UsageError for unknown names and options, and DataError for corrupt frames.
+    Yields:
+        The flow of each pair; with direction="both", a tuple of the forward and the backward flow.
+
+    Raises:
+        UsageError: If a name or an option is unknown.
+        DataError: If a frame is corrupt.
+
+    Examples:
+        >>> import vsodpipe as vp
+        >>> for flow in vp.optical_flow("video.mp4", engine="dis"):
+        ...     u, v = flow[..., 0], flow[..., 1]
     """
     if not hasattr(engine, "clip"):
         engine = flows.create(engine, **options)

@@ -64,6 +64,8 @@ from vsodpipe.models import networks
 from vsodpipe.models.recipe import Stage, from_dict
 from vsodpipe.runtime import own_code, plugins
 
+__all__ = ["create", "create_model", "names"]
+
 if TYPE_CHECKING:  # listing names must be fast, for shell completion
     from torch import Tensor, nn
 
@@ -160,7 +162,16 @@ class Tracker(Protocol):
 
 
 def names() -> tuple[str, ...]:
-    """Return the sorted names of all networks, without importing them."""
+    """Return the sorted names of all networks, without importing them.
+
+    Returns:
+        The names that `create` and `vsodpipe train` take.
+
+    Examples:
+        >>> from vsodpipe import models
+        >>> "dbsnet" in models.names()
+        True
+    """
     return tuple(sorted({*_list_built_in(), *_find_plugins(), *_registered}))
 
 
@@ -267,9 +278,24 @@ def _load_plugin(point: EntryPoint) -> Model:
 
 
 def create(name: str, **options: Any) -> nn.Module:
-    """Return network `name` built with `options`. Raises UsageError for invalid ones.
+    """Return network `name` built with `options`.
 
-    Example: `create("dbsnet", num_frames=6, backbone_weights="imagenet")`.
+    Args:
+        name: One of `names()`.
+        **options: The options of the network, which its recipe lists under `network`.
+
+    Returns:
+        The network. Its `forward` returns a dict of logits, of which `saliency` is the result.
+
+    Raises:
+        UsageError: If the name or an option is invalid.
+
+    Examples:
+        >>> import torch
+        >>> from vsodpipe import models
+        >>> network = models.create("dbsnet", backbone_weights=None)
+        >>> clip = torch.rand(1, 2, 3, 64, 96)  # (B, T, 3, H, W) in 0..1
+        >>> logits = network(img=clip, flow=clip)["saliency"]
     """
     model = load(name)
     return model.build(from_dict(model.Options, options))
@@ -278,12 +304,22 @@ def create(name: str, **options: Any) -> nn.Module:
 def create_model(name: str, checkpoint_path: str | Path | None = None, **options: Any) -> nn.Module:
     """Return a network, optionally with the weights of a run, checkpoint or published file.
 
-    `name` is a network such as `dbsnet`, or your own `my_network.py` or `my_network.py:CLASS`.
-    `checkpoint_path` has the weights. `options` are constructor options; they can be combined with
-    a plain state dict of your own network, but not with other weights, which come with their own.
-    Raises UsageError for an unknown name or option, and WeightsError for wrong weights.
+    Args:
+        name: A network such as `dbsnet`, or your own `my_network.py` or `my_network.py:CLASS`.
+        checkpoint_path: A run folder, a checkpoint, or a file of published weights.
+        **options: Options of the constructor. They go with a plain state dict of your own network,
+            but not with other weights, which come with their own options.
 
-    Example: `create_model("dbsnet", "runs/first")`.
+    Returns:
+        The network.
+
+    Raises:
+        UsageError: If the name or an option is unknown.
+        WeightsError: If the weights do not fit the network.
+
+    Examples:
+        >>> import vsodpipe as vp
+        >>> network = vp.create_model("dbsnet", "run")
     """
     from vsodpipe.models import checkpoint, own_file
 

@@ -19,6 +19,8 @@ from vsodpipe.io.files import read_json, replace_atomically
 from vsodpipe.io.torch_file import plain_state, strip_wrapper_prefixes
 from vsodpipe.models import recipe
 
+__all__ = ["load_published", "save_published"]
+
 log = logging.getLogger(__name__)
 
 FORMAT = "vsodpipe-checkpoint"
@@ -344,9 +346,24 @@ def load_published(
 ) -> tuple[nn.Module, LoadReport]:
     """Return network `model` with published weights, ready for inference, and a report.
 
-    `source` is the authors' file or its state dict; prefixes such as `module.` and nested
-    dictionaries are handled. `options` are those of the network. Raises WeightsError if any tensor
-    is missing, unexpected or has another shape.
+    Args:
+        model: The name of a published network.
+        source: The authors' file or its state dict. It may be nested, and have prefixes such as
+            `module.`.
+        **options: Options of the network.
+
+    Returns:
+        The network, and a report of what was loaded.
+
+    Raises:
+        WeightsError: If any tensor is missing, unexpected or has another shape.
+
+    Examples:
+        >>> from vsodpipe import models
+        >>> from vsodpipe.models import checkpoint
+        >>> network = models.create("cornet", backbone_weights=None)
+        >>> checkpoint.save_published(network, "cornet.pth")
+        >>> network, report = checkpoint.load_published("cornet", "cornet.pth")
     """
     if isinstance(source, Mapping):
         content = source
@@ -368,7 +385,18 @@ def load_published(
 def save_published(network: nn.Module, path: Path) -> None:
     """Write `network` to `path` with the weight keys of the authors' file, by atomic rename.
 
-    Raises WeightsError if no weights of the network were published.
+    Args:
+        network: One of the published networks.
+        path: The file to write.
+
+    Raises:
+        WeightsError: If no weights of the network were published.
+
+    Examples:
+        >>> from vsodpipe import models
+        >>> from vsodpipe.models import checkpoint
+        >>> network = models.create("cornet", backbone_weights=None)
+        >>> checkpoint.save_published(network, "cornet.pth")
     """
     model = type(network).__module__.rpartition(".")[2]
     state = network.state_dict()

@@ -33,21 +33,21 @@ if TYPE_CHECKING:  # for editors and type checkers; keep it in step with _MODULE
 os.environ.setdefault("PYTORCH_ENABLE_MPS_FALLBACK", "1")
 
 _MODULES = {
-    "Flow": "vsodpipe.stream.transforms.tensor_types",
-    "Predictor": "vsodpipe.predict.predictor",
-    "Scores": "vsodpipe.score.memory",
     "VideoDataset": "vsodpipe.stream.dataset",
     "VideoLoader": "vsodpipe.stream.video_loader",
-    "VsodpipeError": "vsodpipe.errors",
-    "create_model": "vsodpipe.models",
-    "detections": "vsodpipe.predict.outputs.regions",
-    "draw": "vsodpipe.predict.outputs.draw",
+    "Flow": "vsodpipe.stream.transforms.tensor_types",
+    "warp": "vsodpipe.stream.warping",
     "fit": "vsodpipe.train.own",
+    "create_model": "vsodpipe.models",
+    "Predictor": "vsodpipe.predict.predictor",
+    "Scores": "vsodpipe.score.memory",
     "optical_flow": "vsodpipe.flows.optical_flow",
     "read_frames": "vsodpipe.datasets.video_frames",
-    "warp": "vsodpipe.stream.warping",
+    "draw": "vsodpipe.predict.outputs.draw",
+    "detections": "vsodpipe.predict.outputs.regions",
+    "VsodpipeError": "vsodpipe.errors",
 }
-"""Public name -> the module that defines it."""
+"""Public name -> the module that defines it, in the order of the reference."""
 
 __all__ = ["__version__", "commands", *_MODULES]
 

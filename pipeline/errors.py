@@ -40,7 +40,22 @@ KEEP_DATA_ROOT_LOCAL = "Name a local data root, and give the URL of a store in p
 
 
 class VsodpipeError(Exception):
-    """Base class of all errors that this package raises on purpose."""
+    """Base class of all errors that this package raises on purpose.
+
+    The message is one line with the cause and a remedy. The subclasses in `vsodpipe.errors` tell
+    the causes apart: `UsageError`, `DataError`, `WeightsError` and `RemoteError`.
+
+    Args:
+        *args: The message.
+
+    Examples:
+        >>> import vsodpipe as vp
+        >>> try:
+        ...     vp.VideoDataset("no_such_dataset")
+        ... except vp.VsodpipeError as error:
+        ...     print(error.exit_code)
+        2
+    """
 
     exit_code = 1
 

@@ -1,7 +1,9 @@
 """The menu of the site, and pages made from declarations, docstrings and from files elsewhere."""
 
+import json
 import posixpath
 import re
+import runpy
 import tempfile
 from pathlib import Path
 from typing import Any
@@ -15,18 +17,13 @@ ROOT = DOCS.parent
 PACKAGE = tempfile.TemporaryDirectory()
 """Holds the import package as it will be installed: docstrings are read from files."""
 MENU = {
-    "Begin": ("tutorial", "own_script", "concepts"),
-    "Data": ("datasets", "your_data", "flow", "manifests", "stores", "statistics"),
-    "Networks": (
-        *("training", "models", "cpu_stages", "own_network", "run"),
-        *("inference", "evaluation"),
-    ),
-    "Program and operate": ("python", "examples", "service", "clusters", "reliability"),
+    "Begin": ("installation", "tutorial"),
+    "Data": ("datasets", "objects", "changing", "flow", "manifests", "stores"),
+    "Train and evaluate": ("python", "training", "models", "evaluation", "clusters", "examples"),
     "Reference": (
-        *("commands", "environment", "api/names", "api/modules"),
-        *("results", "limits", "published_code", "licences", "changelog"),
+        *("commands", "environment", "api/names", "formats"),
+        *("benchmarks", "limits", "changelog"),
     ),
-    "Developers": ("architecture",),
 }
 """All pages in the order in which a newcomer needs them."""
 ELSEWHERE = {
@@ -38,50 +35,48 @@ ELSEWHERE = {
     "datasets/cards/README.md": "developers/add_dataset.md",
     "flows/engines/README.md": "developers/add_engine.md",
     "models/networks/README.md": "developers/add_network.md",
+    "models/networks/weights.md": "developers/weights.md",
 }
 """Markdown outside this folder -> its page."""
 MOVED = {
     "a2s": "models",
+    "api/modules": "api/names",
+    "architecture": "developers/contributing",
+    "concepts": "datasets",
+    "cpu_stages": "models",
     "data": "manifests",
-    "dbsnet_cpu": "cpu_stages",
-    "get_started": "concepts",
-    "http": "service",
-    "layouts": "published_code",
-    "offline": "clusters",
-    "performance": "results",
-    "predict": "inference",
+    "dbsnet_cpu": "models",
+    "get_started": "tutorial",
+    "http": "clusters",
+    "inference": "evaluation",
+    "layouts": "datasets",
+    "licences": "limits",
+    "offline": "installation",
+    "own_network": "training",
+    "own_script": "python",
+    "performance": "benchmarks",
+    "predict": "evaluation",
     "protocols": "evaluation",
+    "published_code": "models",
     "recipes": "training",
-    "testing": "inference",
+    "reliability": "changing",
+    "results": "benchmarks",
+    "run": "training",
+    "service": "clusters",
+    "statistics": "manifests",
+    "testing": "evaluation",
     "videos": "stores",
+    "your_data": "datasets",
 }
 """Former page -> the page that its address leads to."""
-NAMES = {
-    "pipeline/stream/dataset.py": "stream.dataset.VideoDataset",
-    "pipeline/stream/video_loader.py": "stream.video_loader.VideoLoader",
-    "pipeline/stream/transforms/tensor_types.py": "stream.transforms.tensor_types.Flow",
-    "pipeline/datasets/video_frames.py": "datasets.video_frames.read_frames",
-    "flows/optical_flow.py": "flows.optical_flow.optical_flow",
-    "pipeline/stream/warping.py": "stream.warping.warp",
-    "pipeline/predict/predictor.py": "predict.predictor.Predictor",
-    "pipeline/predict/outputs/regions.py": "predict.outputs.regions.detections",
-    "models/__init__.py": "models.create_model",
-    "pipeline/train/own.py": "train.own.fit",
-    "pipeline/score/memory.py": "score.memory.Scores",
-    "pipeline/predict/outputs/draw.py": "predict.outputs.draw.draw",
-    "pipeline/errors.py": "errors.VsodpipeError",
-}
-"""File -> the name in it that `import vsodpipe` offers."""
-MODULES = (
-    *("manifest.schema", "manifest.build", "stream.loader", "store.reader", "datasets.catalogue"),
-    *("store.schema", "datasets.importing.mask_rules", "io.images", "io.video"),
-    *("io.contact_sheet", "synthetic", "errors"),
-    *("flows", "flows.colour", "flows.files", "models", "models.recipe", "models.checkpoint"),
-    *("predict.crf", "score.evaluate", "score.protocols", "score.metrics.frame"),
-    *("score.metrics.grey_levels", "score.metrics.boundary", "score.metrics.weighted_f"),
-    "score.metrics.flow_error",
-)
-"""Modules behind these names, for programs that need more."""
+PUBLIC = runpy.run_path(str(Path(__file__).with_name("public.py")))
+NAMES = dict(PUBLIC["list_public_names"]())
+"""The classes and functions of the reference, by the names under which users import them."""
+REFERENCE = """# Python
+
+The examples run in the folder that `vsodpipe demo` writes. Besides these names,
+[`vsodpipe.commands`](../python.md#commands-in-python) has every command as a function.
+"""
 
 
 @event_priority(100)  # before mkdocstrings
@@ -93,7 +88,7 @@ def on_config(config: Any) -> Any:
             (package / source.name).symlink_to(source)
     config.plugins["mkdocstrings"].config.handlers["python"]["paths"] = [PACKAGE.name]
     added = [page.removesuffix(".md") for page in ELSEWHERE.values() if "developers/" in page]
-    menu = {**MENU, "Developers": (*MENU["Developers"], *added)}
+    menu = {**MENU, "Developers": added}
     config.nav = [{"Overview": "index.md"}]
     config.nav += [{title: [f"{page}.md" for page in pages]} for title, pages in menu.items()]
     return config
@@ -101,17 +96,26 @@ def on_config(config: Any) -> Any:
 
 def on_files(files: Files, config: Any) -> Files:
     """Add the pages that are not files of this folder."""
-    options = "\n    options: {docstring_style: google, members: false}\n"
-    names = "".join(f"\n::: vsodpipe.{name}{options}" for name in NAMES.values())
-    modules = "".join(f"\n::: vsodpipe.{name}\n" for name in MODULES)
     pages = {
-        "api/names.md": f"# import vsodpipe\n{names}",
-        "api/modules.md": f"# Other modules\n{modules}",
+        "api/names.md": REFERENCE + "".join(map(format_entry, NAMES)),
         **{page: (ROOT / file).read_text(encoding="utf-8") for file, page in ELSEWHERE.items()},
     }
     for page, text in pages.items():
         files.append(File.generated(config, page, content=text))
     return files
+
+
+def format_entry(name: str) -> str:
+    """Return what makes mkdocstrings show a public name, with the public methods of a class."""
+    methods = list(PUBLIC["METHODS"].get(NAMES[name].__name__, ()))
+    options = {"heading": name, "toc_label": name.removeprefix("vsodpipe.")}
+    options |= {"members": methods or False, "inherited_members": methods or False}
+    return f"\n::: {locate_definition(name)}\n    options: {json.dumps(options)}\n"
+
+
+def locate_definition(name: str) -> str:
+    """Return the full name of a public class or function in the module that defines it."""
+    return f"{NAMES[name].__module__}.{NAMES[name].__name__}"
 
 
 def on_page_markdown(markdown: str, page: Page, config: Any, files: Files) -> str:
@@ -123,10 +127,9 @@ def on_page_markdown(markdown: str, page: Page, config: Any, files: Files) -> st
     def rewrite_link(found: re.Match[str]) -> str:
         before, text, target, anchor = found.groups()
         file = posixpath.normpath(posixpath.join(here, target))
-        if file in NAMES:
-            there, anchor = "api/names.md", f"#vsodpipe.{NAMES[file]}"
-        elif get_module_name(file) in MODULES:
-            there, anchor = "api/modules.md", f"#vsodpipe.{get_module_name(file)}"
+        word = text.strip("`").rpartition(".")[2]
+        if file.endswith(".py") and (named := [n for n in NAMES if n.endswith(f".{word}")]):
+            there, anchor = "api/names.md", f"#{locate_definition(named[0])}"
         elif file in ELSEWHERE:
             there = ELSEWHERE[file]
         elif file.startswith("docs/"):
@@ -142,10 +145,6 @@ def on_page_markdown(markdown: str, page: Page, config: Any, files: Files) -> st
 def on_post_build(config: Any) -> None:
     """Redirect the addresses of former pages."""
     for former, page in MOVED.items():
-        redirect = f'<!doctype html><meta http-equiv="refresh" content="0; url={page}.html">'
+        url = posixpath.relpath(f"{page}.html", posixpath.dirname(former) or ".")
+        redirect = f'<!doctype html><meta http-equiv="refresh" content="0; url={url}">'
         Path(config.site_dir, f"{former}.html").write_text(redirect, encoding="utf-8")
-
-
-def get_module_name(file: str) -> str:
-    """Return the name of a source file's module below `vsodpipe`."""
-    return file.removeprefix("pipeline/").removesuffix(".py").replace("/", ".")

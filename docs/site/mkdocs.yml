@@ -35,13 +35,15 @@ plugins:
       handlers:
         python:
           options:
-            docstring_style: null  # plain words, no sections
+            docstring_style: google
+            docstring_section_style: list
+            docstring_options: {returns_multiple_items: false, returns_named_value: false}
             heading_level: 2
             show_root_heading: true
             show_source: false
             show_bases: false
             merge_init_into_class: true
-            members_order: source
+            show_root_full_path: false
             separate_signature: true
+            line_length: 100
             show_signature_annotations: true
-            filters: ["!^_"]

@@ -17,11 +17,21 @@ Video = str | os.PathLike[str] | Iterable[Any]
 def read_frames(video: Video) -> Iterator[NDArray[np.uint8]]:
     """Yield the frames of a video as uint8 RGB (H, W, 3), one at a time.
 
-        first = next(read_frames("surf.mp4"))
+    Args:
+        video: A video file, a folder of frames, or frames in memory: arrays (H, W, 3), tensors
+            (3, H, W) or PIL images, as uint8 or as floats in 0..1.
 
-    `video` is a video file, a folder of frames, or frames in memory: arrays (H, W, 3), tensors
-    (3, H, W) or PIL images, uint8 or floats in 0..1. Raises UsageError for a folder with several
-    videos, and DataError for a frame that cannot be decoded.
+    Yields:
+        Each frame.
+
+    Raises:
+        UsageError: If a folder has several videos.
+        DataError: If a frame cannot be decoded.
+
+    Examples:
+        >>> import vsodpipe as vp
+        >>> next(vp.read_frames("video.mp4")).dtype
+        dtype('uint8')
     """
     if not isinstance(video, (str, os.PathLike)):
         shape = getattr(video, "shape", None)  # a single frame would be split into rows

@@ -17,6 +17,8 @@ from numpy.typing import NDArray
 
 from vsodpipe.errors import UsageError, unknown
 
+__all__ = ["refine"]
+
 Floats = NDArray[np.float32]
 
 
@@ -58,9 +60,26 @@ def find(name: str) -> Parameters:
 def refine(img: NDArray[np.uint8], saliency: Floats, parameters: str = "a2s") -> Floats:
     """Return the refined map, float32 (H, W) in 0..1: probabilities for dss, 0 or 1 for a2s.
 
-    `img` is uint8 RGB (H, W, 3), `saliency` is (H, W) in 0..1. It is first converted to 8 bits, as
-    in the published scripts (dss rounds, a2s truncates). Raises UsageError for other shapes, values
-    outside 0..1 and unknown parameters.
+    The saliency map is first converted to 8 bits, as in the published scripts. The results equal
+    those of pydensecrf2 1.1, apart from rounding.
+
+    Args:
+        img: The frame, uint8 RGB (H, W, 3).
+        saliency: Its saliency map, (H, W) in 0..1.
+        parameters: `dss` for those of dss_crf, which DBSNet's paper uses, or `a2s` for those with
+            which A2S-v2 makes pseudo labels.
+
+    Returns:
+        The refined saliency map.
+
+    Raises:
+        UsageError: If a shape or the parameters are wrong, or if values lie outside 0..1.
+
+    Examples:
+        >>> import vsodpipe as vp
+        >>> from vsodpipe.predict import crf
+        >>> frame = next(vp.read_frames("video.mp4"))
+        >>> refined = crf.refine(frame, frame[..., 0] / 255, "dss")
     """
     options = find(parameters)
     saliency = np.asarray(saliency, np.float32)

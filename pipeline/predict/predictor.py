@@ -33,10 +33,6 @@ from vsodpipe.runtime.progress import Reporter
 class Predictor(FramePredictor):
     """Predicts saliency maps for videos with a trained network.
 
-        predict = Predictor()  # segments whole objects that move
-        for saliency in predict("surf.mp4"):  # float32 (H, W) in 0..1, at the size of the video
-            ...
-
     The maps are the same as from `vsodpipe predict`, before rounding to 8 bits. Unlike those of
     `vsodpipe test`, they are never stretched to 0..1.
 
@@ -52,9 +48,16 @@ class Predictor(FramePredictor):
             two frames; by default the engine used for training, or raft_large.
         crf: Refine the maps with a dense CRF: dss or a2s.
         batch_size: Clips or frames at once; 0 chooses by device.
-        engine_options: Options of the engine, such as `weights` or `max_side`.
+        **engine_options: Options of the engine, such as `weights` or `max_side`.
 
-    Raises WeightsError for invalid weights, and UsageError for unknown names.
+    Raises:
+        WeightsError: If the weights are invalid.
+        UsageError: If a name is unknown.
+
+    Examples:
+        >>> import vsodpipe as vp
+        >>> predict = vp.Predictor("run")  # without an argument: the pretrained network
+        >>> masks = [saliency > 0.5 for saliency in predict("video.mp4")]
     """
 
     def __init__(
@@ -178,9 +181,21 @@ class Predictor(FramePredictor):
     def __call__(self, video: video_frames.Video) -> Iterator[Saliency]:
         """Yield the saliency map of each frame: float32 (H, W) in 0..1, at the size of the frame.
 
-        `video` is a file, a folder of frames, or frames in memory, as `read_frames` takes them.
-        A static camera is only recognised if these can be read twice, so not from a generator.
-        Raises DataError for frames that cannot be decoded, and for videos too short for flow.
+        Args:
+            video: A file, a folder of frames, or frames in memory, as `read_frames` takes them. A
+                static camera is only recognised if they can be read twice, so not from a generator.
+
+        Yields:
+            The saliency map of each frame.
+
+        Raises:
+            DataError: If a frame cannot be decoded, or if the video is too short for flow.
+
+        Examples:
+            >>> import vsodpipe as vp
+            >>> frames = list(vp.read_frames("video.mp4"))
+            >>> next(vp.Predictor("run")(frames)).shape == frames[0].shape[:2]
+            True
         """
         check_inputs(self.saved)
         self.warn_of_other_flow(self.model)

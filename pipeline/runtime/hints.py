@@ -14,7 +14,7 @@ CPU_FLOW_CHOICE = (
     f"Without a GPU, 1,000 frames of 480p take about 5 min of one core with RAFT ({CPU_RAFT}), and "
     "1 min with DIS (--engine dis), which needs no download."
 )
-"""Both ways for a CPU, with the times of docs/results.md."""
+"""Both ways for a CPU, with the times of docs/benchmarks.md."""
 
 
 @cache

@@ -23,10 +23,6 @@ DAVIS_VOID = 255
 class Scores:
     """Evaluates saliency maps under a named protocol, with the same results as `vsodpipe eval`.
 
-        scores = Scores("davis16")
-        scores.update(saliency, masks, video="bear")  # one call, or one per frame or batch
-        scores.compute()["jf"]
-
     Add the frames of a video in order: some protocols skip the first and last annotated frame, and
     decay compares the beginning with the end. The first and last frame that you add are taken for
     those of the video. So evaluate a selection of frames with `vsodpipe eval`, which knows the
@@ -36,6 +32,18 @@ class Scores:
         protocol: davis16, davsod, pysod, a2s, fbms, ytobj or tmo; by object, davis17 or
             davis17-unsupervised. See the page on evaluation.
         resize: Resize maps to their masks; by default, different sizes are an error.
+
+    Raises:
+        UsageError: If the protocol is unknown.
+
+    Examples:
+        >>> import vsodpipe as vp
+        >>> scores = vp.Scores("davis16")
+        >>> for sample in vp.VideoDataset("DEMO_test"):
+        ...     saliency = sample["gt"]  # your prediction, in 0..1
+        ...     scores.update(saliency, sample["gt"], video=sample["video"])
+        >>> scores.compute()["jf"]
+        1.0
     """
 
     def __init__(self, protocol: str = "davis16", *, resize: bool = False) -> None:
@@ -48,7 +56,13 @@ class Scores:
         return f"<Scores {self.protocol.name}: {counted(len(self._videos), 'video')}>"
 
     def reset(self) -> None:
-        """Remove all frames."""
+        """Remove all frames.
+
+        Examples:
+            >>> import vsodpipe as vp
+            >>> scores = vp.Scores("davis16")
+            >>> scores.reset()  # before the validation of each epoch
+        """
         self._videos: dict[str, FrameTotals] = {}
         self._last: dict[str, FrameTotals] = {}
         self._first_objects: dict[str, frozenset[int]] = {}
@@ -66,7 +80,15 @@ class Scores:
                 as most protocols average over videos.
             ignore: By object, masks of the void pixels, as the key `ignore` of a sample has them.
 
-        Raises DataError for invalid values, shapes or names.
+        Raises:
+            DataError: If values, shapes or names are invalid.
+
+        Examples:
+            >>> import numpy as np
+            >>> import vsodpipe as vp
+            >>> masks = np.ones((3, 8, 8))
+            >>> scores = vp.Scores("davis16")
+            >>> scores.update(masks, masks, video="bear")
         """
         maps, masks = _to_stack("preds", preds), _to_stack("target", target)
         if self.protocol.is_by_object:
@@ -111,16 +133,61 @@ class Scores:
     def compute(self) -> dict[str, Any]:
         """Return the total: `videos`, `frames`, and all metrics, such as `jf`, `max_f` and `mae`.
 
-        Raises DataError if no frame was added, or if no frame of a video counts.
+        Returns:
+            The value of each metric by its name.
+
+        Raises:
+            DataError: If no frame was added, or if no frame of a video counts.
+
+        Examples:
+            >>> import numpy as np
+            >>> import vsodpipe as vp
+            >>> masks = np.ones((3, 8, 8))
+            >>> scores = vp.Scores("davis16")
+            >>> scores.update(masks, masks, video="bear")
+            >>> scores.compute()["j_mean"]
+            1.0
         """
         return dict(self._compute_averages()["total"])
 
     def per_video(self) -> dict[str, dict[str, Any]]:
-        """Return the metrics of each video."""
+        """Return the metrics of each video.
+
+        Returns:
+            For the name of each video, a dict like that of `compute`.
+
+        Raises:
+            DataError: As `compute` does.
+
+        Examples:
+            >>> import numpy as np
+            >>> import vsodpipe as vp
+            >>> masks = np.ones((3, 8, 8))
+            >>> scores = vp.Scores("davis16")
+            >>> scores.update(masks, masks, video="bear")
+            >>> scores.per_video()["bear"]["j_mean"]
+            1.0
+        """
         return dict(self._compute_averages()["videos"])
 
     def per_object(self) -> dict[str, dict[str, Any]]:
-        """Return the metrics of each object, by VIDEO_ID. Raises UsageError unless by object."""
+        """Return the metrics of each object.
+
+        Returns:
+            The metrics of each object, under the name VIDEO_ID.
+
+        Raises:
+            UsageError: If the protocol does not evaluate by object.
+
+        Examples:
+            >>> import numpy as np
+            >>> import vsodpipe as vp
+            >>> masks = np.ones((3, 8, 8))
+            >>> scores = vp.Scores("davis17")
+            >>> scores.update(masks, masks, video="bear")
+            >>> list(scores.per_object())
+            ['bear_1']
+        """
         if not self.protocol.is_by_object:
             raise UsageError(
                 f"scores: the protocol {self.protocol.name} has no objects. Use davis17."

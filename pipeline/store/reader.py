@@ -30,6 +30,8 @@ from vsodpipe.store.features import FeatureArray, FeatureLayout
 from vsodpipe.store.fetch import Files
 from vsodpipe.store.tables import StoreTables
 
+__all__ = ["Store"]
+
 T = TypeVar("T")
 
 CACHE_BYTES = 16 * 2**30
@@ -92,7 +94,14 @@ class Store(StoreTables):
         cache_bytes: The size limit of `cache`.
         allow_damage: Whether a local zarr store opens although shards are missing or cut off.
 
-    Raises DataError if `url` is not a store, or is damaged or incomplete.
+    Raises:
+        DataError: If `url` is not a store, or is damaged or incomplete.
+
+    Examples:
+        >>> from vsodpipe.store.reader import Store
+        >>> store = Store("datasets/DEMO_train.zarr")
+        >>> len(store.videos), "gt" in store.arrays
+        (10, True)
     """
 
     def __init__(
@@ -144,12 +153,45 @@ class Store(StoreTables):
     def read(self, video: int, frame: int, key: str) -> NDArray[Any]:
         """Return one frame of a video, with the type and shape in the schema.
 
-        Raises DataError if the frame has no `key` or the store is damaged.
+        Args:
+            video: The position of the video in `videos`.
+            frame: The position of the frame in the video.
+            key: The name of an array.
+
+        Returns:
+            The frame, such as uint8 (H, W, 3) for `img`.
+
+        Raises:
+            DataError: If the frame has no `key`, or if the store is damaged.
+
+        Examples:
+            >>> from vsodpipe.store.reader import Store
+            >>> store = Store("datasets/DEMO_train.zarr")
+            >>> store.read(0, 0, "img").dtype
+            dtype('uint8')
         """
         return self.read_clip(video, [frame], key)[0]
 
     def read_clip(self, video: int, frames: Sequence[int], key: str) -> NDArray[Any]:
-        """Return frames of a video, (T, ...). Errors as in `read`."""
+        """Return several frames of a video.
+
+        Args:
+            video: The position of the video in `videos`.
+            frames: The positions of the frames in the video.
+            key: The name of an array.
+
+        Returns:
+            The frames, stacked along a new first axis.
+
+        Raises:
+            DataError: If a frame has no `key`, or if the store is damaged.
+
+        Examples:
+            >>> from vsodpipe.store.reader import Store
+            >>> store = Store("datasets/DEMO_train.zarr")
+            >>> len(store.read_clip(0, [0, 2, 4], "gt"))
+            3
+        """
         key = self.maps[key].name if key in self.maps else key
         indices = self.rows(video, frames)
         start = int(self.offsets[video])
@@ -172,7 +214,20 @@ class Store(StoreTables):
     def read_into(self, indices: Indices, key: str, out: NDArray[Any]) -> None:
         """Read frame `indices[i]` into the C-contiguous `out[i]`; frames without `key` are 0.
 
-        Raises DataError for a damaged store, and for frames of different sizes.
+        Args:
+            indices: The numbers of the frames, counted over all videos.
+            key: The name of an array.
+            out: An array with the type and the shape of so many frames.
+
+        Raises:
+            DataError: If the store is damaged, or if the frames have different sizes.
+
+        Examples:
+            >>> import numpy as np
+            >>> from vsodpipe.store.reader import Store
+            >>> store = Store("datasets/DEMO_train.zarr")
+            >>> batch = np.empty((2, *store.read(0, 0, "img").shape), np.uint8)
+            >>> store.read_into([0, 20], "img", batch)
         """
         self.read_arrays(indices, {key: out})
 

@@ -43,6 +43,13 @@ class VideoDataset(Dataset[Any]):
     `frames_per_clip`, there is no T. A store packed with `--occlusion` also gives `occlusion`
     (T, 1, H, W), 1 where the stored flow cannot be trusted. Clips never span a stored cut.
 
+    A dataset of image files is read from the store beside it if the samples are exactly the same,
+    as with `pack --size native`. If they are not, a warning says once how to read that store.
+
+    Tensors are channels-last in memory: use `reshape`, not `view`. Data is read in whole batches,
+    so it is fastest with a VideoLoader, or a DataLoader with `num_workers=0`. A subclass may
+    override `__getitem__`.
+
     Args:
         source: A manifest (.json, .txt or a URL), a store (a path, a URL, or open), a folder of
             data, the name of a dataset in the data root, or a list of these.
@@ -88,15 +95,30 @@ class VideoDataset(Dataset[Any]):
             real one. A warning then names the keys that it does not move with the frames, and
             flow that it does not adapt. Pass False if you move keys apart on purpose.
 
-    A dataset of image files is read from the store beside it if the samples are exactly the same,
-    as with `pack --size native`. If they are not, a warning says once how to read that store.
+    Raises:
+        UsageError: If an argument is invalid.
+        DataError: If a file is invalid, or if a manifest or store no longer matches its files.
 
-    Tensors are channels-last in memory: use `reshape`, not `view`. Data is read in whole batches,
-    so it is fastest with a VideoLoader, or a DataLoader with `num_workers=0`. A subclass may
-    override `__getitem__`.
+    Note:
+        A transform may add keys. Return a new key as `tv_tensors.Mask` or `tv_tensors.Image`, and
+        later v2 transforms move it too. Without a type, a key counts as a mask if it has only 0
+        and 1 and is not RGB. Known keys get their types back between the steps of a `Compose`.
 
-    Raises UsageError for invalid arguments, and DataError for invalid files and for a manifest or
-    store that no longer matches its files.
+        `ColorJitter`, `RandomAdjustSharpness` and `RandomRotation` of uint8 frames run on OpenCV.
+        They differ from torchvision by a grey level or two, and a rotation by nearest neighbour
+        takes under 0.5 % of its pixels from the neighbouring pixel. So convert to float after the
+        colour changes.
+
+        The check of a transform calls a copy of it about 50 times, and restores all random
+        generators. Effects such as printing or writing files do happen. It can miss shifts of
+        under 2 % of the frame, and rotations of flow by under 15 degrees. If a transform cannot be
+        checked, the logger `vsodpipe` says so at the level INFO.
+
+    Examples:
+        >>> import vsodpipe as vp
+        >>> clips = vp.VideoDataset("manifests/demo.json", "train", frames_per_clip=4, size=64)
+        >>> clips[0]["flow"].shape
+        torch.Size([4, 3, 64, 64])
     """
 
     def __init__(
@@ -197,6 +219,18 @@ class VideoDataset(Dataset[Any]):
             stage: A stage of the recipe; by default the first.
             settings: Changes of the recipe as for `--set`, such as {"data.size": (192, 320)}.
             videos: As for the constructor.
+
+        Returns:
+            The dataset.
+
+        Raises:
+            UsageError: If the network, the stage or a setting is unknown.
+            DataError: If the data lacks what the recipe needs.
+
+        Examples:
+            >>> import vsodpipe as vp
+            >>> clips = vp.VideoDataset.from_recipe("dbsnet", "DEMO_train", stage="debug")
+            >>> loader = vp.VideoLoader(clips, batch_size=2, shuffle=True)
         """
         return cls(specify_recipe(model, source, split, stage, settings, videos))
 

@@ -132,6 +132,19 @@ class EpochSampler:
 
         This is optional, as the loader counts epochs itself. After `load_state_dict`, the epoch in
         which the state was saved keeps its position, so no batch comes twice.
+
+        Args:
+            epoch: The number of the epoch, which selects its order and its random numbers.
+
+        Raises:
+            UsageError: If `epoch` is not a whole number of at least 0.
+
+        Examples:
+            >>> import vsodpipe as vp
+            >>> loader = vp.VideoLoader(vp.VideoDataset("DEMO_train"), batch_size=8, shuffle=True)
+            >>> loader.set_epoch(3)
+            >>> loader.state_dict()["epoch"]
+            3
         """
         check_whole("epoch", epoch, 0)
         self._undo_look()
@@ -205,6 +218,17 @@ class EpochSampler:
         """Return the position of the next batch as plain values, the same on every rank.
 
         At the last batch of an epoch, that is step 0 of the next epoch.
+
+        Returns:
+            A dict with `epoch`, `step`, and everything else that decides the order.
+
+        Examples:
+            >>> import vsodpipe as vp
+            >>> loader = vp.VideoLoader(vp.VideoDataset("DEMO_train"), batch_size=8, shuffle=True)
+            >>> for step, batch in zip(range(2), loader):
+            ...     state = loader.state_dict()  # save it with your weights
+            >>> state["epoch"], state["step"]
+            (0, 2)
         """
         at_end = self._step >= len(self) > 0
         position = {"epoch": self._epoch + at_end, "step": 0 if at_end else self._step}
@@ -214,7 +238,18 @@ class EpochSampler:
     def load_state_dict(self, state: Mapping[str, Any]) -> None:
         """Continue at the position in `state`, with any number of ranks.
 
-        Raises DataError if the data, seed, batch size, shuffling or clips per video differ.
+        Args:
+            state: What `state_dict` has returned.
+
+        Raises:
+            DataError: If the data, seed, batch size, shuffling or clips per video differ.
+
+        Examples:
+            >>> import vsodpipe as vp
+            >>> loader = vp.VideoLoader(vp.VideoDataset("DEMO_train"), batch_size=8, shuffle=True)
+            >>> loader.load_state_dict(loader.state_dict() | {"step": 2})
+            >>> len(loader) - sum(1 for batch in loader)
+            2
         """
         if not isinstance(state, Mapping):
             raise UsageError(f"state: expected what state_dict() returned, got {state!r}.")

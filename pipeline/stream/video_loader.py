@@ -52,6 +52,24 @@ class VideoLoader(EpochSampler):
             distinct clips; with `shuffle`, from a random start. By default, all samples, or as in
             the recipe of `VideoDataset.from_recipe`.
         **unsupported: Other arguments of torch's DataLoader raise a UsageError with what to use.
+
+    Raises:
+        UsageError: If an argument is invalid.
+        VsodpipeError: In a loop, if a worker dies, or if `/dev/shm` is too small for the workers.
+
+    Note:
+        Workers last across epochs, with a copy of the dataset. Assigning `dataset.transform`
+        restarts them at the next loop, but other changes do not reach them. They ignore Ctrl-C, so
+        a script can catch `KeyboardInterrupt` and go on. Batches are in pinned memory as soon as
+        the process uses CUDA.
+
+    Examples:
+        >>> import vsodpipe as vp
+        >>> dataset = vp.VideoDataset("DEMO_train", size=64)
+        >>> for batch in vp.VideoLoader(dataset, batch_size=8, shuffle=True, drop_last=True):
+        ...     batch = batch.to("cpu")
+        >>> batch["gt"].shape
+        torch.Size([8, 1, 64, 64])
     """
 
     batch_sampler = None

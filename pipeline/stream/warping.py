@@ -21,8 +21,7 @@ def warp(
         vp.warp(img[:, 1:], flow[:, :-1])  # looks like img[:, :-1]
         vp.warp(img[:, :-1], flow_backward[:, 1:])  # looks like img[:, 1:]
 
-    The result has the shape, dtype and device of `tensor`. Bilinear sampling of floats is
-    differentiable in both arguments.
+    Bilinear sampling of floats is differentiable in both arguments.
 
     Args:
         tensor: Images, masks or features of the frames that the flow leads to, (..., C, H, W).
@@ -30,7 +29,19 @@ def warp(
         mode: The interpolation; by default bilinear for floats, and nearest for integers and bool.
         padding_mode: What lies outside the frame: its repeated border, or zeros.
 
-    Raises UsageError for flow images, and for shapes or devices that differ.
+    Returns:
+        A tensor with the shape, dtype and device of `tensor`.
+
+    Raises:
+        UsageError: If `flow` is a flow image, or if the shapes or devices differ.
+
+    Examples:
+        >>> import torch
+        >>> import vsodpipe as vp
+        >>> following = torch.tensor([[[0, 0, 7]]])
+        >>> flow = torch.tensor([[[1.0, 1.0, 1.0]], [[0.0, 0.0, 0.0]]])  # a pixel to the right
+        >>> vp.warp(following, flow, padding_mode="zeros").tolist()
+        [[[0, 7, 0]]]
     """
     _check_tensors(tensor, flow)
     if mode not in (None, "bilinear", "nearest"):

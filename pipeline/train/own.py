@@ -60,10 +60,6 @@ def fit(
 ) -> Path:
     """Train your own network on a manifest, store or VideoDataset; return the run folder.
 
-        run = fit(TwoStream, "manifests/davis.json", epochs=20)
-        run = fit(TwoStream, "datasets/monday.zarr", validation="datasets/tuesday.zarr")
-        maps = Predictor(run, network=TwoStream)("surf.mp4")
-
     Call it again with the same `run` to continue an interrupted training. Data that is more than
     one name or path is listed in `manifests/fit-HASH.json`, for `test` and `report`. Random
     generators and thread counts are left as they were.
@@ -90,7 +86,23 @@ def fit(
         settings: Other recipe keys, such as `{"augment.flip": 0.5}` or `["ema=0.99"]`.
         quiet: Print only warnings.
 
-    Raises UsageError for an unsuitable network, and DataError for missing data.
+    Returns:
+        The run folder.
+
+    Raises:
+        UsageError: If the network is unsuitable.
+        DataError: If data is missing.
+
+    Examples:
+        >>> import torch
+        >>> import vsodpipe as vp
+        >>> class OneLayer(torch.nn.Conv2d):
+        ...     def __init__(self):
+        ...         super().__init__(3, 1, 3, padding=1)
+        ...     def forward(self, flow):
+        ...         return super().forward(flow)
+        >>> run = vp.fit(OneLayer, "manifests/demo.json", size=(32, 64), epochs=1, quiet=True)
+        >>> maps = list(vp.Predictor(run, network=OneLayer)("video.mp4"))
     """
     _check_arguments(loss, run, size, lr)
     check_whole("epochs", epochs, 1)

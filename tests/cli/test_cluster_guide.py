@@ -95,7 +95,7 @@ def test_the_job_leads_from_a_bucket_to_metrics(s3_server, on_cluster, run, fork
         write_masks(f"upload/masks/{name[-1]}", range(3))
     s3fs.S3FileSystem().put("upload/", "bucket", recursive=True)
     other = tmp_path / "node1"
-    for line in read_commands("A job from beginning to end", {"size 384": "size 32", **on_cluster}):
+    for line in read_commands("Use a bucket", {"size 384": "size 32", **on_cluster}):
         if not line.startswith("torchrun"):
             out = run(line, "--json")
             continue
@@ -135,8 +135,7 @@ def test_the_loop_packs_stores_for_one_training(s3_server, on_cluster, run, monk
 def test_training_reads_a_bucket_through_a_cache(s3_server, run):
     write_davis()
     commands.flow("DAVIS_train", engine="dis")
-    changes = {"dbsnet": "my_network.py", "/scratch/": ""}
-    _, pack, train = read_commands("Train from a bucket or a web server", changes)
-    run(pack)
-    run(train, *SHORT)
+    run("vsodpipe pack DAVIS_train --out s3://bucket/DAVIS_train.zarr")
+    store = ("--manifest", "s3://bucket/DAVIS_train.zarr")
+    run("vsodpipe train my_network.py --cache-dir shards", *store, *SHORT)
     assert list(Path("runs").glob("*/checkpoints/last.pt")) and list(Path("shards").iterdir())

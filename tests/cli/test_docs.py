@@ -22,6 +22,8 @@ from vsodpipe.cli.app import GROUPS
 UsageError = typer.BadParameter.__mro__[1]  # of the click that typer brings along
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 FOLDERS = ("pipeline", "flows", "models", "datasets/cards", "examples", "benchmarks")
+OTHER_PAGES = ("CHANGELOG.md", "CONTRIBUTING.md", "models/networks/weights.md")
+MAX_WORDS = 22_000
 INLINE = re.compile(r"`(vsodpipe [^`]+)`")
 QUOTED = re.compile(r"'[^']*'")
 END = re.compile(r"\s(?:[|>;#]|&&|2>)|\s{3,}")
@@ -120,12 +122,18 @@ def anchors(page: Path) -> set[str]:
 def test_links() -> None:
     """Linked files and their headings exist."""
     elsewhere = [file for folder in FOLDERS for file in (ROOT / folder).rglob("README.md")]
-    for page in (*PAGES, *elsewhere, ROOT / "CONTRIBUTING.md"):
+    for page in (*PAGES, *elsewhere, *(ROOT / name for name in OTHER_PAGES)):
         text = page.read_text(encoding="utf-8")
         for target, anchor in re.findall(r"\]\(([^)#:\s]*)(?:#([^)]*))?\)", text):
             linked = (page.parent / target).resolve() if target else page
             assert linked.exists(), f"{page.name} links to {target}"
             assert not anchor or anchor in anchors(linked), f"{page.name}: {target}#{anchor}"
+
+
+def test_the_manual_stays_short() -> None:
+    pages = (*PAGES, ROOT / "CHANGELOG.md", ROOT / "CONTRIBUTING.md")
+    texts = (page.read_text(encoding="utf-8") for page in pages)
+    assert sum(len(text.split()) for text in texts if "Do not edit." not in text) <= MAX_WORDS
 
 
 def test_pages_named_in_the_source_exist() -> None:
@@ -189,10 +197,11 @@ def test_site_has_every_page_and_the_api(site: Path) -> None:
         assert f'href="{name}"' in start, f"{name} is not in the menu"
     assert (site / "page.webp").is_file() and "vsodpipe demo" in start
     assert "url=stores.html" in (site / "videos.html").read_text(encoding="utf-8")
-    modules = (site / "api" / "modules.html").read_text(encoding="utf-8")
-    for name in ("stream.loader", "store.reader.Store", "manifest.schema.Manifest"):
-        assert f'id="vsodpipe.{name}"' in modules
-    assert "An open store. Frames are numbered" in modules
+    names = (site / "api" / "names.html").read_text(encoding="utf-8")
+    for name in ("Store.read_clip", "VideoDataset.from_recipe", "VideoLoader.state_dict"):
+        assert f'.{name}"' in names
+    assert all(f">{title}:<" in names for title in ("Parameters", "Returns", "Raises", "Examples"))
+    assert "plan_epoch" not in names
     reference = (site / "commands.html").read_text(encoding="utf-8")
     for name in (name for names in GROUPS.values() for name in names):
         assert f'<h3 id="{name}">' in reference

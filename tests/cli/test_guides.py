@@ -1,7 +1,7 @@
 """What README and guides show runs, as it stands there, on small data and with small networks.
 
-A page starts where the README ends; one that does not link to that also in an empty folder. It gets
-only the files that its prose names.
+A page starts in an empty folder, or in that of the demo if it says so. It gets only the files that
+its prose names.
 A block fenced as `text` has lines that the commands before it print.
 Blocks below the comment `<!-- not run: REASON -->` are left out; `test_docs.py` checks at least
 that their commands and options exist.
@@ -24,9 +24,9 @@ from vsodpipe import models
 from vsodpipe.__main__ import main
 from vsodpipe.manifest.schema import read_manifest
 
-TESTED_APART = ("commands", "clusters")
+TESTED_APART = ("commands", "clusters", "tutorial")
 """Pages with a test of their own."""
-README_LINK = "(../README.md#train-on-davis)"
+IN_DEMO = "run in the folder that `vsodpipe demo` writes"
 INSTALLS = ("pip", "python3")
 """Commands that `.ci/run` takes from the README, and runs."""
 
@@ -36,17 +36,11 @@ def has_commands(page: Path) -> bool:
     return any(block.language in ("sh", "python") and not block.skipped for block in blocks)
 
 
-PAGES = sorted(
-    page.stem
-    for page in (ROOT / "docs").glob("*.md")
+PAGES = [
+    page.relative_to(ROOT).as_posix()
+    for page in (*sorted((ROOT / "docs").glob("*.md")), ROOT / "models/networks/weights.md")
     if has_commands(page) and page.stem not in TESTED_APART
-)
-
-
-def is_standalone(page: str) -> bool:
-    """Return whether a page needs nothing of the README, and has no test of its own for that."""
-    text = (ROOT / "docs" / f"{page}.md").read_text(encoding="utf-8")
-    return README_LINK not in text and page not in ("tutorial", "own_script")
+]
 
 
 def read(page: str, folder: Path, patch: pytest.MonkeyPatch) -> None:
@@ -125,23 +119,15 @@ def test_a_page_gets_only_the_files_that_its_prose_names(tmp_path: Path) -> None
     assert [file.name for file in tmp_path.iterdir()] == ["labels.json"]
 
 
-@pytest.fixture(scope="module")
-def reader(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The folder of somebody who did all that the README says. It stays where its links lead."""
-    folder = tmp_path_factory.mktemp("reader")
-    with pytest.MonkeyPatch.context() as patch:
-        read("README.md", folder, patch)
-    return folder
-
-
 @pytest.mark.slow
-def test_the_readme_leads_to_a_network_a_report_and_a_store(reader: Path) -> None:
+def test_the_readme_leads_to_a_network_a_report_and_a_store(tmp_path, monkeypatch) -> None:
+    read("README.md", tmp_path, monkeypatch)
     for file in ("runs/first/checkpoints/last.pt", "runs/first/maps"):
-        assert (reader / file).exists(), file
-    assert list(reader.glob("datasets/DAVIS_train.*.zarr"))
-    flow = read_manifest(reader / "manifests/davis.json").split("DAVIS_train").flow
+        assert (tmp_path / file).exists(), file
+    assert list(tmp_path.glob("datasets/DAVIS_train.*.zarr"))
+    flow = read_manifest(tmp_path / "manifests/davis.json").split("DAVIS_train").flow
     assert flow["engine"]["engine"] == "raft_large"
-    assert "DAVIS_test" in (reader / "report.html").read_text(encoding="utf-8")
+    assert "DAVIS_test" in (tmp_path / "report.html").read_text(encoding="utf-8")
 
 
 @pytest.mark.slow
@@ -154,22 +140,10 @@ def test_the_tutorial_leads_from_an_empty_folder_to_a_report(tmp_path, monkeypat
 
 
 @pytest.mark.slow
-def test_the_page_on_your_own_script_runs_without_a_warning(tmp_path, monkeypatch, caplog) -> None:
-    read("docs/own_script.md", tmp_path, monkeypatch)
-    assert read_manifest(tmp_path / "manifests/split.json").store is not None
-    assert caplog.messages == []
-
-
-@pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES)
-def test_a_guide(page: str, reader: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    shutil.copytree(reader, tmp_path, symlinks=True, dirs_exist_ok=True)
-    if page == "tutorial":  # it makes its own
-        monkeypatch.setattr(guides, "MATERIAL", {})
-    read(f"docs/{page}.md", tmp_path, monkeypatch)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("page", [page for page in PAGES if is_standalone(page)])
-def test_a_guide_in_an_empty_folder(page, tmp_path, monkeypatch) -> None:
-    read(f"docs/{page}.md", tmp_path, monkeypatch)
+def test_a_guide(page, request, tmp_path, monkeypatch, caplog) -> None:
+    if IN_DEMO in (ROOT / page).read_text(encoding="utf-8"):
+        demo = request.getfixturevalue("made") / "demo"
+        shutil.copytree(demo, tmp_path, symlinks=True, dirs_exist_ok=True)
+    read(page, tmp_path, monkeypatch)
+    assert caplog.messages == [], "its Python has to run without a warning"

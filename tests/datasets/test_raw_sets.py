@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from helpers import ROOT, card_table, files_below, number_of, raw_sets, require_sample
+from helpers import files_below, number_of, raw_sets, require_sample
 from helpers.raw_sets import RAW, SIZE, TWO, Raw, box, grey, saved
 from vsodpipe.datasets import card, catalogue, inventory
 from vsodpipe.datasets.importing.data_folder import ImportSettings
@@ -333,11 +333,6 @@ def test_cards_have_the_known_facts() -> None:
 def test_invalid_cards(text: str) -> None:
     with pytest.raises(DataError, match="mine.toml: not a valid"):
         card.parse_card("mine", text, "mine.toml")
-
-
-def test_the_table_of_cards_is_up_to_date() -> None:
-    text = (ROOT / "docs/datasets.md").read_text(encoding="utf-8")
-    assert text[text.index("| card |") :] == card_table.markdown(), "python -m helpers.card_table"
 
 
 def test_real_samples(tmp_path: Path, quiet: Reporter) -> None:

@@ -109,11 +109,11 @@ def test_installed_packages_are_compatible() -> None:
 
 
 def test_licences_are_listed() -> None:
-    text = (ROOT / "docs/licences.md").read_text(encoding="utf-8")
+    text = (ROOT / "docs/limits.md").read_text(encoding="utf-8")
     listed = set(re.findall(r"[\w-]+", text.partition("| licence |")[2]))
     every = {each.name for each in REQUIRED}
     every |= {each.name for name, several in EXTRAS.items() if name != "test" for each in several}
-    assert every <= listed, f"not in docs/licences.md: {every - listed}"
+    assert every <= listed, f"not in docs/limits.md: {every - listed}"
 
 
 def test_the_oldest_environment_pins_every_dependency():

@@ -1,4 +1,4 @@
-"""The promises of docs/reliability.md for commands that are killed or disturbed.
+"""What we promise for commands that are killed or disturbed.
 
 By default only some cases run; `-m slow` runs the others.
 """

@@ -19,7 +19,18 @@ _START = Path.cwd()
 
 
 def require_sample(name: str) -> Path:
-    """Return a folder of real data, or skip the test; CONTRIBUTING.md lists the samples."""
+    """Return a sample of real data from the folder `VSODPIPE_TEST_DATA`, or skip the test.
+
+    `.ci/run` sets that variable to `shared/data` beside the clone, if it exists. The samples are:
+
+    davis: Six videos of DAVIS-2016 in `JPEGImages/480p` and `Annotations/480p`.
+        `ImageSets/2016/train.txt` lists bmx-trees, car-shadow, kite-surf and motocross-jump, and
+        `val.txt` blackswan and dog. Officially, all six are validation videos.
+    davsod_layout_sample: Frames 0 to 4 of blackswan and bmx-trees, as
+        `DAVIS/VIDEO/Imgs/VIDEO_00000.jpg` and `DAVIS/VIDEO/ground-truth/VIDEO_00000.png`.
+    duts_sample: Any 24 images of DUTS-TR with their masks, in `DUTS-TR/DUTS-TR-Image` and
+        `DUTS-TR/DUTS-TR-Mask`.
+    """
     if not _REAL_DATA or not (_START / _REAL_DATA / name).is_dir():
         pytest.skip(f"needs the sample {name} in the folder VSODPIPE_TEST_DATA")
     return (_START / _REAL_DATA / name).resolve()

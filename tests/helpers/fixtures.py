@@ -150,7 +150,7 @@ def quiet() -> Reporter:
 
 @pytest.fixture
 def davis() -> Path:
-    """Six real videos of DAVIS; CONTRIBUTING.md says how to provide them."""
+    """Six real videos of DAVIS; `require_sample` says how to provide them."""
     return require_sample("davis")
 
 

@@ -13,12 +13,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import pytest
 from PIL import Image
 
 from helpers import ROOT, backbone, write_video
 from vsodpipe import flows, models, synthetic
-from vsodpipe.datasets import synthetic_dataset
+from vsodpipe.datasets import objects, synthetic_dataset
 from vsodpipe.io.video_writer import VideoWriter
 from vsodpipe.models.recipe import Stage
 from vsodpipe.train import one_network
@@ -32,7 +33,7 @@ VIDEOS = {"bear": "train", "boat": "train", "dog": "val"}
 """The videos of a small DAVIS, and the list that names each."""
 FRAMES = 4
 SIZE = (48, 64)
-CLIP_SEEDS = {"one": 8, "two": 9}
+CLIP_SEEDS = {"cat": 8, "fox": 9}
 COMMENT = re.compile(r"<!-- (not run|file): (.+) -->")
 
 
@@ -152,9 +153,17 @@ def write_duts(folder: Path) -> None:
     write_clip(5, folder, "DUTS-TR/DUTS-TR-Image", "DUTS-TR/DUTS-TR-Mask")
 
 
-def write_lab(folder: Path) -> None:
-    for split, video in (("train", "kitchen"), ("train", "yard"), ("test", "street")):
-        write_clip(4, folder / split, f"frames/{video}", f"masks/{video}")
+def write_davis17(folder: Path) -> None:
+    """Write a small DAVIS-2017, whose masks have two objects and void pixels."""
+    write_davis(folder)
+    (folder / "ImageSets/2016").rename(folder / "ImageSets/2017")
+    for file in folder.glob("Annotations/480p/*/*.png"):
+        labels = (np.array(Image.open(file)) > 0).astype(np.uint8)
+        labels[:8, :8] = 2
+        labels[-2:] = 255
+        image = Image.fromarray(labels)
+        image.putpalette(objects.PALETTE.tobytes())
+        image.save(file)
 
 
 def write_dog(folder: Path, kind: str) -> None:
@@ -199,30 +208,17 @@ def write_labels(file: Path) -> None:
     file.write_text(json.dumps(labels))
 
 
-def write_network(file: Path) -> None:
-    page = (ROOT / "docs/own_network.md").read_text(encoding="utf-8")
-    file.write_text(next(block.text for block in blocks(page) if block.file == file.name))
-
-
-def write_method(file: Path) -> None:
-    """Write an archive of another method's saliency maps for the test video of DAVIS."""
-    with tempfile.TemporaryDirectory() as scratch:
-        write_clip(3, Path(scratch), "frames/dog", "maps/dog")
-        shutil.make_archive(str(file.with_suffix("")), "zip", Path(scratch, "maps"))
-
-
 MATERIAL = {
     "~/Downloads/DAVIS": write_davis,
     "~/Downloads/DUTS": write_duts,
-    "~/Downloads/lab": write_lab,
+    "~/Downloads/DAVIS17": write_davis17,
     "frames/": partial(write_dog, kind="RGB"),
     "painted/": partial(write_dog, kind="GT"),
+    "edges/": partial(write_dog, kind="GT"),
     "surf.mp4": write_mp4,
     "clips/": write_clips,
     "masks/": write_masks_of_clips,
     "labels.json": write_labels,
-    "my_network.py": write_network,
-    "MATNet.zip": write_method,
 }
 """What a page can ask its reader for -> the function that writes it."""
 

@@ -1,4 +1,4 @@
-"""The commands of docs/service.md, against a server on loopback."""
+"""The commands of the server in docs/clusters.md, against a server on loopback."""
 
 import json
 import shlex
@@ -28,7 +28,7 @@ def test_commands_run_on_the_server(server, flow_record, vsodpipe):
         "surf.mp4": "surf.mp4 --checkpoint motion",  # these two download nothing
         "DAVIS_train": "DAVIS_train --engine dis",
     }
-    for line in guides.read_commands("service.md", "Serve a lab", changes, block=1):
+    for line in guides.read_commands("clusters.md", "Serve a lab", changes, block=1):
         code, _, err = vsodpipe(*shlex.split(line)[1:])
         assert code == 0, err
     assert Path("surf.vsod.mp4").is_file() and flow_record.is_file()
@@ -37,7 +37,7 @@ def test_commands_run_on_the_server(server, flow_record, vsodpipe):
 @pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
 def test_curl_starts_a_job(server, flow_record):
     changes = {"http://localhost:8765": server.url}
-    (line,) = guides.read_commands("service.md", "HTTP interface", changes)
+    (line,) = guides.read_commands("clusters.md", "HTTP interface", changes)
     answer = subprocess.check_output([*shlex.split(line), "--silent", "--noproxy", "*"])
     assert server.wait(json.loads(answer)["id"])["state"] == "done"
     assert flow_record.is_file()

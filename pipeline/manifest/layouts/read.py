@@ -171,7 +171,7 @@ def _detect_layout(
         command = shell("vsodpipe", "import", *([fits[0]] if fits else ["--own", "NAME"]), root)
         raise DataError(
             f"{root}: matches none of the layouts {', '.join(LAYOUTS)} "
-            "(docs/published_code.md). Name "
+            "(docs/datasets.md). Name "
             f"the parent folder of the datasets, or import it: {command}"
         )
     if len(best) > 1:

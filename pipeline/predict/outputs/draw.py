@@ -17,16 +17,22 @@ from vsodpipe.predict.outputs import overlay
 def draw(img: Any, flow: Any = None, **masks: Any) -> Image.Image:
     """Return an image of a frame, its flow and its masks side by side, with the masks' names.
 
-        draw(frame, flow, prediction=saliency, gt=mask).save("frame.png")
-        draw(data[0], prediction=saliency)  # a sample of a VideoDataset
-
     Args:
         img: An image, (H, W, 3) or a tensor (3, H, W), uint8 or floats in 0..1; or a sample, whose
             flow and mask are drawn too. The frames of a clip are drawn one below the other.
         flow: Vectors (H, W, 2) in pixels or a flow image, channels first or last.
-        masks: Saliency maps or masks (H, W) or (1, H, W): bool, floats in 0..1, or uint8 levels.
+        **masks: Saliency maps or masks (H, W) or (1, H, W): bool, floats in 0..1, or uint8 levels.
 
-    Raises DataError for logits, and if a mask or the flow differs in size from the frame.
+    Returns:
+        A PIL image, which a notebook displays.
+
+    Raises:
+        DataError: If a mask holds logits, or if a mask or the flow differs in size from the frame.
+
+    Examples:
+        >>> import vsodpipe as vp
+        >>> sample = vp.VideoDataset("DEMO_test")[0]
+        >>> vp.draw(sample, prediction=sample["flow"].std(0)).save("frame.png")
     """
     if isinstance(img, Mapping):
         return _draw_sample(img, flow, masks)

@@ -49,10 +49,25 @@ def find_regions(saliency: NDArray[np.uint8]) -> list[Region]:
 def detections(saliency: Any) -> Any:
     """Return the objects in a saliency map as `supervision.Detections`: boxes, masks, confidence.
 
-        for frame, saliency in zip(vp.read_frames("surf.mp4"), vp.Predictor()("surf.mp4")):
-            image = sv.MaskAnnotator().annotate(frame, vp.detections(saliency))
+    This function needs the package supervision.
 
-    `saliency` is (H, W), floats in 0..1 or uint8 levels. Needs the package supervision.
+    Args:
+        saliency: A saliency map (H, W), as floats in 0..1 or as uint8 levels.
+
+    Returns:
+        A detection for each connected component of the foreground.
+
+    Raises:
+        UsageError: If supervision is not installed.
+        DataError: If `saliency` is not a saliency map.
+
+    Examples:
+        >>> import numpy as np
+        >>> import vsodpipe as vp
+        >>> saliency = np.zeros((40, 60))
+        >>> saliency[10:30, 20:50] = 0.9
+        >>> len(vp.detections(saliency))
+        1
     """
     try:
         import supervision

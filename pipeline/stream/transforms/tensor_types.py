@@ -39,6 +39,17 @@ class Flow(AuxiliaryImage):
     of an image are adapted in a `VideoDataset` with `turn_flow=True`; otherwise they stay as they
     are, as in published training code. Colour transforms have no effect, and `Normalize` only has
     one on images in a `VideoDataset` with `normalize_flow=True`.
+
+    Padding is white in a flow image, and zero in vectors. Affine, perspective and elastic
+    transforms warp flow images, and reject vectors.
+
+    Examples:
+        >>> import torch
+        >>> from torchvision.transforms import v2
+        >>> import vsodpipe as vp
+        >>> flow = torch.ones(2, 4, 4).as_subclass(vp.Flow)
+        >>> v2.functional.horizontal_flip(flow)[:, 0, 0].tolist()
+        [-1.0, 1.0]
     """
 
     is_flow = True  # a released name

@@ -1,0 +1,7 @@
+FROM python:3.12-slim
+RUN useradd --create-home vsod && install -d -o vsod /work /work/datasets
+COPY . /src
+RUN pip install --no-cache-dir '/src[serve]' && rm -r /src
+USER vsod
+WORKDIR /work
+CMD ["vsodpipe", "serve", "--data", "/work/datasets", "--host", "0.0.0.0"]

@@ -1,0 +1,54 @@
+"""The docstring of each public name has its sections, and its example runs in the demo's folder."""
+
+import doctest
+import inspect
+import re
+import runpy
+import shutil
+
+import pytest
+
+from helpers import ROOT
+
+PUBLIC = runpy.run_path(str(ROOT / "docs/site/public.py"))
+NAMES = dict(PUBLIC["list_public_names"]())
+NAMES |= {
+    f"{name}.{method}": getattr(value, method)
+    for name, value in NAMES.items()
+    for method in PUBLIC["METHODS"].get(value.__name__, ())
+}
+RAISE_NOTHING = {
+    *("Flow", "VsodpipeError", "MemoryPlan", "silent", "flow_to_picture", "turned", "names"),
+    *("state_dict", "reset"),
+}
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_a_docstring_has_its_sections(name):
+    value = NAMES[name]
+    parts = re.split(r"(?m)^(\w+):$", inspect.getdoc(value))
+    sections = dict(zip(parts[1::2], parts[2::2], strict=True))
+    assert "Examples" in sections
+    assert ("Raises" in sections) == (value.__name__ not in RAISE_NOTHING)
+    if value.__name__ == "Flow":  # a type of tensor
+        return
+    signature = inspect.signature(value)
+    described = re.findall(r"(?m)^    \**(\w+):", sections.get("Args", ""))
+    assert described == [name for name in signature.parameters if name != "self"]
+    has_result = not inspect.isclass(value) and signature.return_annotation not in (None, "None")
+    assert has_result == bool({"Returns", "Yields"} & sections.keys())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", NAMES)
+def test_an_example_runs(name, made, tmp_path, monkeypatch):
+    if name == "vsodpipe.detections":
+        pytest.importorskip("supervision")
+    shutil.copytree(made / "demo", tmp_path, symlinks=True, dirs_exist_ok=True)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("VSODPIPE_DATA", raising=False)
+    text = inspect.getdoc(NAMES[name])
+    example = doctest.DocTestParser().get_doctest(text, {"__name__": "__main__"}, name, None, 0)
+    report = []
+    result = doctest.DocTestRunner(verbose=False).run(example, out=report.append)
+    assert result.attempted and not result.failed, "".join(report)
