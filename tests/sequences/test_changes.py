@@ -226,3 +226,12 @@ def test_what_a_network_file_defines_is_used_or_named(caplog):
     model = vp.models.load(own_file.register_network("hooks.py"))
     assert model.augment_batch(None, None) == 1
     assert "objective is not used" in caplog.text and "not used: TRAINS_ON" in caplog.text
+
+
+@pytest.mark.slow
+def test_a_store_notices_the_deletion_of_a_linked_mask():
+    write_clip("white")
+    succeed(IMPORT)
+    succeed("pack toy_test --size 16")
+    Path("masks/cat/00002.png").unlink()
+    assert [command.split()[1] for command in follow_status()] == ["import", "pack"]

@@ -1,5 +1,6 @@
 """Comparing a store with the folder of the dataset that it was packed from."""
 
+import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -41,7 +42,11 @@ def compare_with_folder(store: Store) -> Comparison | None:
         files: source_files.Files = {}
         with suppress(DataError, UsageError):  # the frames were deleted once they were packed
             files = source_files.list_dataset_files(catalogue.find(name, root, faults=faults))
-        packed, current = _fingerprint_folder(store, files, name, root)
+        try:
+            packed, current = _fingerprint_folder(store, files, name, root)
+        except DataError:
+            files = _drop_broken_links(files)
+            packed, current = _fingerprint_folder(store, files, name, root)
         is_same = (packed[key] == current.get(key) for key in packed if key.endswith("/img"))
         if root != beside and not any(is_same):
             continue  # it was packed from another dataset of this name
@@ -50,6 +55,19 @@ def compare_with_folder(store: Store) -> Comparison | None:
         is_wrong = any(key in packed and key in current for key in changed)
         return Comparison(root / name, found, is_wrong and root == beside and name == store.dataset)
     return None
+
+
+def _drop_broken_links(files: source_files.Files) -> source_files.Files:
+    """Return the `files` that can be read; none if the sources of all frames are gone."""
+    kept: source_files.Files = {
+        video: {
+            frame: {kind: path for kind, path in own.items() if os.path.exists(path)}
+            for frame, own in frames.items()
+        }
+        for video, frames in files.items()
+    }
+    has_frames = any("img" in own for frames in kept.values() for own in frames.values())
+    return kept if has_frames else {}
 
 
 def _fingerprint_folder(store: Store, files: source_files.Files, name: str, root: Path) -> Inputs:
