@@ -190,6 +190,11 @@ def test_a_store_notices_its_maps_and_added_videos_in_a_copy(monkeypatch):
     assert "clips/dog.avi" in list_faults()[0] and follow_status()
     succeed("pack datasets/toy_test.zarr --remove dog")
     assert not list_faults()
+    files.save_video_file(Path("clips/cow.avi"), replace(SHORT, recording=2))
+    files.save_video_file(Path("more/hen.avi"), replace(SHORT, recording=3))
+    succeed("pack more --out datasets/toy_test.zarr")
+    succeed("pack datasets/toy_test.zarr --remove hen")
+    assert "clips/cow.avi" in list_faults()[0]
 
 
 @pytest.mark.slow

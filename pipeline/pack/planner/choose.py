@@ -76,7 +76,7 @@ def _plan_removal(context: PlanContext, named: Store) -> PackPlan:
     source: PackSource[Any] = RemainderSource(store, ReadContext(settings))
     if isinstance(settings, DecodeSettings):
         split = store.attributes.get("split")
-        places = choose_places(store.url, store.attributes, (), is_removing=True)
+        places = choose_places(store.url, store.attributes, ())
         source = WatchedSource(
             dataset=store.dataset, split=split, videos=(), settings=settings, places=places
         )

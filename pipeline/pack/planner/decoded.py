@@ -84,7 +84,7 @@ def plan_decoding(context: PlanContext) -> PackPlan:
             skip_bad=options.skip_bad,
             unreadable=context.screened.unreadable if is_dataset else {},
             default_url=place.url if options.out is None and not is_dataset else None,
-            places=choose_places(place.url, place.attributes, named, bool(options.remove)),
+            places=choose_places(place.url, place.attributes, named),
         )
         return attach_engine(source, options, context.reporter) if has_engine else source
 

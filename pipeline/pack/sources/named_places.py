@@ -12,7 +12,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from vsodpipe.datasets import folders
 from vsodpipe.io import images
-from vsodpipe.pack.source import Listing, Provenance
+from vsodpipe.pack.source import ListContext, Listing, Provenance
 from vsodpipe.pack.sources.relocation import Relocator
 from vsodpipe.pack.sources.scanned import ScannedVideo
 from vsodpipe.pack.sources.videos import DecodedSource
@@ -30,10 +30,18 @@ class WatchedSource(DecodedSource):
     """Videos to decode, whose store remembers the `places` that name them."""
 
     places: Places = field(default_factory=dict)
+    _removed: list[str] = field(default_factory=list, init=False, compare=False)
+    """The files of the videos that `--remove` takes out, which may well stay in their place."""
 
     def load_stored(self, url: str) -> list[ScannedVideo]:
         """See `PackSource`. In a copy of the project, their files are those of the copy."""
         return Relocator(url).locate_videos(super().load_stored(url))
+
+    def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
+        """See `PackSource`."""
+        stored = (video for video in context.stored if "://" not in video.url)
+        self._removed[:] = [video.url for video in stored if context.is_removed(video.name)]
+        return super().list_videos(context)
 
     def describe(self, listing: Listing[ScannedVideo]) -> Provenance:
         """See `PackSource`."""
@@ -42,21 +50,19 @@ class WatchedSource(DecodedSource):
             return provenance
         urls = {video.url for video in listing.videos}
         places = {
-            place: _list_unpacked(place, urls) if left_out is None else left_out
+            place: _list_unpacked(place, urls) if left_out is None else [*left_out, *self._removed]
             for place, left_out in self.places.items()
         }
         made = {**provenance.record.made, RECORD_KEY: places}
         return replace(provenance, record=replace(provenance.record, made=made))
 
 
-def choose_places(
-    url: str, attributes: Mapping[str, Any], names: Sequence[str], is_removing: bool
-) -> Places:
+def choose_places(url: str, attributes: Mapping[str, Any], names: Sequence[str]) -> Places:
     """Return the places of the store at `url`, and those among the `names` that are packed now."""
     earlier = _read_places(url, attributes)
     local = (name for name in names if "://" not in name and not os.path.isfile(name))
     named = [os.path.abspath(name) for name in local if os.path.isdir(name) or glob.has_magic(name)]
-    return {**earlier, **dict.fromkeys([*earlier, *named] if is_removing else named)}
+    return {**earlier, **dict.fromkeys(named)}
 
 
 def find_added_videos(url: str, attributes: Mapping[str, Any], urls: Collection[str]) -> list[str]:
