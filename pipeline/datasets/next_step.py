@@ -143,6 +143,8 @@ def _choose_network(datasets: Sequence[DatasetProgress]) -> tuple[str, ...]:
     """Return the network and the options of a training that works on `datasets`, if any does."""
     training = [dataset for dataset in datasets if dataset.split == "train"]
     training = training or [dataset for dataset in datasets if dataset.split is None]
+    # a network that takes flow leaves still images out
+    training = [dataset for dataset in training if dataset.has_videos] or training
     if not training or not all(dataset.has_masks for dataset in training):
         return ()
     if all(dataset.flow == "images" for dataset in training):

@@ -494,7 +494,8 @@ def require_flow(split: Split, root: str | Path, manifest: Path | None = None) -
     The remedy writes `manifest` again, the file that lists `split`.
     """
     if split.flow is None:
-        command = flow_record.format_remedy(split.original_name, root, manifest=manifest)
+        more = " --tail zero" if split.is_still else ""  # a still image has no second frame
+        command = flow_record.format_remedy(split.original_name, root, more, manifest)
         raise DataError(f"{split.dataset} has no flow in its manifest. {command}")
     incomplete = (video for video in split.videos if not video.list_present("flow").all())
     missing = next((f for v in incomplete for f in v.frames if f.flow is None), None)

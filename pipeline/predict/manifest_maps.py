@@ -148,7 +148,7 @@ def _check_manifest(saved: checkpoint.Checkpoint, source: Source, datasets: Sequ
         if source.store is not None and "://" not in source.location:
             stores.open_unchanged(*source.store, source.local_file)
         if loader.needs_flow(saved.stage, split):
-            if split.flow is None:
+            if split.flow is None and not split.is_still:
                 remedy = _suggest_flow_commands(saved, source, split.original_name)
                 if remedy:
                     raise DataError(f"{split.dataset} has no flow in its manifest. {remedy}")

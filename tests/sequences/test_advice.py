@@ -7,12 +7,12 @@ from pathlib import Path
 import cv2
 import pytest
 
-from sequences import files
+from sequences import files, footage
 from sequences.model import LENGTH, NATIVE, Video
-from sequences.shell import refuse, succeed
+from sequences.shell import Result, refuse, succeed
 from vsodpipe import VideoDataset
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.manifest.schema import read_manifest
+from vsodpipe.manifest.schema import read_manifest, require_flow
 from vsodpipe.store.reader import Store
 
 
@@ -65,6 +65,20 @@ def test_the_advice_for_flow_writes_the_manifest_that_lacks_it(file: str) -> Non
     succeed(export)
     (split,) = read_manifest(Path(file)).manifest.datasets
     assert split.flow is not None and len(split.videos) == (1 if "part" in file else 2)
+
+
+def test_still_images_beside_videos_get_advice_that_works() -> None:
+    files.add_dataset("datasets/A_train", 1)
+    for kind, render in (("RGB", footage.render_image), ("GT", footage.render_mask)):
+        files.save_image(Path(f"datasets/DUTS_train/{kind}/photo.png"), render(Video(3), 0))
+    succeed("flow A_train --engine dis")
+    (command,) = succeed("manifest A_train DUTS_train --name mix").list_next()
+    assert command[:2] == ("train", "dbsnet")
+    with pytest.raises(DataError, match="--tail zero") as raised:
+        require_flow(read_manifest(Path("manifests/mix.json")).split("DUTS_train"), "datasets")
+    for remedy in Result(None, f"error: {raised.value}").list_remedies():
+        succeed(shlex.join(remedy))
+    assert VideoDataset("DUTS_train")[0]["flow"].min() > 0.99
 
 
 def test_frames_of_another_size_name_the_command_of_the_selection() -> None:
