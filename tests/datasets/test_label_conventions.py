@@ -131,12 +131,13 @@ def test_numbers_of_objects_are_not_those_of_frames() -> None:
         own_masks.match_to_frames("clip", list("012345"), [Path("0_1.png"), Path("0_2.png")])
 
 
+@pytest.mark.parametrize("prefix", ["", "mask_"])
 @pytest.mark.parametrize("layers", [[FIRST], [[FIRST], [SECOND]]])
-def test_an_array_for_each_frame(layers: list[Any]) -> None:
+def test_an_array_for_each_frame(layers: list[Any], prefix: str) -> None:
     write_frames("clip")
     Path("arrays").mkdir()
     for n in range(4):
-        np.save(f"arrays/{n:05d}.npy", np.array(layers))
+        np.save(f"arrays/{prefix}{n:05d}.npy", np.array(layers))
     run_import("clip", "arrays")
     expected = np.where(IDS <= len(layers), IDS, 0)
     assert np.array_equal(list(read("clip", "OBJECT_IDS").values()), [expected] * 4)

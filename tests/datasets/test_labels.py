@@ -236,6 +236,15 @@ def test_exports_beside_the_frames_are_used(frames: Path) -> None:
     check(imported(frames, None, "cat"), CATS)
 
 
+def test_a_circle_of_labelme_is_its_centre_and_a_point_of_its_edge(frames: Path) -> None:
+    circle = {"label": "ball", "shape_type": "circle", "points": [[12, 10], [15, 14]]}
+    about = {"shapes": [circle], "imageHeight": H, "imageWidth": W}
+    write_bytes(frames / f"{NAMES[0]}.json", json.dumps(about).encode())
+    mask = imported(frames, None)[0]
+    distance = np.hypot(*(np.indices((H, W)) - np.reshape([10, 12], (2, 1, 1))))
+    assert mask[distance < 4].all() and not mask[distance > 6].any()
+
+
 def test_masks_as_video_and_arrays(frames: Path) -> None:
     place = frames.parent
     first, *others = (Image.fromarray(white(mask)) for mask in DOGS)

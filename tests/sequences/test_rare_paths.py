@@ -1,6 +1,7 @@
 """Known results on paths that the world of `test_known_pixels.py` does not take."""
 
 import json
+import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,7 +12,8 @@ import torch
 from sequences import files, footage
 from sequences.journey import SHORT
 from sequences.model import Video
-from sequences.shell import succeed
+from sequences.shell import refuse, succeed
+from vsodpipe import VideoDataset
 from vsodpipe.datasets import array_files, frame_names, objects
 from vsodpipe.datasets.lists import rows as list_rows
 from vsodpipe.datasets.masks import MaskEncoding
@@ -166,3 +168,21 @@ def test_a_pretrained_network_computes_the_same_flow_in_test_and_predict():
         *map(Path.read_bytes, predicted)
     ]
     assert list(Path("new").glob("a_FLOW*")) and not list(Path("datasets").rglob("FLOW*"))
+
+
+def test_the_list_of_a_selection_has_its_gaps_and_ends():
+    files.add_dataset("datasets/toy", 1)
+    succeed("manifest toy --where 'frame != 3 and frame != 0' --name part")
+    (listed,) = Path("manifests").glob("part*.txt")
+    clips = VideoDataset(listed, frames_per_clip=2, keys=("img",))
+    starts = {int(clips[index]["frame"]) for index in range(len(clips))}
+    assert starts == {1, 4, 5, 6}
+
+
+def test_force_says_that_a_store_loses_flow_whose_files_are_gone():
+    files.add_video("datasets/toy", "a", SHORT)
+    succeed("flow toy --engine dis")
+    succeed("pack toy --size 16")
+    shutil.rmtree("datasets/toy/a/FLOW")
+    assert "would lose all its flow" in refuse("pack toy --compression jpeg --force").error
+    assert succeed("pack toy --force").names("loses all its flow")
