@@ -6,7 +6,7 @@ Folders appear only when complete, and an interrupted run resumes within a video
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -22,11 +22,11 @@ from vsodpipe.datasets import (
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import counted, few, shell
-from vsodpipe.flows import Engine, advice, estimate
+from vsodpipe.flows import Engine, advice, continuation, estimate
 from vsodpipe.flows import video as flow_video
 from vsodpipe.flows.compute_video import WrittenFlow, compute_video_flow
 from vsodpipe.flows.creation import create_engine
-from vsodpipe.flows.engine_options import DEFAULT_ENGINE, EngineOptions
+from vsodpipe.flows.engine_options import EngineOptions
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.flows.video import FlowTask, plan_tasks
@@ -42,7 +42,6 @@ class JobOptions(EngineOptions, FlowOptions):
     """The options of `vsodpipe flow`, which explains them with --help."""
 
     names: Sequence[str]
-    engine: str = DEFAULT_ENGINE
     out: Path | None = None
     video: Sequence[str] | None = None
     preview: Path | None = None
@@ -101,8 +100,13 @@ def _run_job(options: JobOptions, reporter: Reporter) -> Outcome:
     if out is not None:
         has_several_outputs = len(options.output_forms) * len(options.directions) > 1
         dataset = flow_video.redirect_flow(dataset, out, has_several_outputs)
+    all_videos = dataset.videos
     if options.video:  # after --out, so that output paths do not depend on --video
         dataset = select.keep_videos(dataset, options.video)
+    if not options.force and not options.engine_arguments:
+        others = all_videos if options.video else ()
+        existing = continuation.inherit_engine([*dataset.videos, *others], options, reporter)
+        options = replace(options, **existing)
     engine, spec = create_job_engine(options, reporter)
     if options.dry_run:
         plan = estimate.estimate_job(dataset, engine, options, force=options.force)
@@ -252,12 +256,13 @@ def warn_of_gaps(videos: Sequence[VideoFiles], reporter: Reporter) -> None:
 
 def format_summary(summary: FlowSummary) -> list[str]:
     """Return the summary as lines of text."""
-    unchanged = f", {summary.kept} videos were already done" if summary.kept else ""
+    verb = "was" if summary.kept == 1 else "were"
+    unchanged = f", {counted(summary.kept, 'video')} {verb} already done" if summary.kept else ""
     text = [f"{counted(summary.frames, 'frame')} of {counted(summary.videos, 'video')}{unchanged}"]
     if summary.computed:
         text.append(
-            f"Computed {summary.computed} in {format_duration(summary.seconds)}; the largest "
-            f"motion is {summary.largest:.1f} px"
+            f"Computed the flow of {counted(summary.computed, 'frame')} in "
+            f"{format_duration(summary.seconds)}; the largest motion is {summary.largest:.1f} px"
         )
     text.append(f"Engine: {flow_hints.name_engine(summary.record)}")
     engine = summary.record["engine"]
@@ -267,7 +272,7 @@ def format_summary(summary: FlowSummary) -> list[str]:
     other_folders = len(summary.folders) - 1
     text.append(
         f"Flow is in {summary.folders[0]}"
-        + (f" and {other_folders} more folders" if other_folders else "")
+        + (f" and {counted(other_folders, 'more folder')}" if other_folders else "")
     )
     return text
 

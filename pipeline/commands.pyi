@@ -60,7 +60,7 @@ def import_(
 
 def flow(
     *names: str | Path | Iterable[str | Path],
-    engine: str | Path = "raft_large",
+    engine: str | Path | None = None,
     weights: str | Path | None = None,
     updates: int | None = None,
     tolerance: float | None = None,
@@ -92,7 +92,8 @@ def flow(
 
     Args:
         names: Datasets, lists or folders of frames, video files, or quoted globs.
-        engine: raft_large, raft_small, dis (fast on a CPU), or your own: FILE.py.
+        engine: raft_large, raft_small, dis (fast on a CPU), or your own: FILE.py (default: as in
+            the existing flow, else raft_large).
         weights: RAFT weights: a file, which also selects its network, or a name such as C_T_V1.
         updates: RAFT iterations per frame pair (default: 20).
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on

@@ -19,9 +19,10 @@ FlowNames = Annotated[
     ),
 ]
 EngineOption = Annotated[
-    str,
+    str | None,
     Option(
-        help="raft_large, raft_small, dis (fast on a CPU), or your own: FILE.py.",
+        help="raft_large, raft_small, dis (fast on a CPU), or your own: FILE.py (default: as in "
+        "the existing flow, else raft_large).",
         autocompletion=completion.suggest_engines,
         rich_help_panel=ENGINE_SECTION,
     ),
@@ -52,7 +53,7 @@ ColourOption = Annotated[
 @add_engine_flags()
 def flow(
     names: FlowNames,
-    engine: EngineOption = "raft_large",
+    engine: EngineOption = None,
     direction: Annotated[
         choices.Direction, Option(help="forward: frame t to t+gap; backward: t to t-gap.")
     ] = "forward",

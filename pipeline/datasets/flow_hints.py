@@ -85,7 +85,7 @@ def propose_settings(dataset: str, root: Path) -> dict[str, Any]:
 
 
 def describe_choice(dataset: str, root: Path) -> str:
-    """Return the engines for a CPU with their times; empty with a GPU, or if flow has begun."""
+    """Return the engines for a CPU, compared; empty with a GPU, or if flow has begun."""
     is_open = not hints.has_gpu() and _find_nearest_record(dataset, root) is None
     return hints.CPU_FLOW_CHOICE if is_open else ""
 
@@ -94,7 +94,8 @@ def name_engine(settings: Mapping[str, Any]) -> str:
     """Return the engine in the `settings` of a record, as in `raft_small --max-side 448`."""
     options = read_engine(settings.get("engine") or {}).options
     name = options.pop("engine", "unknown")
-    changed = {key: value for key, value in options.items() if value != ENGINE_OPTIONS[key]}
+    defaults = {**ENGINE_OPTIONS, "precision": "fp32"}
+    changed = {key: value for key, value in options.items() if value != defaults[key]}
     return "another program" if name == "unknown" else " ".join([name, *format_settings(changed)])
 
 

@@ -243,6 +243,8 @@ def describe_change(key: str, old: Mapping[str, Any], new: Mapping[str, Any]) ->
     previous = old.get(key)
     current = new.get(key)
     if isinstance(previous, dict) and isinstance(current, dict):
+        if previous.get(key) != current.get(key):  # another engine, say, has other settings anyway
+            return describe_change(key, previous, current)
         return ", ".join(
             describe_change(inner, previous, current)
             for inner in list_changed_keys(previous, current)

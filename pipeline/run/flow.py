@@ -47,7 +47,7 @@ def choose_flow(options: RunOptions, splits: Splits, root: Path) -> FlowChoice:
             settings = {"engine": CPU_ENGINE}
             reason = f"as {DEFAULT_ENGINE} takes hours on a CPU; for a fast RAFT: {hints.CPU_RAFT}"
     settings |= options.engine_arguments
-    engine = own_code.make_spec_absolute(settings.get("engine", DEFAULT_ENGINE))
+    engine = own_code.make_spec_absolute(settings.setdefault("engine", DEFAULT_ENGINE))
     if datasets and "device" in flows.options(engine):
         settings["device"] = options.device
     jobs = (

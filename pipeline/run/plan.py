@@ -149,9 +149,9 @@ def _plan_flow(options: RunOptions, splits: Splits, root: Path) -> Iterator[Step
         job = replace(jobs[dataset.name], dry_run=True, cluster=None)
         estimate = flow_job.run(job, Reporter(quiet=True)).value
         if not estimate["computed"]:
-            yield Step(name, "done", job.engine)
+            yield Step(name, "done", str(job.engine))
             continue
-        parts = (counted(estimate["computed"], "frame"), job.engine, reason)
+        parts = (counted(estimate["computed"], "frame"), str(job.engine), reason)
         state: State = "begun" if estimate["kept"] else "to do"
         yield Step(name, state, ", ".join(filter(None, parts)), estimate["seconds"])
         reason = ""  # once is enough
