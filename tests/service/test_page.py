@@ -146,6 +146,9 @@ def test_datasets_and_runs_are_listed(page: Any) -> None:
     page.evaluate("location.hash = '#prepare/TINY_test'")
     expect(share).to_have_text("None: this is no training data")
     open_step(page, "Train")
+    networks = page.locator("#network option").all_inner_texts()
+    assert networks[0].startswith("dbsnet: ") and all(": " in text for text in networks)
+    expect(page.locator("#epochs")).to_have_attribute("placeholder", "choose a recipe first")
     run, model, stages, _, scores, report = cells(page, "runs", 0)
     assert (run, model, stages, report) == ("mine", HOSTILE, "debug", "report.html")
     assert scores.split()[:3] == ["TINY_test", "J&F", "0.812"]
@@ -224,6 +227,7 @@ def test_thumbnails_and_removing_a_video(page: Any, server: Server) -> None:
     thumbnails = page.locator(".thumbnail img")
     expect(thumbnails).to_have_count(12, timeout=JOB_MS)
     expect(page.locator("#kept")).to_contain_text("12 of 12")
+    expect(page.get_by_role("radio", name="videos")).to_be_checked()
     expect(page.locator(".stats-side")).to_have_count(12)
     expect(thumbnails.first).to_have_js_property("naturalWidth", 160)
     assert thumbnails.last.get_attribute("src") is None, "it is loaded before it is in view"
@@ -334,7 +338,7 @@ def test_from_an_upload_over_a_dragged_selection_to_training(page, server, tmp_p
     open_step(page, "Dataset")
     where.fill("frame > 0 or video == 'clip2'")
     expect(kept).to_contain_text("36 of 40 frames")
-    page.get_by_role("radio", name="frames").check()
+    expect(page.get_by_role("radio", name="frames")).to_be_checked()  # as there are few videos
     for start in (0.9, 0.25):  # the second range replaces the first
         box = page.locator("[data-operand=brightness] svg").bounding_box()
         page.mouse.move(box["x"] + start * box["width"], box["y"] + 10)

@@ -7,6 +7,7 @@ import { chooseManifest, describeManifest, findExpression, findManifests, listMa
 import { emit, linkStep, submitJobs } from "./state.js";
 
 const TYPING_MS = 150; // pause after which a typed expression is evaluated
+const FEW_VIDEOS = 10; // fewer give histograms of single bars, which all look alike
 
 let shown = null; // dataset, stats, histograms, and the selection of the last valid expression
 let adopted = {}; // the dataset and manifest whose expression was put into the field
@@ -96,7 +97,10 @@ export const showFilter = (dataset, stats, onselect) => {
   const histograms = new Map(Object.entries(stats.distributions).map(([operand, about]) =>
     [operand, createHistogram(operand, about, stats.columns[operand.replace("video.", "")], (range) => dragRange(operand, range))]));
   shown = { dataset, stats, histograms, onselect, selection: null };
-  if (adopted.dataset !== dataset) at("where").value = "";
+  if (adopted.dataset !== dataset) {
+    at("where").value = "";
+    at("filter").elements.scope.value = stats.videos.length < FEW_VIDEOS ? "frames" : "videos";
+  }
   for (const id of ["kept", "terms", "where-fault"]) at(id).replaceChildren();
   drawHistograms();
   at("filter").hidden = false;

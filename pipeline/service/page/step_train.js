@@ -9,6 +9,18 @@ import { complain, emit, isOpen, listJobs, on, readAddress, refresh, state, subm
 const CURVES_MS = 1500; // between two updates of the curves of a running training
 const TITLES = { train: "Train", test: "Predict saliency maps", eval: "Compute the metrics", report: "Write the report" };
 const STAGES = { cpu: "cpu: minutes on a CPU", debug: "debug: a trial" };
+const NETWORKS = { // in the order of the list
+  dbsnet: "clips with flow; a good start",
+  ianet: "one frame with flow",
+  smcf: "five frames with flow",
+  dpa: "frames with flow, and reference frames",
+  objects: "whole moving objects",
+  motion: "small, segments only what moves",
+  dpa_pretrain: "pretraining of dpa on still images",
+  a2s: "A2S-v2 stage 1, needs no masks",
+  cornet: "A2S-v2 stage 2, for RGB",
+  midnet: "A2S-v2 stage 2, with flow or depth",
+};
 const MINOR_METRIC = / (rec|dec)$/; // recall and decay are left to the report
 
 let shownDataset = null;
@@ -122,6 +134,8 @@ const drawForm = ({ dataset }) => {
   const stages = networks[at("network").value];
   setChoices(at("stage"), [["", "default for this machine"], ...stages.map((stage) => [stage, STAGES[stage] ?? stage])]);
   at("epochs").disabled = !at("stage").value; // of which stage would they be?
+  at("epochs").placeholder = at("epochs").disabled ? "choose a recipe first" : "as in the recipe";
+  at("epochs").title = at("epochs").disabled ? "The default may have several stages. Choose one as the recipe to set its epochs." : "";
   at("train").querySelector("button").disabled = !manifests.length || isPending;
   const isSlow = !hasGpu && !(at("stage").value ? /^(cpu|debug)/.test(at("stage").value) : stages.includes("cpu"));
   at("train-note").textContent = [
@@ -162,7 +176,10 @@ const startTraining = async () => {
 
 export const startTrain = () => {
   const form = at("train");
-  setChoices(at("network"), Object.keys(state.machine.networks).map((network) => [network, network]), state.machine.network);
+  const { networks } = state.machine;
+  const names = new Set([...Object.keys(NETWORKS).filter((network) => network in networks), ...Object.keys(networks)]);
+  const describeNetwork = (network) => (network in NETWORKS ? `${network}: ${NETWORKS[network]}` : network);
+  setChoices(at("network"), [...names].map((network) => [network, describeNetwork(network)]), state.machine.network);
   at("manifest").addEventListener("change", ({ target }) => readAddress().name && chooseManifest(target.value));
   form.addEventListener("change", () => emit("change"));
   form.addEventListener("submit", (event) => {
