@@ -1,6 +1,7 @@
 """What `vsodpipe manifest` does: write, select and combine manifests, or check existing ones."""
 
 import os
+import shlex
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
@@ -87,6 +88,7 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
         raise UsageError("--quick needs --check.")
     files: dict[str, list[str]] = {}
     next_steps = []
+    missing_flow: list[tuple[Split, str]] = []
     failures: list[DataError] = []
     for source in _collect_sources(options, root, reporter, failures):
         _protect_lists(source, options)
@@ -96,14 +98,17 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
             failures.append(error)
             continue
         files[source.manifest.name] = [str(file) for file in written]
+        missing_flow += _list_missing_flow(source, options)
         saved = replace(source, file=written[0], is_built=False)
         next_steps.append(_propose_flow_of_lists(source, source.manifest.datasets, options))
         next_steps.append(progress.propose_after(saved, command=_format_unrecorded(options, saved)))
+    next_step = next(filter(None, next_steps), "")
+    _warn_of_missing_flow(missing_flow, "" if failures or reporter.quiet else next_step, reporter)
     if failures:
         for failure in failures[1:]:
             reporter.warn(str(failure))
         raise failures[0]
-    return Outcome(files, next=next(filter(None, next_steps), ""))
+    return Outcome(files, next=next_step)
 
 
 def _write_source(
@@ -461,25 +466,33 @@ def _warn_of_named_leaks(source: Source, reporter: Reporter) -> None:
 def _report_manifest(
     source: Source, files: Sequence[str], options: ManifestOptions, reporter: Reporter
 ) -> None:
-    """Report what was written, and warn of missing flow."""
-    root = catalogue.data_root(options.data)
+    """Report what was written, and warn of what is doubtful in it."""
     is_settled = options.masks_as is not None
     for split in source.manifest.datasets:
         kind = "no flow"
         if split.flow is not None:
-            kind = f"flow {split.flow['fingerprint']} from {flow_hints.name_engine(split.flow)}"
+            kind = f"flow from {flow_hints.name_engine(split.flow)}"
         weight = "" if split.weight is None else f", weight {split.weight:g}"
         count = f"{counted(len(split.videos), 'video')}, {counted(split.frames, 'frame')}"
         reporter.say(f"{split.dataset}: {count}, {kind}{weight}")
-        mask_reading.report_masks(split, source.of(split).root, reporter, is_settled=is_settled)
+        is_known = not is_settled and mask_reading.is_encoding_known(source, split)
+        mask_reading.report_masks(
+            split, source.of(split).root, reporter, is_settled=is_settled, is_known=is_known
+        )
     reporter.say(f"wrote {', '.join(files)}")
     if problem := subset.describe_mixed_flow(source.manifest):
         reporter.warn(problem)
     _warn_of_named_leaks(source, reporter)
     for split in source.manifest.datasets:
         pixels.warn_of_files(split, source.of(split).root, reporter)
+
+
+def _list_missing_flow(source: Source, options: ManifestOptions) -> list[tuple[Split, str]]:
+    """Return the datasets of videos that have no flow, each with its remedy."""
     if isinstance(source.file, Path) and source.file.is_dir():  # where no flow is written
-        return
+        return []
+    root = catalogue.data_root(options.data)
+    missing = []
     for split in (split for split in source.manifest.datasets if split.flow is None):
         dataset = progress.describe_dataset(source, split)
         if dataset.has_videos and dataset.flow == "none":
@@ -488,4 +501,22 @@ def _report_manifest(
             remedy = flow_record.format_remedy(split.original_name, place)
             if command := _propose_flow_of_lists(source, [split], options):
                 remedy = f"Run: {command}"
-            reporter.warn(f"{split.dataset} has no flow yet. {remedy}")
+            missing.append((split, remedy))
+    return missing
+
+
+def _warn_of_missing_flow(
+    missing: Sequence[tuple[Split, str]], next_step: str, reporter: Reporter
+) -> None:
+    """Warn of datasets without flow; leave out a command that `next_step` is about to show."""
+    words = shlex.split(next_step.partition(" && ")[0])
+    names = words[2:] if words[:2] == ["vsodpipe", "flow"] else []
+    has_offered_engines = False
+    for split, remedy in missing:
+        engines, separator, command = remedy.partition("Run: ")
+        if separator:
+            is_next = command == next_step or split.original_name in names
+            remedy = "" if has_offered_engines else engines
+            remedy += "" if is_next else f"Run: {command}"
+            has_offered_engines |= bool(engines)
+        reporter.warn(f"{split.dataset} has no flow yet. {remedy}".rstrip())

@@ -87,18 +87,23 @@ class Survey:
 
 
 def report_surveys(
-    name: str, surveys: Sequence[Survey], reporter: Reporter, what: str = "masks"
+    name: str,
+    surveys: Sequence[Survey],
+    reporter: Reporter,
+    what: str = "masks",
+    *,
+    is_known: bool = False,
 ) -> None:
     """Report how the masks of dataset `name` are read, and their fraction of foreground.
 
-    `surveys` are those of the dataset or of its videos. An unusual fraction is a warning.
+    `surveys` are those of the dataset or of its videos. An unusual fraction is a warning. If the
+    encoding `is_known`, as from an earlier command, only warnings are printed.
     """
     if not surveys:
         return
     encodings = dict.fromkeys(describe_encoding(part.reading, part.objects) for part in surveys)
     share = float(np.average([s.foreground for s in surveys], weights=[s.frames for s in surveys]))
-    about = "" if all(part.exact for part in surveys) else "about "
-    words = f"{about}{share * 100:.{0 if share >= 0.01 else 2}f} % foreground"
+    words = _describe_share(share, all(part.exact for part in surveys))
     text = f"{name}: {what}: {', '.join(encodings)}, {words if share else 'all empty'}"
     if levels := sorted({level for part in surveys for level in part.doubtful_levels}):
         reporter.warn(
@@ -108,11 +113,32 @@ def report_surveys(
             "objects."
         )
     elif MIN_USUAL_FOREGROUND <= share <= MAX_USUAL_FOREGROUND:
-        reporter.say(text)
+        if not is_known:
+            reporter.say(text)
     else:
         mask_remedy = "use vsodpipe manifest --masks-as"
         remedy = "write white objects on black" if what == "maps" else mask_remedy
         reporter.warn(f"{text}. If that is wrong, {remedy}.")
+
+
+def report_maps(name: str, survey: Survey, reporter: Reporter, *, are_ours: bool) -> None:
+    """Report what is unusual about the saliency maps in the folder `name`.
+
+    The encoding of maps that `are_ours`, written by vsodpipe, is not for the user to mend.
+    """
+    is_usual = survey.reading == WHITE_ON_BLACK
+    share = survey.foreground
+    if not are_ours or MIN_USUAL_FOREGROUND <= share <= MAX_USUAL_FOREGROUND:
+        report_surveys(name, [survey], reporter, "maps", is_known=is_usual)
+        return
+    finding = f"have {_describe_share(share, survey.exact)}, which is unusual"
+    reading = "" if is_usual else f" They are read as {describe_encoding(survey.reading)}."
+    reporter.warn(f"{name}: the saliency maps {finding if share else 'are all empty'}.{reading}")
+
+
+def _describe_share(share: float, is_exact: bool) -> str:
+    about = "" if is_exact else "about "
+    return f"{about}{share * 100:.{0 if share >= 0.01 else 2}f} % foreground"
 
 
 def describe_encoding(encoding: MaskEncoding, objects: int = 0) -> str:

@@ -9,9 +9,11 @@ import numpy as np
 
 from vsodpipe.datasets import cut_outs, mask_survey
 from vsodpipe.datasets.card import Card
+from vsodpipe.datasets.importing.data_folder import is_imported
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
+from vsodpipe.io.text import LIST_SUFFIXES
 from vsodpipe.manifest.schema import Source, Split, Video, full_path
 from vsodpipe.runtime.progress import Reporter
 
@@ -80,10 +82,27 @@ def list_masks(videos: Sequence[Video], root: str) -> list[str]:
     return [full_path(root, frame.gt) for video in videos for frame in video.frames if frame.gt]
 
 
-def report_masks(split: Split, root: str, reporter: Reporter, *, is_settled: bool = True) -> None:
+def is_encoding_known(source: Source, split: Split) -> bool:
+    """Return whether an earlier command has detected, and so reported, how the masks are read.
+
+    That is `import`, `pack`, or the `manifest` that has written the file of `source`.
+    """
+    place = source.of(split)
+    if place.store is not None:
+        return True
+    if not source.is_built and not str(source.file).lower().endswith(LIST_SUFFIXES):
+        return split.masks is not None
+    is_as_imported = split.masks == str(WHITE_ON_BLACK)
+    return is_as_imported and is_imported(Path(place.root, split.original_name))
+
+
+def report_masks(
+    split: Split, root: str, reporter: Reporter, *, is_settled: bool = True, is_known: bool = False
+) -> None:
     """Report how the masks of `split` are read and their share of foreground.
 
     Unless that `is_settled`, by the user or an earlier command, also what is doubtful about it.
+    If it `is_known`, only warnings are printed.
     """
     annotated = [video.list_present("gt") for video in split.videos]
     starts = np.cumsum([0, *map(np.count_nonzero, annotated)])
@@ -97,4 +116,4 @@ def report_masks(split: Split, root: str, reporter: Reporter, *, is_settled: boo
         encoding = get_mask_reading(split, root)
         survey = mask_survey.measure_masks(masks, encoding, is_settled=is_settled)
         survey = replace(survey, exact=len(masks) == total)
-        mask_survey.report_surveys(split.dataset, [survey], reporter)
+        mask_survey.report_surveys(split.dataset, [survey], reporter, is_known=is_known)

@@ -98,6 +98,8 @@ def _pack_stores(options: PackOptions, reporter: Reporter) -> Outcome:
             own_lines[0] += f", and {value['features'] or 'the features of the frozen encoder'}"
         values[source.dataset] = value
         lines += own_lines
+    if maps and options.dry_run:
+        lines.append("note: the estimate leaves out the maps of --map, so the store will be larger")
     command = _propose_next(options, packed, stage)
     return Outcome(values if len(values) > 1 else value, tuple(lines), command)
 

@@ -6,7 +6,6 @@ from pathlib import Path
 
 from vsodpipe.datasets import catalogue, select
 from vsodpipe.datasets.catalogue import Dataset
-from vsodpipe.datasets.folders import find_run_folder
 from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io import video_writer
@@ -169,6 +168,4 @@ def test(options: TestOptions, reporter: Reporter) -> Outcome:
     frames = (f for name in datasets for video in source.split(name).videos for f in video.frames)
     if all(frame.gt is None for frame in frames):
         return Outcome(value, (*lines, "These videos have no masks to evaluate the maps with."))
-    report = shell("vsodpipe", "report", find_run_folder(out) or out, "--manifest", source.file)
-    next_step = shell("vsodpipe", "eval", out, "--manifest", source.file)
-    return Outcome(value, (*lines, f"After eval, for a page of results: {report}"), next_step)
+    return Outcome(value, tuple(lines), shell("vsodpipe", "eval", out, "--manifest", source.file))

@@ -10,11 +10,8 @@ _CPU_OPTIONS = {"flow": ("--engine", "dis")}
 CPU_RAFT_SIDE = 448
 CPU_RAFT = f"--engine raft_small --max-side {CPU_RAFT_SIDE} --tolerance 0.1"
 """The setting of RAFT that is proposed for a CPU."""
-CPU_FLOW_CHOICE = (
-    f"Without a GPU, 1,000 frames of 480p take about 5 min of one core with RAFT ({CPU_RAFT}), and "
-    "1 min with DIS (--engine dis), which needs no download."
-)
-"""Both ways for a CPU, with the times of docs/benchmarks.md."""
+CPU_FLOW_CHOICE = f"On a CPU, DIS is five times as fast as the more accurate RAFT ({CPU_RAFT})."
+"""Both ways for a CPU, with the ratio of their times for DAVIS."""
 
 
 @cache

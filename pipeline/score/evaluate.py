@@ -104,8 +104,9 @@ def by_folder(
     for folder in folders:
         frames, details[folder.path] = _list_frames(folder, options, reporter)
         queue += [(folder.path, frame) for frame in frames]
-    for split, root in {f.split.dataset: (f.split, f.source.root) for f in folders}.values():
-        mask_reading.report_masks(split, root, reporter)
+    for folder in {folder.split.dataset: folder for folder in folders}.values():
+        is_known = mask_reading.is_encoding_known(folder.source, folder.split)
+        mask_reading.report_masks(folder.split, folder.source.root, reporter, is_known=is_known)
     totals = _sum_videos(folders, queue, options.workers or count_cores(), reporter)
     for dataset, path in {folder.split.dataset: folder.path for folder in folders}.items():
         empty = [name for name, part in totals[path].items() if part.scored and not part.full]
@@ -172,7 +173,8 @@ def _list_frames(
         rules = object_files.choose_rules(folder, rules, reporter)
     else:
         maps = mask_survey.survey_masks(list(matched.files.values()), maps=True)
-        mask_survey.report_surveys(str(folder.path), [maps], reporter, "maps")
+        are_ours = bool(saved.read_records(folder))
+        mask_survey.report_maps(str(folder.path), maps, reporter, are_ours=are_ours)
         rules = replace(rules, maps=maps.reading)
     frames = [
         FrameToScore(title[0], source.path(gt), str(matched.files[title]), rules)

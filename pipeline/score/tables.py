@@ -19,6 +19,12 @@ from vsodpipe.runtime import progress
 from vsodpipe.runtime.tables import make_table
 from vsodpipe.score.protocols import METRICS, Metric
 
+FRAME_RULES = {
+    "trim": "without first and last frames",
+    "all": "all annotated frames",
+    "non-empty": "frames with a non-empty mask",
+}
+"""The values of `Protocol.frames` in the words of a title."""
 DIGITS = 3
 """Decimal places in all tables but CSV."""
 Row = Mapping[str, Any]
@@ -243,11 +249,13 @@ def _make_title(dataset: str, methods: Scored) -> str:
     kind = "videos" if _has_videos(first) else "images"
     count = f"{max(scored['total']['videos'] for scored in methods.values())}"
     of = f" of {first['of_videos']}" if "of_videos" in first else ""
+    if count == "1" and not of:
+        kind = kind.removesuffix("s")
     kind += f", {first['total']['objects']} objects" if "objects" in first else ""
     usual = f" instead of {first['card_protocol']}" if "card_protocol" in first else ""
     return (
         f"{escape_name(dataset)}, {count}{of} {kind}, protocol {protocol['name']}{usual}, "
-        f"frames: {protocol['frames']}"
+        f"{FRAME_RULES[protocol['frames']]}"
     )
 
 

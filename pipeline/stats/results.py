@@ -95,7 +95,7 @@ class VideoResults:
 
     def _measure_missing(self, reporter: Reporter, cluster: str | None) -> None:
         total = sum(reader.split.frames for reader in self.readers)
-        title = "read thumbnails" if self._frames_only else "measure"
+        title = "read thumbnails" if self._frames_only else "compute frame statistics"
         is_writable = True
         with (
             reporter.task(title, total, "frame", total - self.missing_frames) as counter,

@@ -220,8 +220,8 @@ class Reader(ClipReader, Protocol):
     def describe_source(self) -> tuple[Source, Split]:
         """Return the root and the manifest entry of what is read."""
 
-    def report_masks(self, split: Split, reporter: Reporter) -> None:
-        """Report how the masks of its manifest entry are read, and their share of foreground."""
+    def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
+        """Report the masks of its manifest entry, as `mask_reading.report_masks` does."""
 
     def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
         """Return a reader that compares the frames of `split`, a part of this dataset."""
@@ -342,8 +342,8 @@ class FileReader(Reader):
     def describe_source(self) -> tuple[Source, Split]:
         return self.source, self.split
 
-    def report_masks(self, split: Split, reporter: Reporter) -> None:
-        mask_reading.report_masks(split, self.source.root, reporter)
+    def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
+        mask_reading.report_masks(split, self.source.root, reporter, is_known=is_known)
 
     def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
         return stats_readers.open_reader(self.source, split, frames_only=True)

@@ -214,7 +214,7 @@ class StoreReader(Reader):
         source = stores.describe_store(self._whole)
         return source, self._split or source.manifest.datasets[0]
 
-    def report_masks(self, split: Split, reporter: Reporter) -> None:
+    def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
         store = self.store
         annotated = np.flatnonzero(store.has("gt"))
         chosen = annotated[images.spaced(range(len(annotated)), mask_survey.SAMPLE_SIZE)]
@@ -224,7 +224,7 @@ class StoreReader(Reader):
         reading = MaskEncoding.parse(split.masks) if split.masks else WHITE_ON_BLACK
         exact = len(chosen) == len(annotated)
         survey = mask_survey.Survey(reading, float(np.mean(shares)), len(chosen), exact)
-        mask_survey.report_surveys(split.dataset, [survey], reporter)
+        mask_survey.report_surveys(split.dataset, [survey], reporter, is_known=is_known)
 
     def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
         return stats_readers.read_from_store(self.store, split)

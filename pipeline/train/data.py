@@ -11,7 +11,7 @@ import torch
 from vsodpipe import models
 from vsodpipe.arrays import is_sparse_key
 from vsodpipe.errors import DataError, counted, shell
-from vsodpipe.manifest import current
+from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import choose, frozen
 from vsodpipe.models.recipe import Data, Stage
@@ -186,14 +186,20 @@ def report_choice(job: Job, data: Sequence[StageData], reporter: Reporter) -> No
         )
 
 
-def describe_data(stage: Stage, data: StageData) -> list[str]:
-    """Describe the training and validation data of a stage as lines of text."""
+def describe_data(stage: Stage, data: StageData, stores: Sequence[str] = ()) -> list[str]:
+    """Describe the data of a stage in one line, and each doubtful setting in a further one.
+
+    `stores` are the names of those that it streams from.
+    """
     lacking = f" (not in the manifest: {', '.join(data.lacking)})" if data.lacking else ""
-    notes = [f"trains on {', '.join(data.datasets)}{lacking}"]
+    facts = [f"trains on {', '.join(data.datasets)}{lacking}"]
+    if stores:
+        facts.append(f"streams from {', '.join(stores)}")
     for key in stage.data.aux_inputs:
         splits = [data.training.split(name) for name in data.datasets]
         having = [s.dataset for s in splits if FileReader(data.training, s).holds(key)]
-        notes.append(f"{key} for the loss: {', '.join(having) or 'none'}")
+        facts.append(f"{key} for the loss: {', '.join(having) or 'none'}")
+    notes = []
     if data.left_out:
         every = _format_datasets_option([*data.datasets, *data.left_out])
         notes.append(f"does not use {', '.join(data.left_out)}; to train on all: {every}")
@@ -212,19 +218,18 @@ def describe_data(stage: Stage, data: StageData) -> list[str]:
         mean = ", with equal weight per dataset" if len(data.validation) > 1 else ""
         is_test = stage.validate.split != "train" and "test" in (s.split for s in data.validation)
         bias = " (this is test data, so its test scores will be biased)" if is_test else ""
-        notes.append(f"{use}{mean}{bias}")
+        facts.append(f"{use}{mean}{bias}")
     elif stage.validate.split == "val":
-        notes.append(
-            "no validation data, so no best.pt; to hold out training videos: "
-            "--set validate.split=train"
-        )
-    return [f"stage {stage.name}: {note}" for note in notes]
+        facts.append("no validation data, so no best.pt (--set validate.split=train adds it)")
+    return [f"stage {stage.name}: {note}" for note in ("; ".join(facts), *notes)]
 
 
 def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter) -> None:
-    """Report how the masks of every dataset are read and their share of foreground."""
+    """Warn of unusual masks, and say how masks are read if no earlier command has."""
     for reader in clips.readers if stage.data.labels else ():
-        reader.report_masks(data.training.split(reader.dataset), reporter)
+        split = data.training.split(reader.dataset)
+        is_known = mask_reading.is_encoding_known(data.training, split)
+        reader.report_masks(split, reporter, is_known=is_known)
 
 
 def open_clips(

@@ -255,8 +255,8 @@ def _run_stages(runs: Sequence[StageRun], position: Position, state: TrainState)
             )
             state = _start_stage(job, number, network)
             position = Position(number)
-        lines = train_data.describe_data(run.stage, run.data)
-        for line in (*lines, *stores.describe_readers(run.stage, run.clips.readers)):
+        store_names = stores.name_stores(run.clips.readers)
+        for line in train_data.describe_data(run.stage, run.data, store_names):
             run.reporter.say(line)
         stores.warn_of_narrow_batch_norm(run, state.network)
         if job.ranks.is_main:

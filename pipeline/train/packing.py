@@ -103,8 +103,7 @@ class StageStore:
     def _may_update(self, url: str) -> bool:
         if self._has_other_settings(url) and not ledger.is_made_by_train(url):
             return False
-        is_damaged = _read_fingerprint(url) is None or Path(url, journal.DAMAGED).exists()
-        return not (ledger.is_read(url) if is_damaged else ledger.is_needed(url))
+        return not (ledger.is_read(url) if _is_damaged(url) else ledger.is_needed(url))
 
     def _has_other_settings(self, url: str) -> bool:
         with suppress(DataError):  # there is no store, or packing says what is wrong with it
@@ -112,11 +111,14 @@ class StageStore:
         return False
 
     def _pack(self, job: Job, url: str, reporter: Reporter) -> Store:
-        reporter.say(
-            f"{shorten_url(url)}: packing {self.split.dataset} at {format_size(self.data.size)}, "
-            f"{'again' if os.path.exists(url) else 'once'} (about {filesize.decimal(self.bytes)})"
-        )
         force = self._has_other_settings(url)
+        if force or _is_damaged(url):  # or absent; an update says itself what has changed
+            size = format_size(self.data.size)
+            times = "again" if os.path.exists(url) else "once"
+            reporter.say(
+                f"{shorten_url(url)}: packing {self.split.dataset} at {size}, {times} "
+                f"(about {filesize.decimal(self.bytes)})"
+            )
         root = self.source.root
         with use_cores(count_cores()):  # the other ranks of this machine wait for the store
             where = job.compute.cluster
@@ -139,6 +141,10 @@ class StageStore:
 
 def _has_features(url: str) -> bool:
     return any(Path(url).glob("features_*"))
+
+
+def _is_damaged(url: str) -> bool:
+    return _read_fingerprint(url) is None or Path(url, journal.DAMAGED).exists()
 
 
 def _read_fingerprint(url: str) -> str | None:

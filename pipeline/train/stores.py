@@ -105,11 +105,9 @@ def provide_vectors(job: Job, data: Data, split: Split, reporter: Reporter) -> N
         wanted.provide(job, found.store if found else None, reporter)
 
 
-def describe_readers(stage: Stage, readers: tuple[Reader, ...]) -> list[str]:
-    """Return a line that names the stores of a stage; none if it reads files."""
-    urls = [reader.packing.url for reader in readers if reader.packing]
-    names = ", ".join(map(shorten_url, urls))
-    return [f"stage {stage.name}: streams from {names}"] if urls else []
+def name_stores(readers: tuple[Reader, ...]) -> list[str]:
+    """Return the stores of a stage as messages name them; none if it reads files."""
+    return [shorten_url(reader.packing.url) for reader in readers if reader.packing]
 
 
 def warn_of_narrow_batch_norm(run: StageRun, network: nn.Module) -> None:

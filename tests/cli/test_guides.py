@@ -96,11 +96,11 @@ def run(line: str, place: str, patch: pytest.MonkeyPatch) -> str:
 def find_unprinted(shown: str, printed: str) -> str | None:
     """Return the first line of `shown` that `printed` lacks, or has in another order.
 
-    Decimals may differ, as the networks are small here.
+    Decimals and frame sizes may differ, as the networks are small here.
     """
 
     def split_words(line: str) -> list[str]:
-        return re.sub(r"-?\d+\.\d+", "#", line).split()
+        return re.sub(r"-?\d+\.\d+|\d+x\d+", "#", line).split()
 
     remaining = map(split_words, printed.splitlines())
     lines = (line for line in shown.splitlines() if line)

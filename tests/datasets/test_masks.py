@@ -385,3 +385,19 @@ def test_greys_that_may_be_no_objects_are_named_once(vsodpipe, command, choice):
     code, _, err = vsodpipe(*command, *choice)
     assert code == 0, err
     assert " ".join(err.split()).count("count as foreground: 50, 85.") == (not choice)
+
+
+@pytest.mark.parametrize(
+    ("level", "share", "are_ours", "expected"),
+    [
+        (255, 0.2, False, ""),
+        (255, 0.2, True, ""),
+        (1, 0.2, False, "m: maps: level 1 on 0, 20 % foreground"),
+        (255, 0.0, True, "warning: m: the saliency maps are all empty."),
+        (255, 0.9, True, "warning: m: the saliency maps have 90 % foreground, which is unusual."),
+    ],
+)
+def test_only_unusual_saliency_maps_are_reported(level, share, are_ours, expected, capsys):
+    survey = mask_survey.Survey(masks.MaskEncoding("grey", 0, level), share, 1, True)
+    mask_survey.report_maps("m", survey, Reporter(), are_ours=are_ours)
+    assert " ".join(capsys.readouterr().err.split()) == expected

@@ -45,12 +45,11 @@ def test_missing_flow_is_proposed_as_in_training(saved, source, tmp_path, quiet,
 
 
 @pytest.mark.slow
-def test_the_next_steps_are_eval_and_the_report_of_the_run(saved, source, tmp_path, quiet):
-    (tmp_path / "run.json").write_text("{}")
+def test_the_only_next_step_is_eval(saved, source, tmp_path, quiet):
     options = job.TestOptions(saved, source, out=tmp_path / "maps", device="cpu")
     outcome = job.test(options, quiet)
     assert outcome.next == f"vsodpipe eval {tmp_path}/maps --manifest {source.file}"
-    assert outcome.lines[-1].endswith(f"vsodpipe report {tmp_path} --manifest {source.file}")
+    assert outcome.lines == (f"maps: {tmp_path}/maps/TINY_test",)
 
 
 @pytest.mark.slow
@@ -80,3 +79,15 @@ def test_a_file_of_weights_selects_its_engine(saved, tmp_path):
             "raft_small",
             options | chosen,
         )
+
+
+def test_another_engine_is_named_without_its_settings(saved):
+    def compare(trained, tested):
+        provenance = {"flow_records": {"TINY_train": {"engine": trained}}}
+        checkpoint = replace(saved, provenance=provenance)
+        return flow_settings.describe_difference(checkpoint, {"engine": tested})
+
+    dis = {"engine": "dis", "preset": "medium", "opencv": "5.1.0"}
+    raft = {"engine": "raft_small", "updates": 20, "precision": "fp32"}
+    assert compare(raft, dis) == "trained with raft_small, tested with dis"
+    assert compare(dis, {**dis, "preset": "fast"}) == 'preset "fast" instead of "medium"'

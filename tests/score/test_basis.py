@@ -75,10 +75,10 @@ def test_sparse_masks_are_as_their_card_says(vsodpipe: Run, tmp_path: Path) -> N
     write_maps(tmp_path / "m/FBMS_test", MAPS)
     call = ("eval", "m", "--manifest", source.file, "--format", "latex")
     code, out, err = vsodpipe(*call)
-    assert code == 0 and "% FBMS_test, 3 of 30 videos, protocol fbms, frames: all" in out
+    assert code == 0 and "% FBMS_test, 3 of 30 videos, protocol fbms, all annotated frames" in out
     assert "FBMS_test" in err and "has 3 of its 30 videos" in err and "m (" not in out
     other = vsodpipe(*call, "--protocol", "davsod")[1]
-    assert "protocol davsod instead of fbms" in other
+    assert "protocol davsod instead of fbms, without first and last frames" in other
 
 
 @pytest.mark.slow

@@ -124,10 +124,10 @@ def test_a_missing_second_image_is_zero(mini: Source, quiet: Reporter) -> None:
         assert found["thermal"][3:].mean() > 0.3 and not found["thermal"][:3].any()
         assert not found["flow"].any()
     chosen = train_data.select_data(stage, mini)
-    assert train_data.describe_data(stage, chosen)[1:4] == [
-        "stage debug: depth for the loss: RGBD-TR_train",
-        "stage debug: flow for the loss: none",
-        "stage debug: thermal for the loss: VT5000_train",
+    assert train_data.describe_data(stage, chosen)[0].split("; ")[1:4] == [
+        "depth for the loss: RGBD-TR_train",
+        "flow for the loss: none",
+        "thermal for the loss: VT5000_train",
     ]
     with pytest.raises(DataError, match="needs flow for its loss, but VT5000_train has none"):
         train_data.select_data(

@@ -155,7 +155,7 @@ def test_new_flow_keeps_the_features(train, source, vsodpipe):
     assert vsodpipe("flow", "TINY_train", "--engine", "dis", "--preset", "fast", "--force")[0] == 0
     assert vsodpipe("manifest", "TINY_train")[0] == 0
     said = train()
-    assert "packing" in said and COMPUTING not in said
+    assert "updating it" in said and COMPUTING not in said
     assert find_array(source).name in zarr.open_group(find_array(source).parent, mode="r")
 
 

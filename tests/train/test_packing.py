@@ -170,7 +170,8 @@ def test_an_interrupted_run_keeps_its_store_until_it_is_deleted(train, monkeypat
     shutil.rmtree("first")
     assert "packing" not in train() and not STORE.exists()
     shutil.copy("datasets/TINY_train/ball/GT/00003.png", "datasets/TINY_train/ball/GT/00001.png")
-    assert f"{SECOND}: packing TINY_train at 32x32, again" in train()
+    err = train()
+    assert f"{SECOND}: updating it, because" in err and "packing" not in err
 
 
 @pytest.mark.slow

@@ -52,11 +52,11 @@ def test_a_run_folder_records_its_origin(source: Source, tmp_path: Path) -> None
     last = train_loop.train(job(source, run, "epochs=2"), reporter)
     assert last == run / "checkpoints" / "last.pt" and (run / "checkpoints" / "debug.pt").is_file()
     assert len(losses(run)) == 2 * 4
-    assert "packing TINY_train" in printed.pop(0) and "streams from" in printed.pop(2)
-    assert printed[0] == ("stage debug: trains on TINY_train (not in the manifest: DAVIS_train)")
-    assert "no validation data, so no best.pt" in printed[1]
-    assert "TINY_train: masks: white on black" in printed[2] and len(printed) == 4
-    assert re.search(r"runs on cpu \(1 thread\), needs about [\d.]+ GB .* more step", printed[3])
+    assert "packing TINY_train" in printed.pop(0) and len(printed) == 2
+    trains, streams, validates = printed[0].split("; ")
+    assert trains == "stage debug: trains on TINY_train (not in the manifest: DAVIS_train)"
+    assert streams.startswith("streams from") and "no validation data, so no best.pt" in validates
+    assert re.search(r"runs on cpu \(1 thread\), needs about [\d.]+ GB .* more step", printed[1])
     note = json.loads((run / "run.json").read_text())
     assert {*note["trained_on"]["debug"]["TINY_train"]} == {"ball", "cube"}
     assert note["recipe_also_names"] == {"debug": ["DAVIS_train"]}

@@ -97,11 +97,19 @@ def describe_difference(saved: Checkpoint, record: Mapping[str, Any], frame_rate
     try:
         for dataset, flow in saved.provenance["flow_records"].items():
             trained = select_settings(flow, rates.get(dataset, frame_rate))
-            keys = derived.list_changed_keys(own, trained)
-            differences.append(", ".join(derived.describe_change(k, own, trained) for k in keys))
+            differences.append(_compare_settings(own, trained))
     except (TypeError, AttributeError) as error:
         raise _make_metadata_error(saved) from error
     return min(differences, key=len)
+
+
+def _compare_settings(own: Mapping[str, Any], trained: Mapping[str, Any]) -> str:
+    """Name the two engines if they differ, and else the settings that do."""
+    if (own["engine"] or {}).get("engine") != (trained["engine"] or {}).get("engine"):
+        before, now = map(flow_hints.name_engine, (trained, own))
+        return f"trained with {before}, tested with {now}"
+    keys = derived.list_changed_keys(own, trained)
+    return ", ".join(derived.describe_change(key, own, trained) for key in keys)
 
 
 def describe_cut_difference(saved: Checkpoint, at_cuts: flow_record.FlowAtCuts) -> str:

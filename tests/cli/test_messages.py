@@ -1,0 +1,56 @@
+"""Commands print a fact once, and end with the next step."""
+
+import shutil
+
+import pytest
+
+ENCODING = "masks: white on black"
+
+
+@pytest.fixture
+def say(vsodpipe):
+    def run(*words):
+        code, _, err = vsodpipe(*words)
+        assert code == 0, err
+        return err
+
+    return run
+
+
+def test_the_command_that_detects_an_encoding_reports_it(say, data_root, tmp_path):
+    dice = data_root / "TINY_test/dice"
+    shutil.copytree(dice / "RGB", tmp_path / "frames/dice")
+    shutil.copytree(dice / "GT", tmp_path / "painted/dice")
+    assert ENCODING in say("import", "--own", "mine_test", "frames", "--masks", "painted")
+    assert ENCODING not in say("manifest", "mine_test")
+    assert ENCODING in say("manifest", "mine_test", "--masks-as", "white")
+    assert ENCODING in say("manifest", "TINY_test")
+
+    shutil.copytree(dice / "GT", tmp_path / "maps/dice")
+    first, *_, last = sorted((tmp_path / "maps/dice").iterdir())
+    for file in (tmp_path / "maps/dice").glob("0000[1-3].png"):
+        shutil.copy(first if file.stem == "00003" else last, file)
+    assert "white on black" not in say("eval", "maps", "--manifest", "manifests/tiny.json")
+    assert ENCODING in say("eval", "maps", "--manifest", "TINY_test")
+    assert ENCODING in say("eval", "maps", "--manifest", "manifests/tiny_test.txt")
+
+
+def test_manifest_names_the_command_for_missing_flow_once(say, data_root):
+    err = say("manifest")
+    assert err.count("has no flow yet") == 2 and err.count("vsodpipe flow") == 1
+    assert err.splitlines()[-1].startswith("Next: vsodpipe flow TINY_train TINY_test")
+    assert "Run: vsodpipe flow TINY_test" in say("manifest", "--quiet")
+
+
+def test_flow_and_manifest_name_what_they_count(say, data_root):
+    err = say("flow", "TINY_train", "--engine", "dis")
+    assert "Computed the flow of 9 frames in" in err and "and 1 more folder\n" in err
+    assert "2 videos, 9 frames, flow from dis\n" in say("manifest", "TINY_train")
+    assert "compute frame statistics: 9/9" in say("stats", "TINY_train")
+
+
+def test_a_dry_run_says_that_it_leaves_out_maps(say, with_flow, tmp_path):
+    shutil.copytree(with_flow / "TINY_test/dice/GT", tmp_path / "edges/dice")
+    call = ("pack", "TINY_test", "--size", "32", "--dry-run")
+    assert "--map" not in say(*call)
+    assert say(*call, "--map", "edge=edges").count("leaves out the maps of --map") == 1
