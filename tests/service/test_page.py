@@ -571,14 +571,17 @@ def test_nothing_overflows_the_page(page: Any, server: Server, width: int) -> No
 
 def check_layout(page: Any, width: int) -> None:
     assert page.evaluate("document.documentElement.scrollWidth") <= width
-    small = page.locator("button:visible, select:visible").evaluate_all(
-        "all => all.filter(e => e.getBoundingClientRect().height < 24).length"
-    )
-    assert small == 0, "some controls are too small for touch"
-    named = page.locator("input:visible, select, textarea, progress, [role=region]").evaluate_all(
-        "all => all.filter(e => !(e.labels?.length || e.getAttribute('aria-label'))).length"
-    )
-    assert named == 0, "some controls have no name"
+    # Each script finds and measures at once: in between, the page could replace a control.
+    small = page.evaluate("""() => [...document.querySelectorAll("button, select")]
+        .filter(e => e.checkVisibility() && e.getBoundingClientRect().height < 24)
+        .map(e => e.outerHTML)""")
+    assert small == [], "some controls are too small for touch"
+    unnamed = page.evaluate("""() => [...document.querySelectorAll(
+            "input, select, textarea, progress, [role=region]")]
+        .filter(e => e.tagName != "INPUT" || e.checkVisibility())
+        .filter(e => !(e.labels?.length || e.getAttribute("aria-label")))
+        .map(e => e.outerHTML)""")
+    assert unnamed == [], "some controls have no name"
 
 
 def test_the_policy_holds(server: Server) -> None:
