@@ -50,4 +50,4 @@ def test_mask_of_another_size_is_an_error(vsodpipe: Run, source: Source, tmp_pat
     write_bytes(Path(source.path(str(frame.gt))), images.encode_png(np.zeros((5, 6), np.uint8)))
     code, _, err = vsodpipe("manifest", "tiny", "--preview", 3, "--out", "other", "-q")
     assert code == 2 and "00001.png" in err and len(err.splitlines()) == 1
-    assert not (tmp_path / "other" / "tiny.jpg").exists()
+    assert [file.name for file in (tmp_path / "other").glob("*.txt")] == ["tiny_test.txt"]
