@@ -192,8 +192,7 @@ def _collect_sources(
     if options.selects_subset or any(name.endswith(".json") for name in names):
         raise UsageError("a selection or mixture needs a new name. Add --name NAME.")
     if lists:
-        source = _convert_lists(options, lists, root, reporter)
-        return [_keep_other_splits(source, options.out)]
+        return [_convert_lists(options, lists, root, reporter)]
     if options.layout is not None:
         if len(names) != 1:
             raise UsageError(
@@ -306,7 +305,7 @@ def _sort_splits(source: Source) -> Source:
 def _convert_lists(
     options: ManifestOptions, lists: Sequence[Path], root: Path, reporter: Reporter
 ) -> Source:
-    """Return one manifest of the datasets in txt `lists`."""
+    """Return one manifest of the datasets in txt `lists`, and the others that its file has."""
     if options.layout is not None:
         raise UsageError("--layout is for folders, not for txt files. Remove it.")
     if len(lists) < len(options.names):
@@ -314,7 +313,15 @@ def _convert_lists(
             f"{lists[0]}: txt files cannot be mixed with other names. Add --name NAME to mix them."
         )
     parts = _open_names(options, options.names, root, reporter)
-    return subset.join_sources(parts, "_".join(sorted({p.manifest.name for p in parts})))
+    listed = subset.join_sources(parts, "_".join(sorted({p.manifest.name for p in parts})))
+    source = _keep_other_splits(listed, options.out)
+    head = manifest_commands.read_head(options.out / f"{source.manifest.name}.json")
+    earlier = [] if source is listed else manifest_commands.split_commands(head.get("converted_by"))
+    commands = [shell(*words) for words in (*earlier, _list_words(options))]
+    converted_by = " && ".join(dict.fromkeys(commands))
+    return replace(
+        source, manifest=source.manifest.model_copy(update={"converted_by": converted_by})
+    )
 
 
 def _protect_lists(source: Source, options: ManifestOptions) -> None:
@@ -379,7 +386,9 @@ def _build_mixture(
         manifest = subset.sample_videos(manifest, options.sample, options.seed or 0)
     manifest = subset.apply_weights(manifest, weights)
     made_by = _format_made_by(options, parts)
-    source = replace(source, manifest=manifest.model_copy(update={"made_by": made_by}))
+    source = replace(
+        source, manifest=manifest.model_copy(update={"made_by": made_by, "converted_by": None})
+    )
     if options.hold_out is None:
         return source
     settings = hold_out.HoldOut(options.hold_out, options.seed or 0, _read_earlier_sides(options))

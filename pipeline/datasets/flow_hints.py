@@ -84,6 +84,11 @@ def propose_settings(dataset: str, root: Path) -> dict[str, Any]:
     return dict(zip(flags, words[1::2], strict=True))
 
 
+def has_computed_flow(file: Path) -> bool:
+    """Return whether vsodpipe has computed flow for the frames of a list."""
+    return _find_nearest_record(file.stem, file) is not None
+
+
 def describe_choice(dataset: str, root: Path) -> str:
     """Return the engines for a CPU, compared; empty with a GPU, or if flow has begun."""
     is_open = not hints.has_gpu() and _find_nearest_record(dataset, root) is None

@@ -60,9 +60,16 @@ def format_rewrite(file: Path) -> str:
     return " && ".join(_list_commands(file, set()))
 
 
+def list_commands(file: Path) -> list[str]:
+    """Return the commands that write any manifest again, after those that it is made of."""
+    return list(_list_commands(file, set()))
+
+
 def format_update(file: Path, root: Path) -> str:
     """Return the commands that write any manifest again, whose datasets are in the data `root`."""
     out = list_out_option(file.parent) if file.suffix == ".json" else ()
+    if "converted_by" in read_head(file):
+        return " && ".join(list_commands(file))
     return format_rewrite(file) or shell(*_PROGRAM, *out, *catalogue.data_option(root))
 
 
@@ -78,7 +85,9 @@ def _list_commands(file: Path, visited: set[str]) -> Iterator[str]:
     visited.add(os.path.realpath(file))
     head = read_head(file)
     out = list_out_option(file.parent)
-    if head and "made_by" not in head:
+    if "made_by" not in head and (conversions := split_commands(head.get("converted_by"))):
+        yield from (shell(*words, *out) for words in conversions)
+    elif head and "made_by" not in head:
         root = _locate_root(file, head)
         if "store" in head:
             yield shell(*_PROGRAM, root, *out)

@@ -394,6 +394,8 @@ class _ManifestHead(_StrictModel):
     """If `root` is a store, its fingerprint. Paths then name its frames: VIDEO/KIND/FRAME.png."""
     made_by: Text | None = None
     """The command that made a selection or mixture; absent for complete datasets."""
+    converted_by: Text | None = None
+    """The commands that made complete datasets of txt lists."""
 
 
 class Manifest(_ManifestHead):

@@ -14,7 +14,7 @@ from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import current, schema
 from vsodpipe.pack import ledger
-from vsodpipe.pack.sources import changes, dataset_changes
+from vsodpipe.pack.sources import changes, dataset_changes, origin
 from vsodpipe.report.runs import compare_run_data, read_run_record
 from vsodpipe.report.trace import Step
 from vsodpipe.resolve import compact, store_names, stores
@@ -59,11 +59,15 @@ def trace_project() -> Status:
     in_root = (p for p in sorted(folders.list_entries(root)) if p.suffix in folders.STORE_SUFFIXES)
     listed = (path for paths in manifests.values() for path in paths)
     all_stores = {os.path.realpath(path): path for path in (*in_root, *listed)}
+    data = [*(file for file in manifests if not manifests[file]), *all_stores.values(), *manifests]
     parts = (
         ("dataset", _add_dataset, [root / name for name in catalogue.present(root)]),
-        ("manifest", _add_manifest, [file for file in manifests if not manifests[file]]),
-        ("store", _add_store, all_stores.values()),
-        ("manifest", _add_manifest, [file for file in manifests if manifests[file]]),
+        *(
+            ("manifest", _add_manifest, [path])
+            if path in manifests
+            else ("store", _add_store, [path])
+            for path in _sort_by_sources(data, manifests)
+        ),
         ("run", _add_run, sorted(file.parent for file in RUNS.glob("*/run.json"))),
     )
     status = Status()
@@ -74,6 +78,29 @@ def trace_project() -> Status:
             except VsodpipeError as error:
                 status.add(what, path, "", str(error))
     return status
+
+
+def _sort_by_sources(paths: Iterable[Path], manifests: Mapping[Path, list[Path]]) -> list[Path]:
+    """Return manifests and stores once each, after those among them that they are made from."""
+    by_place = {os.path.realpath(path): path for path in paths}
+    visited = set()
+
+    def visit(place: str) -> Iterator[Path]:
+        if place in by_place and place not in visited:
+            visited.add(place)
+            path = by_place[place]
+            for source in manifests[path] if path in manifests else _list_origin(path):
+                yield from visit(os.path.realpath(source))
+            yield path
+
+    return [path for place in by_place for path in visit(place)]
+
+
+def _list_origin(store: Path) -> list[Path]:
+    with suppress(VsodpipeError):  # its own line says what is wrong
+        if path := origin.locate_origin(Store(str(store))):
+            return [path]
+    return []
 
 
 def _list_manifests() -> Iterator[Path]:
@@ -155,6 +182,9 @@ def _add_store(status: Status, path: Path) -> None:
     if status.outdated and (found := dataset_changes.compare_with_folder(store)):
         fault = fault or status.describe_dependence([found.folder])
         commands = commands or dataset_changes.propose_update(store, (), found.folder.parent)
+    if status.outdated and (packed := origin.compare_with_origin(store)):
+        fault = fault or status.describe_dependence([packed.source.file])
+        commands = commands or packed.update
     if ledger.is_made_by_train(store.url) or (store_names.is_sized(store.url) and not commands):
         about += (
             ", older than its data; train packs what it needs" if fault else ", packed by train"
@@ -189,8 +219,8 @@ def _propose_rewrite(
     status: Status, file: Path, outline: schema.Outline, sources: Sequence[Path]
 ) -> list[str]:
     """Return the commands that write a manifest again; none if its `sources` are unknown."""
-    if rewrite := manifest_commands.format_rewrite(file):
-        return rewrite.split(" && ")
+    if outline.made_by or outline.converted_by:
+        return manifest_commands.list_commands(file)
     if outline.store is not None and sources:
         store = Store(str(sources[0]))
         is_of_pack = is_decoded(store) and outline.name == store.dataset

@@ -1,8 +1,9 @@
 """The fingerprints of what a store was packed from: as its record has them, and as they are now."""
 
 import hashlib
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterator, Mapping
 from contextlib import suppress
+from itertools import pairwise
 from pathlib import Path
 
 import numpy as np
@@ -94,10 +95,14 @@ def list_files(source: Source, split: Split) -> Files:
     }
 
 
-def find_lists(source: Source) -> list[str]:
-    """Return the local lists of frames that a manifest was selected from."""
-    commands = manifest_commands.split_commands(source.manifest.made_by)
-    return [word for words in commands for word in words if is_list(word)]
+def open_lists(source: Source) -> Iterator[Source]:
+    """Yield the lists of frames that a local manifest was made of, if they can still be read."""
+    commands = manifest_commands.list_commands(source.local_file) if source.local_file else []
+    for words in manifest_commands.split_commands(" && ".join(commands)):
+        start = next((Path(value) for word, value in pairwise(words) if word == "--root"), None)
+        for file in filter(is_list, words):
+            with suppress(DataError, UsageError):  # commands that name the list report it
+                yield names.open_source(file, start=start)
 
 
 def _list_whole(source: Source, split: Split) -> Files:
@@ -105,7 +110,7 @@ def _list_whole(source: Source, split: Split) -> Files:
     with suppress(DataError, UsageError):
         if catalogue.is_dataset(Path(source.root, split.original_name)):
             return list_dataset_files(catalogue.find(split.original_name, Path(source.root)))
-        for listed in map(names.open_source, find_lists(source)):
+        for listed in open_lists(source):
             if split.original_name in listed.names():
                 return list_files(listed, listed.split(split.original_name))
     return {}

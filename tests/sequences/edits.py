@@ -24,7 +24,7 @@ import typer
 import vsodpipe as vp
 from sequences import seen, shell
 from sequences.model import require
-from sequences.project import NAME, STORE, Project, make_footage
+from sequences.project import NAME, Project, make_footage
 from vsodpipe.runtime import hints, plugins
 from vsodpipe.store import filesystem
 from vsodpipe.stream import packed
@@ -109,7 +109,7 @@ class User:
         if not os.path.exists("runs/first") and self.train("runs/first") is None:
             return None
         data = f"--manifest {self.project.target}"
-        dataset = "rows" if self.project.form == "list" else NAME
+        dataset = self.project.dataset
         test = f"test net.py --checkpoint runs/first {data} --dataset {dataset} --device cpu"
         value = self.type(test) and self.type(
             f"eval runs/first/maps {data} --frames all --workers 1"
@@ -181,8 +181,8 @@ class User:
             self.project.delete_video("v2")
             if self.project.form.startswith("imported"):
                 self.type(f"import --own {NAME} --remove v2")
-            elif self.project.form == "packed videos":
-                self.type(f"pack {STORE} --remove v2")
+            elif self.project.form.startswith("packed videos"):
+                self.type(f"pack {self.project.first_store} --remove v2")
 
     def correct_map(self) -> None:
         self.project.map_version += 1

@@ -16,9 +16,12 @@ FOLDER = f"datasets/{NAME}"
 STORE = f"{FOLDER}.zarr"
 ENGINE = "--engine dis --preset ultrafast"
 FORMS = (
-    *("folder", "folder, packed", "folder, decoded", "list"),
+    *("folder", "folder, packed", "folder, decoded", "list", "list, packed"),
     *("imported frames", "imported videos", "imported, packed", "packed videos"),
+    *("packed videos, copied", "packed videos, selected and copied"),
 )
+ORIGINAL = "datasets/original.zarr"
+"""The store of which STORE is a copy."""
 NETWORK = """import torch
 from layers import finish
 from sequences import seen
@@ -68,8 +71,9 @@ class Project:
         form = chance.choice(FORMS)
         has_store = "packed" in form or "decoded" in form
         readings = ["name", "manifest", "selection", *["store"] * has_store]
-        reading = "store" if form == "folder, decoded" else chance.choice(readings)
-        has_map = has_store and (reading == "store" or form == "packed videos")
+        reading = chance.choice(readings + ["converted"] * (form == "list"))
+        reading = "store" if form in ("folder, decoded", "list, packed") else reading
+        has_map = has_store and (reading == "store" or form.startswith("packed videos"))
         encoding = chance.choice(("white", "palette"))
         project = cls(form, encoding, has_map and chance.random() < 0.5, reading)
         for number in (1, 2):
@@ -79,29 +83,53 @@ class Project:
     @property
     def has_video_files(self) -> bool:
         """Whether the videos are files, and not folders of frames."""
-        return self.form.endswith("videos")
+        return "videos" in self.form
+
+    @property
+    def has_list(self) -> bool:
+        """Whether a txt list names the frames."""
+        return self.form.startswith("list")
+
+    @property
+    def dataset(self) -> str:
+        """The name of the dataset that the commands read."""
+        return "rows" if self.form == "list" else NAME
+
+    @property
+    def first_store(self) -> str:
+        """The store that the videos are packed into."""
+        return ORIGINAL if self.form.endswith("copied") else STORE
 
     @property
     def target(self) -> str:
         """What `--manifest` is given."""
         whole = "rows.txt" if self.form == "list" else NAME
         manifests = {"manifest": "manifests/whole.json", "selection": "manifests/part.json"}
+        manifests["converted"] = "manifests/rows.json"
         return {"name": whole, "store": STORE, **manifests}[self.reading]
 
     def list_commands(self) -> Iterator[str]:
         """Yield the commands that prepare the files for a training."""
-        whole = "rows.txt" if self.form == "list" else NAME
+        whole = "rows.txt" if self.has_list else NAME
         maps = " --map edge=edges" if self.has_map else ""
         if self.form.startswith("imported"):
             yield f"import --own {NAME} clips --masks masks"
-        if self.form == "packed videos":
-            yield f"pack clips --masks masks {ENGINE} --size 16x24 --out {STORE}{maps}"
+        if self.form.startswith("packed videos"):
+            yield f"pack clips --masks masks {ENGINE} --size 16x24 --out {self.first_store}{maps}"
         elif self.form == "folder, decoded":
             yield f"pack {NAME} {ENGINE} --size 16x24{maps}"
         else:
             yield f"flow {whole} {ENGINE}"
         if self.form.endswith("packed"):
-            yield f"pack {NAME} --size 16x24{maps}"
+            out = f" --out {STORE}" if self.has_list else ""
+            yield f"pack {whole} --size 16x24{out}{maps}"
+        if self.form.endswith("selected and copied"):
+            yield f"manifest {ORIGINAL} --where 'frame < 3' --name early"
+            yield f"pack manifests/early.json --compression lossless --out {STORE}"
+        elif self.form.endswith("copied"):
+            yield f"pack {ORIGINAL} --compression lossless --out {STORE}"
+        if self.reading == "converted":
+            yield "manifest rows.txt"
         if self.reading == "manifest":
             yield f"manifest {whole} --name whole"
         if self.reading == "selection":
@@ -111,7 +139,7 @@ class Project:
         """Return the file of a frame, whose `kind` is RGB or GT."""
         if self.form.startswith("folder"):
             return files.locate_file(FOLDER, "nested", kind, name, frame)
-        if self.form == "list":
+        if self.has_list:
             return files.locate_file("data", "davis", kind, name, frame)
         return Path("clips" if kind == "RGB" else "masks", name, f"{frame:05d}.png")
 
@@ -152,7 +180,7 @@ class Project:
 
     def write_lists(self) -> None:
         """Write the list of frames, if the project has one."""
-        if self.form == "list":
+        if self.has_list:
             rows = []
             for name, own in self.videos.items():
                 for frame in own.video.frames:

@@ -27,6 +27,7 @@ from vsodpipe.pack.source import BadVideo
 from vsodpipe.pack.sources import changes, screening
 from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.sources.dataset_flow import DatasetFlow
+from vsodpipe.pack.sources.origin import name_origin
 from vsodpipe.pack.sources.settings import DecodeSettings
 from vsodpipe.resolve import names, store_names, stores
 from vsodpipe.resolve.store_inputs import has_vector_files
@@ -152,15 +153,16 @@ def _plan_member(
     notes = []
     if store is None and split.flow is None and chosen.flow == "both":
         notes.append(f"{split.dataset} has no flow images; readers render them from the vectors")
-    origin = f"the files of {split.dataset}" if store is None else store.url
+    whole = f"the files of {split.dataset}" if store is None else store.url
+    origin = name_origin(source, split, place.url)
     has_flow = split.flow is not None or chosen.has_vectors
     return PackPlan(
-        source=f"a part of {origin}" if store_names.is_part(source, split) else origin,
+        source=f"a part of {whole}" if store_names.is_part(source, split) else whole,
         url=place.url,
         settings=settings,
         flow="" if not has_flow else "from the flow files" if store is None else "copied",
         open_source=partial(
-            open_listed_source, split, source.root, chosen, options.skip_bad, unreadable
+            open_listed_source, split, source.root, chosen, options.skip_bad, unreadable, origin
         ),
         remove=options.remove,
         notes=notes,

@@ -4,14 +4,14 @@ Only local sources are compared, and one that is gone is no change.
 """
 
 import os
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from vsodpipe.datasets import catalogue, flow_hints, manifest_commands
 from vsodpipe.datasets.importing import data_folder
-from vsodpipe.errors import DataError, UsageError, few, shell
+from vsodpipe.errors import DataError, few, shell
 from vsodpipe.flows import record as flow_record
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Source, Split
@@ -22,10 +22,11 @@ from vsodpipe.pack.sources import (
     dataset_changes,
     label_exports,
     named_places,
+    origin,
     video_changes,
 )
 from vsodpipe.pack.sources.video_changes import VideoComparison
-from vsodpipe.resolve import names, source_files
+from vsodpipe.resolve import source_files
 from vsodpipe.store.reader import Store
 
 
@@ -47,20 +48,30 @@ def warn_of_changes(
     source: Source, datasets: Iterable[str] | None, warn: Callable[[str], None]
 ) -> None:
     """Warn if some `datasets` of a manifest, by default all, are older than their sources."""
+    for change in _find_changes(source, datasets, ()):
+        warn(str(change))
+
+
+def _find_changes(
+    source: Source, datasets: Iterable[str] | None, copies: Sequence[str]
+) -> Iterator[Change]:
     if listed := compare_lists(source):
-        warn(str(listed))
+        yield listed
     places: dict[str, bool] = {}
     for split in source.manifest.datasets if datasets is None else map(source.split, datasets):
         own = source.of(split)
         if change := compare_flow(own, split):
-            warn(str(change))
+            yield change
         places[own.store[0] if own.store else f"{own.root}/{split.original_name}"] = bool(own.store)
     for place, is_store in places.items():
         if "://" not in place:
             with suppress(DataError):  # reading it reports the damage
-                change = compare_chain(Store(place)) if is_store else compare_dataset(Path(place))
+                if is_store:
+                    change = compare_chain(Store(place), copies)
+                else:
+                    change = compare_dataset(Path(place))
                 if change is not None:
-                    warn(str(change))
+                    yield change
 
 
 def compare_dataset(folder: Path) -> Change | None:
@@ -95,15 +106,13 @@ def compare_flow(source: Source, split: Split) -> Change | None:
 
 def compare_lists(source: Source) -> Change | None:
     """Return how a manifest differs from the lists of frames that it was made of, if at all."""
-    for file in source_files.find_lists(source) if source.local_file else ():
-        with suppress(DataError, UsageError):  # commands that name the list report it
-            listed = names.open_source(file)
-            for split in (s for s in source.manifest.datasets if s.original_name in listed.names()):
-                if not _is_selected_from(source, split, listed):
-                    options = flow_hints.propose_options(split.original_name, Path(file))
-                    flow = [shell("vsodpipe", "flow", file, *options)] if split.flow else []
-                    rewrite = manifest_commands.format_rewrite(Path(source.file)).split(" && ")
-                    return Change(str(source.file), f"{file} has changed since", flow + rewrite)
+    for listed in source_files.open_lists(source):
+        file = Path(listed.file)
+        for split in (s for s in source.manifest.datasets if s.original_name in listed.names()):
+            if not _is_selected_from(source, split, listed):
+                flow = origin.propose_flow(file) if split.flow else []
+                rewrite = manifest_commands.list_commands(Path(source.file))
+                return Change(str(source.file), f"{file} has changed since", flow + rewrite)
     return None
 
 
@@ -120,8 +129,18 @@ def _is_selected_from(source: Source, split: Split, listed: Source) -> bool:
     return is_as_long and list_rows(source.of(split), split) <= list_rows(listed, whole)
 
 
-def compare_chain(store: Store) -> Change | None:
-    """Return how the sources of a store's imported dataset have changed, or else its own."""
+def compare_chain(store: Store, copies: Sequence[str] = ()) -> Change | None:
+    """Return the earliest change on the way from the user's files to a store, if any.
+
+    `copies` are the real paths of the stores that have led to this one, which may form a circle.
+    """
+    if (place := os.path.realpath(store.url)) in copies:
+        return None
+    if packed := origin.compare_with_origin(store):
+        earlier = _find_changes(packed.source, [store.attributes["dataset"]], [*copies, place])
+        if change := next(earlier, None):
+            return change._replace(is_wrong=False)
+        return _describe_origin(store, packed) or _compare_sources(store, None)
     found = dataset_changes.compare_with_folder(store)
     change = _compare_sources(store, found)
     if found is None or (imported := compare_dataset(found.folder)) is None:
@@ -131,7 +150,17 @@ def compare_chain(store: Store) -> Change | None:
 
 def compare_store(store: Store) -> Change | None:
     """Return how the sources of a store have changed since it was packed, if at all."""
+    if packed := origin.compare_with_origin(store):
+        return _describe_origin(store, packed) or _compare_sources(store, None)
     return _compare_sources(store, dataset_changes.compare_with_folder(store))
+
+
+def _describe_origin(store: Store, packed: origin.Comparison) -> Change | None:
+    if not packed.differences:
+        return None
+    name = shorten_url(str(packed.source.file))
+    reason = f"differs from {name}, its source: {packed.differences[0]}"
+    return Change(shorten_url(store.url), reason, packed.update)
 
 
 def _compare_sources(store: Store, dataset: dataset_changes.Comparison | None) -> Change | None:

@@ -37,10 +37,11 @@ def open_listed_source(
     settings: PackSettings,
     skip_bad: bool = False,
     unreadable: Mapping[str, BadVideo] | None = None,
+    origin: str | None = None,
 ) -> FileSource:
     """Return the source of a dataset of a manifest, whose `root` is a folder, URL or store."""
     source_class = FileSource if parse_store_root(root) is None else CopiedSource
-    return source_class(split, root, settings, skip_bad, unreadable or {})
+    return source_class(split, root, settings, skip_bad, unreadable or {}, origin)
 
 
 def is_copy(store: Store) -> bool:

@@ -28,6 +28,7 @@ from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources import flow_at_cuts
 from vsodpipe.pack.sources.file_rows import FrameFile, plan_file_rows
+from vsodpipe.pack.sources.settings import ORIGIN
 from vsodpipe.pack.tasks import split_tasks
 from vsodpipe.resolve.store_inputs import (
     FLOW_KIND,
@@ -102,6 +103,8 @@ class FileSource:
     skip_bad: bool = False
     unreadable: Mapping[str, BadVideo] = field(default_factory=dict)
     """Videos of the dataset that `split` lacks as they could not even be listed, by name."""
+    origin: str | None = None
+    """The list, manifest or store that `split` is read from; see `origin.name_origin`."""
     is_cheap: bool = field(default=True, init=False)
 
     @property
@@ -308,6 +311,7 @@ class FileSource:
         at_cuts = self._read_flow_at_cuts().select_videos([video.name for video in listing.videos])
         is_needed = at_cuts.stops or any(video.cuts for video in listing.videos)
         made = at_cuts.as_made() if is_needed else {}
+        made |= {ORIGIN: self.origin} if self.origin else {}
         return Provenance(
             dataset=self.dataset,
             split=self.split.split,

@@ -15,6 +15,8 @@ from vsodpipe.pack.settings import PackSettings
 
 COPY_OF = "copy_of"
 """Key in the `made` of a store's record: the fingerprint of the store that it was packed from."""
+ORIGIN = "origin"
+"""Another such key: the path of the list, manifest or store that it was packed from."""
 MAX_SHARD_FRAMES = 256
 """Maximum frames per shard of decoded videos, whose flow is computed at the native size."""
 
