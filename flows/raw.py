@@ -23,6 +23,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS, to_steps
 from vsodpipe.flows.formats import Entry, FlowWriter
 from vsodpipe.flows.journal import Journal
+from vsodpipe.io import numpy_files
 from vsodpipe.io.images import MAX_PIXELS
 from vsodpipe.runtime.background import Submit
 
@@ -141,7 +142,7 @@ class RawFlowWriter(FlowWriter):
             self._names |= {int(n): name for n, name in json.loads(file.read_bytes()).items()}
         self._grow_array(max(self._names) + 1)
         for file in self._folder.glob("*.npy"):
-            steps = np.load(file)
+            steps = numpy_files.load_array(file)
             number, row = divmod(int(file.stem), self._shard_frames)
             shard = self._open_shard(number, steps.shape)
             shard.data[row] = steps

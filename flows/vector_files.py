@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Flow
 from vsodpipe.flows.files import read_flo, read_kitti
+from vsodpipe.io import numpy_files
 from vsodpipe.io.files import summarise_error
 
 VECTOR_FORMATS = {".flo": "Middlebury flo", ".npy": "npy", ".npz": "npz", ".pfm": "pfm"}
@@ -67,13 +68,13 @@ def _load_array(file: Path) -> NDArray[Any]:
                 raise ValueError("expected a PFM image with three channels")
             return values[..., :0:-1]  # OpenCV's order is B, G, R
         if file.suffix.lower() == ".npy":
-            return np.load(file, mmap_mode="r", allow_pickle=False)
+            return numpy_files.load_array(file, is_mapped=True)
         with zipfile.ZipFile(file) as packed:
             names = packed.namelist()
             size = sum(info.file_size for info in packed.infolist())
         if len(names) != 1 or size > _MAX_NPZ_BYTES:
             raise ValueError(f"expected one array, got {', '.join(names[:5])}")
-        with np.load(file, allow_pickle=False) as arrays:
-            return arrays[arrays.files[0]]
+        (array,) = numpy_files.load_arrays(file).values()
+        return array
     except (OSError, ValueError, EOFError, zipfile.BadZipFile, cv2.error) as error:
         raise DataError(f"{file}: not an array of flow ({summarise_error(error)}).") from error

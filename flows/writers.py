@@ -13,7 +13,7 @@ from vsodpipe.flows.files import write_flo, write_kitti
 from vsodpipe.flows.formats import JPEG_QUALITY, OCCLUSION, OUTPUT_FORMATS, Entry, FlowWriter
 from vsodpipe.flows.journal import Journal
 from vsodpipe.flows.occlusion import find_occlusion
-from vsodpipe.io import images
+from vsodpipe.io import images, numpy_files
 from vsodpipe.runtime.background import Submit
 
 
@@ -104,6 +104,6 @@ class _SpoolingWriter(_FrameFileWriter):
 
     def _convert_spooled(self, file: Path) -> None:
         target = file.with_suffix(self._suffix)
-        target.write_bytes(self._encode_flow_image(np.load(file)))
+        target.write_bytes(self._encode_flow_image(numpy_files.load_array(file)))
         self._journal.add(target)
         self._journal.discard(file)

@@ -17,7 +17,7 @@ from vsodpipe.arrays import Array
 from vsodpipe.datasets import mask_survey, mask_values, masks, objects
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
-from vsodpipe.io import images
+from vsodpipe.io import images, numpy_files
 from vsodpipe.io.files import read_bytes
 
 log = logging.getLogger(__name__)
@@ -118,7 +118,7 @@ def decode_values(path: str | Path, data: bytes) -> NDArray[Any]:
     """Return the values in an image or `.npy` file as they are: (H, W), or (H, W, 3) in colour."""
     if _is_numpy(path):
         try:
-            values = np.squeeze(np.load(io.BytesIO(data), allow_pickle=False))
+            values = np.squeeze(numpy_files.load_array(data))
         except (ValueError, OSError, EOFError, MemoryError) as error:
             raise DataError(f"{path}: not an array of numbers. Save it with numpy.save.") from error
         if values.dtype.kind not in "buif" or values.ndim < 2 or values.shape[2:] not in ((), (3,)):

@@ -12,6 +12,7 @@ from functools import cache, partial
 from itertools import chain, islice
 from pathlib import Path
 from typing import Any, NamedTuple
+from zipfile import BadZipFile
 
 import numpy as np
 from numpy.typing import NDArray
@@ -21,7 +22,7 @@ from vsodpipe.datasets import file_tree, folders, frame_names, masks, objects, r
 from vsodpipe.datasets.importing import label_files, mask_rules, yolo
 from vsodpipe.datasets.importing.label_files import POSITION_NAME
 from vsodpipe.errors import DataError, few
-from vsodpipe.io import archive, images, stacks, text, video
+from vsodpipe.io import archive, images, numpy_files, stacks, text, video
 from vsodpipe.io.files import read_bytes, replace_atomically
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.runtime.progress import Reporter
@@ -354,9 +355,8 @@ def _read_arrays(
     of_frames = _select_frame_files(files, footage)
     for file in files:
         try:
-            loaded = np.load(file, allow_pickle=False)
-            arrays = dict(loaded) if isinstance(loaded, np.lib.npyio.NpzFile) else {"": loaded}
-        except (ValueError, OSError, EOFError) as error:
+            arrays = numpy_files.load_arrays(file)
+        except (ValueError, OSError, EOFError, BadZipFile) as error:
             raise DataError(f"{file}: not an array of numbers. Save it with numpy.save.") from error
         for key, array in arrays.items():
             stem = file.stem if len(arrays) == 1 else key
