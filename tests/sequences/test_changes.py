@@ -93,6 +93,35 @@ def test_a_copy_of_a_project_has_its_own_masks(encoding, monkeypatch):
     assert not read_masks()[2].any()
 
 
+def test_skipped_masks_of_several_objects_are_no_change():
+    write_clip("a file per object", replace(SHORT, without_masks=(2,)))
+    succeed(f"{PACK} --stride 2")
+    assert not list_faults()
+    write_masks(SHORT, "a file per object")
+    assert follow_status()
+
+
+def test_a_copy_of_a_store_follows_its_original(caplog):
+    write_clip(video=replace(SHORT, empty_masks=(2,)))
+    succeed(PACK.replace("toy_test.zarr", "whole.zarr"))
+    succeed("pack datasets/whole.zarr --compression lossless --out datasets/toy_test.zarr")
+    assert not list_faults()
+    write_masks(SHORT)
+    assert not read_masks()[2].any() and "whole.zarr: its sources have changed" in caplog.text
+    assert len(follow_status()) == 2 and read_masks()[2].any()
+
+
+@pytest.mark.parametrize("command", ["manifest rows.txt", "pack rows.txt --out datasets/rows.zarr"])
+def test_what_is_made_of_a_list_follows_that_list(command):
+    files.add_video("data", "cat", SHORT)
+    rows = [f"data/cat/RGB/{n:05d}.png data/cat/GT/{n:05d}.png\n" for n in SHORT.frames]
+    Path("rows.txt").write_text("".join(rows[:-1]))
+    succeed(command)
+    assert not list_faults()
+    Path("rows.txt").write_text("".join(rows))
+    assert follow_status() == [f"vsodpipe {command}"]
+
+
 def test_added_videos_get_the_stride_of_the_dataset():
     write_clip()
     succeed(f"{IMPORT} --stride 3")

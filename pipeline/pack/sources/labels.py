@@ -129,6 +129,7 @@ def _read_labels(
         if array != "gt" or not is_matched
     }
     left_out = len(files["gt"]) - len(mask_files)
+    unused = [_wrap(files["gt"][name]) for name in files["gt"].keys() - set(names)]
     annotated = sorted(files["gt"], key=images.natural_key)
     ends = tuple(name for name in annotated[:1] + annotated[-1:] if name in names)
     return Labels(
@@ -139,6 +140,7 @@ def _read_labels(
         foreground=survey.foreground,
         fingerprints=tuple(zip(beside, compute_fingerprints(beside.values()), strict=True)),
         left_out=left_out,
+        left_out_files=sum(map(len, unused)) if any(len(own) > 1 for own in unused) else None,
         ends=ends if left_out else None,
         doubtful_levels=survey.doubtful_levels,
     )

@@ -89,6 +89,8 @@ class Labels:
     """(array, fingerprint) of the files that lie beside the frames, as a manifest has them."""
     left_out: int = 0
     """Masks of frames that are not stored."""
+    left_out_files: int | None = None
+    """Their files, if objects have files of their own. Earlier versions did not count them."""
     ends: tuple[str, ...] | None = None
     """If there are such masks: the stored frames that have the video's first or last mask."""
     doubtful_levels: tuple[int, ...] = ()

@@ -217,9 +217,11 @@ class _Sources:
         """Yield the folders of its own that have more masks than it was packed with."""
         places = [f for f in self._list_mask_folders(mask_roots) if "://" not in f]
         has_objects = any(len(own) > 1 for own in self._labels.get("gt", ()))
-        left_out = self.video.labels.left_out
+        labels = self.video.labels
+        left_out = labels.left_out_files or labels.left_out
+        is_left_out_known = not (has_objects and left_out) or labels.left_out_files is not None
         # a later folder may have replaced masks of an earlier one, which are still there
-        is_countable = len(self._mask_folders) < 2 or (has_objects and not left_out)
+        is_countable = is_left_out_known and (len(self._mask_folders) < 2 or has_objects)
         if is_countable and (self.mask_root is not None or not self._masks):
             counts = [len(folders.list_images(Path(folder))) for folder in places]
             if sum(counts) > len(set(self._masks)) + left_out:
