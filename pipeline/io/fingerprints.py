@@ -31,6 +31,8 @@ SETTLE_SECONDS = 2.0
 within that time may leave the same stamp."""
 MIN_HASH_THREADS = 4
 """Files that are hashed in parallel, even on fewer cores: the threads also wait for the disk."""
+MIN_THREADED_BYTES = 2**19
+"""Total size of files from which threads gain more time than it takes to start and feed them."""
 WAITING_FILES = 64
 """Files that wait for these threads; each takes more memory than a row of a manifest."""
 FILES_PER_BATCH = 10_000
@@ -86,19 +88,27 @@ def _digest_batch(files: Sequence[Path | str]) -> list[str]:
     if missing:
         settled_before = (time.time() - SETTLE_SECONDS) * 1e9
         new: DigestCache = {}
-        threads = MIN_HASH_THREADS
-        if len(missing) > WAITING_FILES:
-            threads = max(threads, choose_threads())
-        with ThreadPoolExecutor(threads) as pool:
-            unread = (files[number] for number in missing)
-            computed = map_ahead(_hash_file, unread, pool, WAITING_FILES)
-            for number, digest in zip(missing, computed, strict=True):
-                contents[number] = digest
-                if max(stamps[number][2:]) < settled_before:
-                    folder, name = places[number]
-                    new.setdefault(folder, {})[name] = (stamps[number], digest)
-        _update_cache(new)
+        size = sum(stamps[number][0] for number in missing)
+        computed = _hash_files([files[number] for number in missing], size)
+        for number, digest in zip(missing, computed, strict=True):
+            contents[number] = digest
+            if max(stamps[number][2:]) < settled_before:
+                folder, name = places[number]
+                new.setdefault(folder, {})[name] = (stamps[number], digest)
+        if new:
+            _update_cache(new)
     return contents
+
+
+def _hash_files(files: Sequence[Path | str], size: int) -> list[str]:
+    """Return the digests of `files`, which have `size` bytes together."""
+    if size < MIN_THREADED_BYTES:
+        return list(map(_hash_file, files))
+    threads = MIN_HASH_THREADS
+    if len(files) > WAITING_FILES:
+        threads = max(threads, choose_threads())
+    with ThreadPoolExecutor(threads) as pool:
+        return list(map_ahead(_hash_file, files, pool, WAITING_FILES))
 
 
 def _read_stamp(file: Path | str) -> Stamp:
