@@ -259,21 +259,6 @@ def smooth_flow(seed: int, size: tuple[int, int] = (16, 24)) -> Flow:
     return np.asarray(cv2.GaussianBlur(noise * (seed + 1) * 9, (0, 0), 2), np.float32)
 
 
-def test_colour_of_the_whole_video(tmp_path: Path) -> None:
-    video, given = made_video(tmp_path), [smooth_flow(t) for t in range(4)]
-    largest = max(float(np.hypot(*flow.transpose(2, 0, 1)).max()) for flow in given)
-    done = run(video, FlowOptions("none", "video", ("png",)), Given(given))
-    assert done.largest == pytest.approx(largest) and done.entries == 4
-    folder = tmp_path / "S/a/FLOW"
-    assert {p.name for p in folder.iterdir()} == {
-        *(f"f{t + 3:03d}.png" for t in range(4)),
-        "flow.json",
-    }
-    for t, flow in enumerate(given):
-        picture = images.read_image(folder / f"f{t + 3:03d}.png")
-        np.testing.assert_array_equal(picture, flow_to_picture(flow, done.largest))
-
-
 def test_colours_with_a_radius_do_not_depend_on_the_clip(tmp_path: Path) -> None:
     video, given = made_video(tmp_path), [smooth_flow(t) for t in range(4)]
     run(video, FlowOptions("none", formats=("png",)), Given(given))

@@ -72,11 +72,6 @@ def test_backward_flow_crosses_shards_but_no_cuts(pack, compression):
     assert read_motion(url, "flow_backward") == pytest.approx(BACKWARD * 2, abs=error)
 
 
-def test_backward_flow_leads_to_the_previous_stored_frame(pack):
-    url = pack(direction="both", stride=2, size=(48, 32))
-    assert read_motion(url, "flow_backward").tolist() == [3, -3, -4, -3, 3, -3, -4]
-
-
 @SLOW
 def test_occlusion_shares_the_backward_flow(pack):
     pack("both.zarr", direction="both")

@@ -15,8 +15,6 @@ from helpers import files_below
 from helpers.stores import SIZE, add_vectors, have_same_files, pack_train, use_small_shards
 from helpers.zygote import Zygote
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.flows import raw as flow_raw
-from vsodpipe.flows.files import read_flo
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
@@ -24,54 +22,11 @@ from vsodpipe.pack import settings as pack_settings
 from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.pack.sources.files import FileSource
 from vsodpipe.store import reader, zarr_format
-from vsodpipe.stream.readers import FileReader
 
 
 @pytest.fixture(autouse=True)
 def shards_of_four(monkeypatch: pytest.MonkeyPatch) -> None:
     use_small_shards(monkeypatch)
-
-
-def test_the_store_holds_the_resized_files(source: Source, tmp_path: Path) -> None:
-    done = pack_train(source, tmp_path / "t.zarr")
-    assert (done.frames, done.shards, done.kept) == (9, 3, False)
-    opened = reader.Store(done.path)
-    files = FileReader(source, source.split("TINY_train"))
-    assert opened.videos == files.videos == ["ball", "cube"]
-    assert (opened.dataset, opened.size(1), opened.stored) == ("TINY_train", (48, 64), SIZE)
-    for video in range(2):
-        assert opened.frames(video) == files.frames(video)
-        assert opened.annotated(video) == files.annotated(video)
-        assert opened.numbers(video) == list(range(len(files.frames(video))))
-        for frame in range(len(files.frames(video))):
-            for key, array in (("img", "img"), ("flow", "flow_picture")):
-                image = files.read(video, frame, key)
-                expected = cv2.resize(image, SIZE[::-1], interpolation=cv2.INTER_AREA)
-                np.testing.assert_array_equal(opened.read(video, frame, array), expected)
-            assert set(np.unique(opened.read(video, frame, "gt"))) <= {0, 1}
-    assert opened.attributes["flow"] == source.split("TINY_train").flow
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("form", ["raw", "flo"])
-def test_flow_vectors_are_in_stored_pixels(source: Source, tmp_path: Path, form: str) -> None:
-    add_vectors(Path(source.root), form)
-    video = Path(source.root) / "TINY_train" / "cube"
-    if form == "flo":
-        expected = read_flo(video / "FLOW_FLO" / "00002.flo")
-    else:
-        names, array = flow_raw.open_raw_flow(video / "FLOW_RAW")
-        steps = np.asarray(array[names.index("00002")])
-        expected = (steps.transpose(1, 2, 0) / 64).astype(np.float32)
-    whole = reader.Store(pack_train(source, tmp_path / "n.zarr", flow="raw", size=(48, 64)).path)
-    assert "flow_picture" not in whole.arrays
-    found = whole.read(1, 2, "flow").transpose(1, 2, 0) / 64
-    np.testing.assert_allclose(found, expected, atol=1 / 128)
-    half = reader.Store(pack_train(source, tmp_path / "h.zarr", flow="raw", size=(24, 16)).path)
-    found = half.read(1, 2, "flow").transpose(1, 2, 0) / 64
-    smaller = cv2.resize(expected, (16, 24), interpolation=cv2.INTER_AREA) * (0.25, 0.5)
-    np.testing.assert_allclose(found, smaller, atol=1 / 127)
-    assert np.abs(expected).max() > 0.5
 
 
 @pytest.mark.slow

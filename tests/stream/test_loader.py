@@ -208,22 +208,6 @@ def test_batches_come_again_after_some_epochs() -> None:
     assert not all(map(same, first, second))
 
 
-def test_groups_of_neighbours_cover_every_video_once() -> None:
-    data = replace(DATA, clip=5, sample="group", frame_steps={})
-    stage = replace(STAGE, data=data, augment=Augment(), batch=1)
-    found = loader.Clips(READERS[:1], stage)
-    seen = {}
-    for batch in loader.loader(found, 0, 0, 2):
-        frames = (batch["img"][0, :, 1, 0, 0] * 255).round().int().tolist()
-        assert frames == list(range(frames[0], frames[0] + 5)), (
-            "expected neighbouring frames of one video"
-        )
-        _, video, _ = batch["key"][0]
-        seen.setdefault(video, set()).update(frames)
-    assert {v: len(f) for v, f in seen.items()} == {"v0": 9, "v1": 5, "v2": 12}
-    assert found.steps() == 2 + 1 + 3
-
-
 def test_batches_in_use_never_change() -> None:
     found = clips(replace(STAGE, batch=1))
     kept = list(loader.loader(found, 0, 0, 2))

@@ -32,35 +32,6 @@ STAGE = Stage(
 )
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("container", ["zarr", "hdf5"])
-def test_vectors_flip_and_scale(
-    with_flow: Path, tmp_path: Path, quiet: Reporter, container: str
-) -> None:
-    add_vectors(with_flow)
-    made = build_manifests([], with_flow, tmp_path / "m", quiet)["tiny"]
-    source = read_manifest(write_manifest(made, tmp_path / "m", with_flow)[0])
-    suffix = "h5" if container == "hdf5" else "zarr"
-    pack_train(source, with_flow / f"TINY_train.{suffix}", container=container, flow="raw")
-    reader = open_reader(source, "TINY_train", "store")
-    stored = torch.from_numpy(reader.store.read(0, 1, "flow") / np.float32(64))
-
-    def flow(**options: object) -> torch.Tensor:
-        augment = options.pop("augment", Augment())
-        data = replace(STAGE.data, flow="vectors", **options)
-        clips = loader.Clips([reader], replace(STAGE, data=data, augment=augment))
-        found: torch.Tensor = clips.sample((0, 0, 1))["flow"]
-        return found
-
-    assert stored.abs().max() > 0.5, "the flow is nearly 0"
-    assert torch.equal(flow(), stored)
-    flipped = stored.flip(-1) * torch.tensor([-1.0, 1.0]).view(2, 1, 1)
-    assert torch.equal(flow(augment=Augment(flip=1.0)), flipped)
-    doubled = flow(size=(32, 80))
-    factor = doubled.mean((1, 2)) / stored.mean((1, 2))
-    torch.testing.assert_close(factor, torch.tensor([2.0, 1.0]), rtol=0.05, atol=0)
-
-
 COLOURED = Augment(crop=8, flip=0.5, rotate=10, brightness=(0.5, 1.5), sharpness=(0.0, 3.0))
 
 

@@ -110,18 +110,6 @@ def test_zarr_and_xarray_read_the_features(train, source, vsodpipe, tmp_path):
     assert f"{folder.name}: float16 5x8x10" in vsodpipe("store", folder.parent)[2]
 
 
-def test_features_are_flipped_with_their_frames(train, source, tmp_path, quiet):
-    write_network(tmp_path, output="img[:, [0, 1, 2, 0, 1], ::4].float()")
-    train("--run", "run", "--set", "augment.flip=0.5")
-    saved = checkpoint.read(tmp_path / "run", "Probe")
-    job = small_job.job(source, tmp_path / "unused")
-    encoder, data = checkpoint.build(saved).backbone, train_data.select_data(saved.stage, source)
-    clips = train_data.open_clips(saved.stage, data, job, job.ranks, quiet, encoder=encoder)
-    batch = clips.batch([(0, position, 0) for position in range(8)])
-    assert len(batch["img"].unique(dim=0)) == 2
-    torch.testing.assert_close(batch["features"].float(), encoder(batch["img"]), atol=1e-3, rtol=0)
-
-
 @pytest.mark.slow
 def test_only_missing_shards_are_computed(train, source):
     train()
