@@ -108,6 +108,7 @@ def test_missing_and_unknown_names(vsodpipe: Run, data_root: Path, tmp_path: Pat
     assert files_below(tmp_path) == before, "nothing was written"
 
 
+@pytest.mark.slow
 def test_flow_options(vsodpipe: Run, data_root: Path, tmp_path: Path) -> None:
     before = files_below(tmp_path)
     call = ("flow", "TINY_train", "TINY_test", "--engine", "dis", "--format", "jpg")
@@ -237,6 +238,7 @@ def test_names_that_leave_no_room_for_a_suffix(tmp_path: Path) -> None:
         write_bytes(tmp_path / ("x" * 250), b"")
 
 
+@pytest.mark.slow
 def test_an_interrupted_training_shows_how_to_continue(
     vsodpipe: Run, source: Source, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -43,6 +43,7 @@ def test_the_stub_for_editors_is_current():
     assert stub.FILE.read_text() == stub.render_stub(), "run: python -m vsodpipe.cli.stub"
 
 
+@pytest.mark.slow
 def test_a_function_returns_what_json_prints(vsodpipe, data_root, capsys):
     vp.commands.flow(("TINY_train",), "TINY_test", engine="dis", format="png", quiet=True)
     assert capsys.readouterr() == ("", "")

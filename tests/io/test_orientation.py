@@ -28,6 +28,7 @@ def save(file: Path, picture: Image.Image, orientation: int) -> Path:
     return file
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".jpg", ".png", ".webp", ".tif"])
 @pytest.mark.parametrize("orientation", range(1, 9))
 def test_frames_are_upright(tmp_path: Path, suffix: str, orientation: int) -> None:

@@ -36,6 +36,7 @@ def site(tmp_path, monkeypatch):
         yield server
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "kind", "words", "attempts"),
     [

@@ -207,6 +207,7 @@ def bytes_of(folder: Path) -> dict[str, bytes]:
     }
 
 
+@pytest.mark.slow
 def test_a_result_is_kept(kind: Kind, tmp_path: Path) -> None:
     kind.make(tmp_path, Observer(), 1, False)
     before = content(tmp_path)
@@ -217,6 +218,7 @@ def test_a_result_is_kept(kind: Kind, tmp_path: Path) -> None:
     assert (content(tmp_path) == before) != kind.repeats
 
 
+@pytest.mark.slow
 def test_an_interrupted_result_is_continued(kind: Kind, tmp_path: Path) -> None:
     def interrupt() -> None:
         raise KeyboardInterrupt
@@ -231,6 +233,7 @@ def test_an_interrupted_result_is_continued(kind: Kind, tmp_path: Path) -> None:
     assert bytes_of(tmp_path) == continued
 
 
+@pytest.mark.slow
 def test_changed_inputs_make_it_again(kind: Kind, tmp_path: Path) -> None:
     kind.make(tmp_path, Observer(), 1, False)
     before = bytes_of(tmp_path / kind.result)
@@ -249,6 +252,7 @@ def test_changed_inputs_make_it_again(kind: Kind, tmp_path: Path) -> None:
     assert kind.refuses or "because the input has changed" in observer.lines[0]
 
 
+@pytest.mark.slow
 def test_other_settings_need_force(kind: Kind, tmp_path: Path) -> None:
     if not kind.settings:
         pytest.skip("has no settings")
@@ -269,6 +273,7 @@ def test_files_of_others_stay(kind: Kind, tmp_path: Path) -> None:
     assert bytes_of(tmp_path / kind.result) == {"notes.txt": b"mine"}
 
 
+@pytest.mark.slow
 def test_two_at_once_make_it_once(
     kind: Kind, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

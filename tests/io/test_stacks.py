@@ -17,6 +17,7 @@ FRAMES = np.random.default_rng(0).integers(0, 256, (5, 32, 48, 3), np.uint8)
 FRAMES[:, 0, 0] = 255
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bits", [8, 10, 12, 14, 16])
 @pytest.mark.parametrize("ending", ["png", "tiff", "pgm"])
 def test_frames_of_16_bits_share_one_range(tmp_path: Path, bits: int, ending: str) -> None:

@@ -44,6 +44,7 @@ def tar_info(name: str, kind: bytes = tarfile.REGTYPE, target: str = "") -> tarf
     return info
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", [".zip", ".tar", ".tar.gz", ".tgz"])
 def test_an_archive_is_imported_like_its_folder(
     tmp_path: Path, quiet: Reporter, ending: str
@@ -120,6 +121,7 @@ def refused(archive: Path, root: Path, words: str) -> None:
     assert not root.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ZIPS)
 def test_hostile_zips(tmp_path: Path, name: str) -> None:
     entries, words = ZIPS[name]

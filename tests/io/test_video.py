@@ -159,6 +159,7 @@ def test_videos_are_upright(tmp_path: Path, angle: int, turns: int) -> None:
     assert video.size(tmp_path / "b.mp4") == expected.shape[:2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["a.mp4", "a.mkv", "a.mov", "a.flv", "a.ts"])
 @pytest.mark.parametrize("sound", [0.0, 2.5])
 def test_complete_videos_are_read_completely(tmp_path: Path, name: str, sound: float) -> None:

@@ -26,6 +26,7 @@ def near_seek_points(monkeypatch):
     monkeypatch.setattr(video_index, "MIN_SEEK_DISTANCE", 4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "codec", "options"), FORMATS)
 def test_frames_after_a_seek_are_the_same(tmp_path, name, codec, options):
     file = write_file(tmp_path / name, render_shot(0, 30), codec=codec, **options)
@@ -75,6 +76,7 @@ def decoded(monkeypatch):
     video_index._open_decoders.trim()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("overlap", "stride"), [(0, 1), (1, 1), (2, 3)])
 def test_a_video_without_seek_points_is_decoded_once(tmp_path, decoded, overlap, stride):
     file = write_file(tmp_path / "a.h264", render_shot(0, 61))
@@ -101,6 +103,7 @@ def test_an_open_decoder_serves_neither_earlier_frames_nor_a_changed_file(tmp_pa
     np.testing.assert_array_equal(*video_index.read_frames(file, [12], None), expected)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("whole_bytes", [0, 2**20])
 @pytest.mark.parametrize("name", ["a.mp4", "a.mkv"])
 def test_a_video_at_a_url_reads_as_the_file(tmp_path, monkeypatch, whole_bytes, name):

@@ -128,6 +128,7 @@ def expected(layout: str, rows: Rows) -> Rows:
     return {n: {k: (r[0], r[1], -1) for k, r in held.items()} for n, held in rows.items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("layout", list(LAYOUTS))
 def test_export_and_read_back(layout: str, awkward: Path, tmp_path: Path, quiet: Reporter) -> None:
     names = [name for name in ODD if layout != "davsod" or name != "DUTS_train"]

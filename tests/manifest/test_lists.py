@@ -78,6 +78,7 @@ def read_split(name="train.txt"):
     return split
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("columns", KNOWN + OTHERS, ids=lambda columns: columns["img"])
 def test_two_columns_become_three(run, columns):
     rows = write_list(columns)

@@ -50,6 +50,7 @@ def test_a_list_from_a_spreadsheet(source: Source, tmp_path: Path) -> None:
     assert split.dataset == "TINY_test" and split.frames == len(rows)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mark", [" ", "\t", "   ", " \t"])
 @pytest.mark.parametrize("end", ["\n", "\r\n"])
 @pytest.mark.parametrize("columns", [2, 3])

@@ -77,6 +77,7 @@ def test_keys_and_sizes_are_the_published_ones(
     assert count_parameters(network) - count_parameters(network, "unused.") == 25_700_416
 
 
+@pytest.mark.slow
 @torch.no_grad()
 def test_maps_and_features_as_published(
     network: a2s.A2S, expected: dict[str, NDArray[Any]]
@@ -161,6 +162,7 @@ def pictures(expected: dict[str, NDArray[Any]], view: str, *names: str) -> Tenso
     return torch.cat(maps, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("case", "names"),
     [("c", ()), ("d_e1", ("depth",)), ("o", ("flow",)), ("cdot", ("depth", "flow"))],
@@ -358,6 +360,7 @@ def test_the_encoder_starts_with_weights_of_moco(tmp_path: Path) -> None:
         assert torch.equal(value, held[f"module.encoder_q.{key}"]), key
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["bare", "missing", "shape", "list"])
 def test_another_file_than_moco_gives_one_line(change: str, tmp_path: Path) -> None:
     encoder = models.create("a2s", width=2).encoder

@@ -70,6 +70,7 @@ def test_keys_and_sizes_are_the_published_ones(
     assert count_parameters(network) == 28_397_864
 
 
+@pytest.mark.slow
 @torch.no_grad()
 def test_map_and_features_as_published(
     network: cornet.CORNet, expected: dict[str, NDArray[Any]]

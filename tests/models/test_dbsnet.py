@@ -62,6 +62,7 @@ def test_propagation_of_the_reversed_clip_is_the_reversed_propagation() -> None:
     assert gap(module(x.flip(1)), before.flip(1)) < 1e-12
 
 
+@pytest.mark.slow
 @torch.no_grad()
 @pytest.mark.usefixtures("there")
 def test_network_on_the_reversed_clip_is_reversed() -> None:
@@ -209,6 +210,7 @@ def test_exchanging_the_streams_and_their_weights_exchanges_the_result() -> None
 # ---- the whole network
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("there")
 def test_every_frame_reaches_every_frame() -> None:
     net = tiny().eval()  # in training mode, batch norm mixes frames
@@ -219,6 +221,7 @@ def test_every_frame_reaches_every_frame() -> None:
         assert grad[:, there].any()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("there")
 def test_without_backward_cells_and_refinement_later_frames_do_not_matter() -> None:
     net = tiny(use_refine=False).eval()
@@ -232,6 +235,7 @@ def test_without_backward_cells_and_refinement_later_frames_do_not_matter() -> N
     assert grad[:, 0].any()
 
 
+@pytest.mark.slow
 @torch.no_grad()
 @pytest.mark.parametrize("t", [1, 2])
 @pytest.mark.usefixtures("there")
@@ -314,6 +318,7 @@ def test_memory_for_the_backward_pass_is_linear_in_the_frames() -> None:
     assert max(per_frame) / min(per_frame) < 1.05
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "count"),
     [

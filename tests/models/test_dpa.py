@@ -242,6 +242,7 @@ def test_the_network_of_the_paper_has_the_same_weights(
     assert all(".unused." in key or ".ifa.value." in key for key in dead) and len(dead) == 28
 
 
+@pytest.mark.slow
 @torch.no_grad()
 def test_blocks_as_published(video: dpa.DPA, expected: Numbers) -> None:
     """Dilations of 12 and 18 need larger maps than those of the networks above."""
@@ -287,6 +288,7 @@ def test_maps_are_made_as_published_except_for_swapped_sides(expected: Numbers) 
 # ---- references
 
 
+@pytest.mark.slow
 @torch.no_grad()
 @pytest.mark.parametrize("count", [1, 3])
 def test_cached_references_give_the_same_maps(slim: dpa.DPA, count: int) -> None:
@@ -308,6 +310,7 @@ def test_cached_references_give_the_same_maps(slim: dpa.DPA, count: int) -> None
     assert not torch.allclose(computed["saliency"], other["saliency"], atol=1e-3)
 
 
+@pytest.mark.slow
 @torch.no_grad()
 def test_frames_of_a_batch_are_independent(slim: dpa.DPA) -> None:
     batch = [make_input(seed, 2, *shape) for seed, shape in enumerate([(3, 48, 64)] * 2)]
@@ -373,6 +376,7 @@ def test_initial_weights_are_the_published_ones() -> None:
     assert 0.2 < deep.std() < 5, "an untrained encoder loses its input"
 
 
+@pytest.mark.slow
 def test_vgg_files_load_into_both_encoders(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     torch.manual_seed(0)
     plain = {key: value + 1 for key, value in _backbones.VGG16(8).state_dict().items()}

@@ -83,6 +83,7 @@ def test_keys_and_sizes_are_the_published_ones(
     assert sum(p.numel() for p in network.parameters() if not p.requires_grad) == 1_209_759
 
 
+@pytest.mark.slow
 @torch.no_grad()
 def test_odd_sizes_as_published(network: nn.Module, expected: dict[str, NDArray[Any]]) -> None:
     maps = network(make_input(11, 1, 3, 136, 184), make_input(12, 1, 3, 136, 184))
@@ -119,6 +120,7 @@ def test_maps_losses_and_gradients_as_published(
     network.zero_grad()
 
 
+@pytest.mark.slow
 @torch.no_grad()
 @pytest.mark.usefixtures("there")
 def test_frames_of_a_batch_are_independent() -> None:

@@ -104,6 +104,7 @@ def test_maps_as_published(network: nn.Module, expected: dict[str, NDArray[Any]]
         ), name
 
 
+@pytest.mark.slow
 @torch.no_grad()
 @pytest.mark.usefixtures("there")
 def test_the_streams_differ() -> None:
@@ -135,6 +136,7 @@ def test_loss_as_published(expected: dict[str, NDArray[Any]]) -> None:
     assert other.item() == pytest.approx(float(expected["term1_raw"]), abs=scale_tolerance(1e-6))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("there")
 def test_everything_but_untrained_heads_learns() -> None:
     net = models.create("midnet", width=4)

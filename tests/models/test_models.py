@@ -50,6 +50,7 @@ def test_names_are_the_public_files_of_the_folder() -> None:
     assert "dbsnet" in files
 
 
+@pytest.mark.slow
 def test_listing_names_imports_neither_torch_nor_a_model() -> None:
     code = (
         "import sys, vsodpipe.models as m; m.names();"
@@ -101,6 +102,7 @@ def test_options_are_documented_frozen_and_saved_in_toml(name: str) -> None:
     assert from_dict(kind, tomllib.loads(to_toml(kind()))) == kind()
 
 
+@pytest.mark.slow
 def test_stages_are_complete(name: str) -> None:
     model, stages = models.load(name), models.stages(name)
     assert len(stages) == len(model.STAGES) and "debug" in stages
@@ -217,6 +219,7 @@ def loaded(net: DBSNet, checkpoint: dict[str, Tensor]) -> bool:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared", [False, True])
 @pytest.mark.parametrize("suffix", [".safetensors", ".pth"])
 def test_classifier_file_loads_into_every_encoder(
@@ -229,6 +232,7 @@ def test_classifier_file_loads_into_every_encoder(
     assert not loaded(tiny(), checkpoint)
 
 
+@pytest.mark.slow
 def test_file_of_the_encoder_alone_loads(tmp_path: Path) -> None:
     encoder = build_encoder("mobilevit_xxs")
     torch.save(encoder.state_dict(), tmp_path / "encoder.pth")
@@ -236,6 +240,7 @@ def test_file_of_the_encoder_alone_loads(tmp_path: Path) -> None:
     assert loaded(net, encoder.state_dict())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "message"),
     [
@@ -265,6 +270,7 @@ def test_file_of_another_network_is_refused_with_counts(
     assert caught.value.exit_code == 2
 
 
+@pytest.mark.slow
 def test_file_without_a_state_dict_is_refused(tmp_path: Path) -> None:
     with pytest.raises(WeightsError, match="no such file: .*nowhere.pth"):
         tiny(backbone_weights=str(tmp_path / "nowhere.pth"))
@@ -313,6 +319,7 @@ def hub(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[str, A
     logging.getLogger("huggingface_hub").removeHandler(handler)
 
 
+@pytest.mark.slow
 def test_imagenet_weights_come_from_the_hub(
     hub: dict[str, Any], checkpoint: dict[str, Tensor], tmp_path: Path
 ) -> None:
@@ -322,6 +329,7 @@ def test_imagenet_weights_come_from_the_hub(
     assert hub["asked"][1] == ("timm/mobilevit_xxs.cvnets_in1k", "model.safetensors")
 
 
+@pytest.mark.slow
 def test_imagenet_weights_in_the_cache_need_no_network(
     hub: dict[str, Any],
     checkpoint: dict[str, Tensor],
@@ -335,6 +343,7 @@ def test_imagenet_weights_in_the_cache_need_no_network(
     assert hub["asked"] == []
 
 
+@pytest.mark.slow
 def test_failed_download_is_an_error_not_a_random_start(
     hub: dict[str, Any], capfd: pytest.CaptureFixture[str]
 ) -> None:

@@ -192,6 +192,7 @@ def image(rows: int, cols: int) -> EncodedImage:
     return EncodedImage(torch.rand(6, rows, cols), torch.rand(3, 4 * rows, 4 * cols), gt)
 
 
+@pytest.mark.slow
 def test_an_example_has_one_size_and_one_object_that_moves() -> None:
     images = [image(23, 31), image(36, 20)]
     shares = []
@@ -222,6 +223,7 @@ def test_still_images_are_animated() -> None:
     assert not other["img"].equal(again["img"])
 
 
+@pytest.mark.slow
 def test_near_things_at_rest_are_not_segmented(device: str) -> None:
     """The camera follows a disc. The ground passes behind it, and a nearer thing passes faster."""
 

@@ -91,6 +91,7 @@ def test_loss_sees_annotated_frames_at_the_size_of_their_masks(tmp_path: Path) -
     assert torch.isclose(plain(heads, sample), 2 * one)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "said"),
     [
@@ -140,6 +141,7 @@ def test_a_file_can_import_modules_beside_it(tmp_path: Path) -> None:
     assert json.loads("1") == 1 and models.create("Net").head.kernel_size == (3, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "line",
     [

@@ -76,6 +76,7 @@ def test_halved_weights_and_missing_counters_load() -> None:
     assert next(again.parameters()).any(), "the tensors of the caller were changed"
 
 
+@pytest.mark.slow
 def test_reasons_why_a_file_does_not_load_are_listed(vsodpipe: Run, tmp_path: Path) -> None:
     state = hollow("ianet")
     del state["GWG.FC.0.bias"]
@@ -95,6 +96,7 @@ def test_reasons_why_a_file_does_not_load_are_listed(vsodpipe: Run, tmp_path: Pa
         checkpoint.load_published("ianet", tmp_path / "x.pth")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["ianet", "smcf"])
 def test_a_narrower_network_is_recognised_by_its_names(name: str) -> None:
     narrow = models.create(name, width=1, backbone_weights=None).state_dict()
@@ -106,6 +108,7 @@ def test_a_narrower_network_is_recognised_by_its_names(name: str) -> None:
     assert f"{len(report.misshapen)} tensors with another shape" in problem
 
 
+@pytest.mark.slow
 def test_bad_files_give_a_clear_error_in_test(
     vsodpipe: Run, source: Source, tmp_path: Path
 ) -> None:

@@ -43,6 +43,7 @@ def published() -> list[tuple[str, Stage]]:
     return [(name, stage) for name in models.names() for stage in models.load(name).STAGES]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "stage"), published(), ids=lambda x: getattr(x, "name", x))
 def test_published_recipes_survive_toml(name: str, stage: Stage) -> None:
     printed = recipe.to_toml({stage.name: stage}, explain=True)
@@ -53,6 +54,7 @@ def test_published_recipes_survive_toml(name: str, stage: Stage) -> None:
     assert recipe.update(replace(stage, epochs=99), values[stage.name]) == stage
 
 
+@pytest.mark.slow
 def test_every_key_is_explained() -> None:
     """Field by field, in the text that `vsodpipe recipe` prints above each key."""
     kinds: tuple[type, ...] = (Stage, Data, Augment, Optim, ParameterGroup, Validate, Maps)

@@ -58,6 +58,7 @@ def weights(model: str, file: Path) -> dict[str, Tensor]:
     return checkpoint.read(file, model).state_dict
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("built")
 def test_the_chain_of_smcf_combines_both_pretrainings(source: Source, tmp_path: Path) -> None:
     """Finetuning with almost no learning rate only changes batch norm statistics."""
@@ -78,6 +79,7 @@ def test_the_chain_of_smcf_combines_both_pretrainings(source: Source, tmp_path: 
     assert not (tmp_path / "b").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("built")
 def test_the_stages_start_with_the_right_weights(source: Source, tmp_path: Path) -> None:
     """Each stage gets weights that identify the stage before it."""
@@ -115,6 +117,7 @@ def test_the_stages_start_with_the_right_weights(source: Source, tmp_path: Path)
     assert all(bool((value == 1).all()) for value in begun.values())
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("built")
 def test_still_images_train_ianet_with_zero_flow(
     data_root: Path, tmp_path: Path, vsodpipe: Run
@@ -137,6 +140,7 @@ def test_still_images_train_ianet_with_zero_flow(
         train_loop.train(job("ianet", bare, tmp_path / "b", "data.without_flow=refuse"), quiet)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("built")
 def test_videos_without_flow_are_not_treated_as_stills(
     data_root: Path, source: Source, tmp_path: Path, vsodpipe: Run

@@ -142,6 +142,7 @@ def test_only_the_frames_of_a_group_see_each_other(
     assert float((tiny(img, flow)["saliency"][2] - before[2]).abs().max()) > 0
 
 
+@pytest.mark.slow
 def test_wrong_inputs_give_clear_errors(tiny: SMCF) -> None:
     img = torch.zeros(3, 3, 64, 64)
     with pytest.raises(UsageError, match="a multiple of 2 frames .*, got 3"):

@@ -14,6 +14,7 @@ from vsodpipe.models.networks import _timm
 NAMES = ("test_resnet", "test_convnext", "mobilenetv3_small_050", "swin_tiny_patch4_window7_224")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", slow_except(NAMES[:1], NAMES))
 def test_a_backbone_gets_its_own_weights_and_normalisation(name, tmp_path, monkeypatch):
     classifier = timm.create_model(name).eval()

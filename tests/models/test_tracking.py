@@ -60,6 +60,7 @@ def past_of(red, speed=3):
     return refine(render(red, speed), coarse_masks(red, red))[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("moves", [False, True])
 def test_an_object_in_one_keyframe_alone_stays_only_if_it_moves(moves):
     red, green = square(30, 10, 30, 3), square(30, 110, 20)
@@ -68,6 +69,7 @@ def test_an_object_in_one_keyframe_alone_stays_only_if_it_moves(moves):
     assert iou(maps, red | green & moves)[[0, 2, 4, 8]].min() > 0.85
 
 
+@pytest.mark.slow
 def test_an_object_that_one_keyframe_misses_is_found_there():
     red = square(30, 10, 30, 3)
     coarse = red.clone()
@@ -102,6 +104,7 @@ def test_an_object_that_comes_to_rest_stays_segmented_instead_of_a_guess():
     assert iou(track(shot, coarse_masks(green, NOTHING)) > 0, green).min() > 0.85, "without a past"
 
 
+@pytest.mark.slow
 def test_what_moves_takes_over_from_an_object_that_has_left():
     past, green = past_of(square(30, 136, 24, 3)), square(30, 20, 30)
     maps = track(render(NOTHING, 0, green), coarse_masks(green, green, (4, 8)), past) > 0
@@ -144,6 +147,7 @@ def test_an_empty_mask_stays_empty():
     assert track(render(NOTHING, 0), coarse_masks(NOTHING, NOTHING)).max() < -5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("flow", "keys"), [(6, 3), (0, 4)])
 def test_more_keyframes_where_the_flow_is_wrong(flow, keys, monkeypatch):
     crops, encode_image = [], SAM.encode_image

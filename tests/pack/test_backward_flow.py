@@ -127,6 +127,7 @@ def test_a_recipe_finds_backward_flow_in_the_store_beside_the_files(pack):
     assert clip["flow_backward"][:, 0, 0, 0].tolist() == BACKWARD[1:4]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", [1, 2])
 def test_warping_aligns_the_frames_after_transforms(pack, step):
     data = vp.VideoDataset(

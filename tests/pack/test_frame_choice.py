@@ -70,6 +70,7 @@ def choose_frames(file, **settings):
     return [read_number(image) for image in video_index.read_frames(file, numbers, None)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("suffix", "codec", "b_frames"), TABLE)
 def test_frames_are_evenly_spaced(tmp_path, suffix, codec, b_frames):
     file = write_numbered(tmp_path / f"clip.{suffix}", range(40), codec, b_frames)

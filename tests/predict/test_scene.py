@@ -181,6 +181,7 @@ def guesses(frames, masks, lengths=None):
     return [tuple(map(int, pair)) for pair in log.metadata["scene"]["guessed_frames"]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pan", [0, 0.4, 3])
 @pytest.mark.parametrize("noise", [0, 4])
 def test_an_object_that_only_moves_with_the_camera_is_a_guess(pan, noise):

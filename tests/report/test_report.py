@@ -183,6 +183,7 @@ def test_errors_are_coloured() -> None:
     assert false[0] > false[1] > false[2] and missed[2] > missed[1] > missed[0]
 
 
+@pytest.mark.slow
 def test_names_stay_text(vsodpipe: Run, tmp_path: Path) -> None:
     folder = f"x{HOSTILE.replace('/', '|')}"
     videos = {"camel": GOOD["camel"], "<img onerror=alert(1)>": GOOD["goat"]}
@@ -266,6 +267,7 @@ def test_thumbnails_are_small() -> None:
     assert cv2.imdecode(data, cv2.IMREAD_COLOR).shape == (180, 320, 3)
 
 
+@pytest.mark.slow
 def test_a_run_with_its_training(vsodpipe: Run, made: Source, tmp_path: Path) -> None:
     assert isinstance(made.file, Path)
     write_run(tmp_path / "run", made.file)

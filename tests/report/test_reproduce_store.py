@@ -10,6 +10,7 @@ from vsodpipe.resolve.names import open_source
 from vsodpipe.store.reader import Store
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options",
     [

@@ -34,6 +34,7 @@ def steps(vsodpipe: Run) -> Callable[[object], dict[str, str | None]]:
     return trace
 
 
+@pytest.mark.slow
 def test_every_result_leads_back_to_its_frames(
     vsodpipe: Run,
     steps: Callable[[object], dict[str, str | None]],

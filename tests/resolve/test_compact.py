@@ -54,6 +54,7 @@ def join(*names, **options):
     return json.loads(FILE.read_bytes())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options",
     [

@@ -105,6 +105,7 @@ def test_an_interrupted_comparison_continues_to_the_same_result(vsodpipe: Run) -
     assert list_times("runs/tiny/Second", "runs/tiny/baselines", "runs/tiny/scores") == everything
 
 
+@pytest.mark.slow
 def test_a_network_that_fails_does_not_stop_the_others(vsodpipe: Run) -> None:
     code, out, err = vsodpipe("run", "tiny", "--network", "broken.py", *FIRST[2:])
     last = err.splitlines()[-1]

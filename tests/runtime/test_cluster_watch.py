@@ -60,6 +60,7 @@ def test_missing_and_paused_workers_are_reported_while_the_job_waits(scheduler, 
     assert results == [True] and warnings_queue.empty()
 
 
+@pytest.mark.slow
 def test_another_version_and_the_devices_are_reported(scheduler, warnings_queue, monkeypatch):
     def compute(network, device):
         cluster.report_device(device)

@@ -21,6 +21,7 @@ def find(name):
     return next(finding for finding in doctor.check_environment() if finding.name == name)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("function", "message", "capability", "remedy"),
     [

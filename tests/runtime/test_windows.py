@@ -122,6 +122,7 @@ def test_data_may_be_on_another_drive_than_manifests_and_maps(
     assert code == 0 and "last.pt" in out and "tiny.json" in out, err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("is_windows", "encoding", "expected"),
     [(True, "", "熊"), (True, "cp1252", r"\u718a"), (False, "", r"\u718a")],

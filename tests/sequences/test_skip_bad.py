@@ -42,6 +42,7 @@ FRAME_FAULTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "names", ["./clips", "'clips/*.avi'", "clips/a.avi clips/b.avi", "list.txt"]
 )

@@ -207,6 +207,7 @@ def test_a_service_of_another_version(vsodpipe: Any) -> None:
     assert code == 1 and "uses another version of vsodpipe" in err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", ["garbage", "middle", "newer"])
 def test_a_queue_that_cannot_be_used(tmp_path: Path, vsodpipe: Any, damage: str) -> None:
     file = tmp_path / "datasets/.service/jobs.sqlite"

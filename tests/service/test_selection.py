@@ -74,6 +74,7 @@ def test_a_selection_has_the_frames_of_its_manifest(get, name):
     assert get("selection", name, where=" ")["kept"] == [5, 4]
 
 
+@pytest.mark.slow
 def test_statistics_of_other_frames_are_never_used(get, data_root, monkeypatch):
     for file in data_root.rglob("*.*"):  # recent files are never taken to be unchanged
         os.utime(file, (1, 1))
@@ -119,6 +120,7 @@ def test_a_thumbnail_has_the_shape_of_its_video(get, data_root):
         get("thumbnail", "packed", video="bal")
 
 
+@pytest.mark.slow
 def test_manifests_tell_their_held_out_videos(get, settings):
     vp.commands.manifest(quiet=True)
     os.utime("manifests/tiny.json", (0, 0))

@@ -133,6 +133,7 @@ def test_pack_finds_videos_in_the_data_root(settings):
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("root", ["home/datasets", "home/my data/all", "elsewhere"])
 def test_the_shown_command_runs_in_the_folder_of_the_server(tmp_path, vsodpipe, monkeypatch, root):
     (tmp_path / "home").mkdir(exist_ok=True)

@@ -109,6 +109,7 @@ def test_a_store_without_a_folder_is_counted_and_shown(client, settings, source)
         assert client.get(f"/api/data/alone/image?{query}").status_code == 404
 
 
+@pytest.mark.slow
 def test_flow_is_shown_from_a_store_with_only_vectors(client, settings, tmp_path) -> None:
     video = write_file(tmp_path / "cat.mp4", render_shot(0, 3))
     options = {"engine": "dis", "size": 32, "compression": "video", "quiet": True}

@@ -105,6 +105,7 @@ def test_findings_name_each_video_and_its_frames(clips, vsodpipe):
         assert text in out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pan", [0, 2])
 @pytest.mark.parametrize("moving", [range(FRAMES), range(5, 7)])
 def test_a_small_object_is_not_taken_for_stillness(stats, tmp_path, pan, moving):

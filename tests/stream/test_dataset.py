@@ -79,6 +79,7 @@ def test_batches_are_returned_without_a_copy(source: Source) -> None:
     assert type(copy.copy(samples[0])) is Fields and isinstance(samples[0], BatchSample)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", slow_except(["fork"], ["fork", "spawn"]))
 def test_workers_give_the_same(source: Source, method: str) -> None:
     data = train(source, frames_per_clip=2, transform=v2.Resize((20, 30)))
@@ -115,6 +116,7 @@ def augment() -> v2.Transform:
     return v2.Compose([v2.RandomHorizontalFlip(), v2.RandomResizedCrop((16, 20), scale=(0.5, 1))])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("threads", [0, 2])
 def test_the_loader_resumes_to_the_same_batches(source: Source, threads: int) -> None:
     def made() -> VideoLoader:
@@ -227,6 +229,7 @@ def bad(**options: Any) -> Callable[[Source], Any]:
     return lambda source: train(source, **options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "make, words",
     [

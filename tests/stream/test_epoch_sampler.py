@@ -77,6 +77,7 @@ def test_each_video_gives_as_many_clips_and_each_clip_is_as_likely():
     assert sorted(counts) == list(range(12)) and all(70 < n < 130 for n in counts.values())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reader", [Made((14,)), Made((14,), every=3), WithCut((14,))])
 @pytest.mark.parametrize("frame_step", [1, 2, 9])
 def test_distinct_clips_come_once(reader, frame_step):
@@ -273,6 +274,7 @@ def test_ranks_need_one_whole_batch_of_clips():
         loader.Clips([Made((3,))], STAGE, world=2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [VideoDataset, VideoLoader])
 def test_every_argument_is_checked(kind, one_store):
     store = one_store / "TINY_train.zarr"

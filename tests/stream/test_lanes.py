@@ -20,6 +20,7 @@ def shuffle(count, batch, epoch=0, run=1, weight=1):
     return order.plan_epoch([count], [weight], 0, epoch, **options).samples
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 5, 64, 1000, 1031])
 @pytest.mark.parametrize("batch", [1, 3, 16, 20, 2000])
 def test_every_sample_comes_as_often_as_its_weight(count, batch):
@@ -57,6 +58,7 @@ def test_two_windows_of_shards_are_in_use_at_a_time():
     assert order.REMOTE_WINDOW < np.median(in_use) <= in_use.max() <= 2 * order.REMOTE_WINDOW
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shards", [6, 15, 16, 23, 100])
 @pytest.mark.parametrize("length", [20, 100, 600])
 @pytest.mark.parametrize("run", [1, lanes.CLIP_RUN])

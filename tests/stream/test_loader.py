@@ -87,6 +87,7 @@ def test_the_state_of_other_data_or_another_order_is_refused() -> None:
             other.resume(state)
 
 
+@pytest.mark.slow
 def test_samples_equal_the_separate_steps() -> None:
     """The result is identical to load, augment, resize and to_float, applied one after another.
 
@@ -201,6 +202,7 @@ def test_a_balanced_part_is_another_one_every_epoch() -> None:
         loader.Clips(READERS, STAGE).resume(found.state(0, 0))
 
 
+@pytest.mark.slow
 def test_batches_come_again_after_some_epochs() -> None:
     stage = replace(STAGE, data=replace(STAGE.data, repeat_after=2))
     first, second, third = (taken(clips(stage), epoch) for epoch in range(3))
@@ -208,6 +210,7 @@ def test_batches_come_again_after_some_epochs() -> None:
     assert not all(map(same, first, second))
 
 
+@pytest.mark.slow
 def test_batches_in_use_never_change() -> None:
     found = clips(replace(STAGE, batch=1))
     kept = list(loader.loader(found, 0, 0, 2))

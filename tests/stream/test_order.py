@@ -78,6 +78,7 @@ def test_the_order_is_pinned() -> None:
     assert order.plan_epoch([12], [1], 5, 2, blocks=blocks, window=2).samples.tolist() == WINDOWED
 
 
+@pytest.mark.slow
 @given(
     samples=st.integers(1, 90),
     part=st.integers(1, 4),

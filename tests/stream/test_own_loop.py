@@ -118,6 +118,7 @@ def test_a_recipe_gives_the_batches_of_its_training(source, model):
         VideoDataset.from_recipe(model, file, stage="fine")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stored", [False, True])
 @pytest.mark.parametrize("keys", [None, ("img", "gt")])
 def test_labelled_and_unlabelled_data_mix(data_root, tmp_path, stored, keys):
@@ -158,6 +159,7 @@ class Twice(VideoDataset):
         return super().__getitem__(index // 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [VideoLoader, DataLoader])
 def test_the_getitem_of_a_subclass_is_used(source, kind):
     (plain,) = kind(train(source), 9)

@@ -64,6 +64,7 @@ def test_normalize_leaves_flow_images_alone_and_says_so(root, caplog):
     assert caplog.text.count("normalize_flow=True") == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_first", [False, True])
 def test_flow_images_are_normalised_like_frames_before_or_after_geometry(root, is_first):
     geometry = [v2.RandomHorizontalFlip(1), v2.Pad(2)]
@@ -74,6 +75,7 @@ def test_flow_images_are_normalised_like_frames_before_or_after_geometry(root, i
     assert batch["gt"].unique().tolist() == [0, 1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "message"),
     [
@@ -121,6 +123,7 @@ def test_the_advice_for_vectors_leads_to_them_by_the_same_name(root, vsodpipe):
     assert read_all("part", flow="vectors", size=32)["flow"].equal(stored["flow"][5:])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", [(NAME, None), ("split", "val")])
 def test_a_store_with_the_same_samples_is_read(root, source, monkeypatch, caplog):
     vp.commands.manifest(NAME, hold_out=0.5, name="split", quiet=True)

@@ -132,6 +132,7 @@ class Chain(v2.Compose):
 FLIP = v2.RandomHorizontalFlip(1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "join",
     [

@@ -36,6 +36,7 @@ def has_pinned_storage(tensor, pinned):
     return any(tensor.untyped_storage() is other.untyped_storage() for other in pinned)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("transform", [None, dict])
 @pytest.mark.parametrize("dtype", [torch.float32, torch.uint8])
 @pytest.mark.parametrize("frames", [None, 3])

@@ -15,6 +15,7 @@ from vsodpipe.stream.prefetch import ShardWindow
 from vsodpipe.stream.readers import FileReader
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("soft", [False, True])
 def test_a_store_reads_the_images_and_masks_of_its_files(source, soft):
     pack_train(source, f"{source.root}/TINY_train.zarr", size=None)
@@ -29,6 +30,7 @@ def test_a_store_reads_the_images_and_masks_of_its_files(source, soft):
         store.check_flow("vectors")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "change",
     [

@@ -193,6 +193,7 @@ def test_looked_up_colours_equal_the_formula(mirrored, angle):
     assert np.quantile(errors, 0.999) <= 3 and not errors[0, :3].any()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [(48, 64), (30, 40), (64, 96)])
 @pytest.mark.parametrize("soft", [False, True])
 def test_augmentations_equal_those_of_torchvision(source, size, soft):

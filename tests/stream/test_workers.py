@@ -59,6 +59,7 @@ def describe(value):
     return value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", slow_except(["fork"], ["fork", "spawn", "forkserver"]))
 def test_workers_give_the_same_batches_and_last_across_epochs(source, method):
     data = train(source, frames_per_clip=2, transform=AUGMENT)
@@ -164,6 +165,7 @@ def test_misuse_of_workers_is_explained(source):
     assert next(iter(batches))["img"].shape[-1] == 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", slow_except([0], [0, 2]))
 def test_a_look_at_one_batch_leaves_the_loop_and_its_position_alone(source, workers):
     data = train(source)

@@ -42,12 +42,14 @@ def seen_in_both(forth: NDArray[np.float32], back: NDArray[np.float32]) -> NDArr
     return cv2.erode(loop.astype(np.uint8), np.ones((5, 5))) > 0
 
 
+@pytest.mark.slow
 def test_shapes_and_types(clip: MadeClip) -> None:
     assert (clip.img.shape, clip.img.dtype) == ((T, H, W, 3), np.uint8)
     assert (clip.gt.shape, clip.gt.dtype) == ((T, H, W), np.bool_)
     assert (clip.flow.shape, clip.flow.dtype) == ((T, H, W, 2), np.float32)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scene", SCENES)
 def test_flow_is_exact(scene: str) -> None:
     """Warping with it reproduces the other frame, and a shift by a fifth of a pixel is worse."""
@@ -72,6 +74,7 @@ def test_masks_move_with_the_flow(clip: MadeClip) -> None:
         assert lost.sum() < 0.03 * clip.gt[t].sum()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scene", SCENES)
 def test_masks_cover_what_the_object_covers(scene: str) -> None:
     full = render_clip(surfaces(scene), (H, W))

@@ -276,6 +276,7 @@ def test_the_joint_chain_from_stores(mini: Source, tmp_path: Path, vsodpipe: Run
     assert (run / "pseudo-t" / "VT5000_pseudo.zarr").is_dir()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("given", "message"),
     [
@@ -355,6 +356,7 @@ def test_the_chain_of_video_from_stores_and_files(
     assert reader.Store(str(tmp_path / "like.zarr")).stored == (40, 56)
 
 
+@pytest.mark.slow
 def test_errors_appear_at_the_start_and_leave_no_files(
     mini: Source, tmp_path: Path, vsodpipe: Run
 ) -> None:
@@ -377,6 +379,7 @@ def test_errors_appear_at_the_start_and_leave_no_files(
     assert not Path("run").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small")
 def test_hints_can_be_pasted(
     mini: Source, tmp_path: Path, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch
@@ -447,6 +450,7 @@ def test_the_options_of_a_chain_reach_stage_1(start: Run, tmp_path: Path) -> Non
     assert stage.network.backbone_weights == str(tmp_path / "moco.pth")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words, stage", [((), "cpu"), (("--set", "epochs=3"), "d")])
 def test_a_chain_keeps_its_default_stage(start: Run, words: tuple[str, ...], stage: str) -> None:
     for _ in range(2):
@@ -454,6 +458,7 @@ def test_a_chain_keeps_its_default_stage(start: Run, words: tuple[str, ...], sta
         assert train_loop.train.call_args.args[0].stages[0].name == stage
 
 
+@pytest.mark.slow
 def test_an_interrupted_chain_with_the_same_options_is_named(start: Run) -> None:
     start("--task", "d", "--run", "runs/first")
     start("--task", "t", "--run", "runs/done")
@@ -473,6 +478,7 @@ def test_a_chain_needs_its_own_folder_and_one_process(
     assert "runs in one process" in start("--task", "d")[2]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small")
 def test_the_options_of_pseudo_labels_reach_the_prediction(
     mini: Source, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch

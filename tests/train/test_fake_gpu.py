@@ -96,6 +96,7 @@ def test_the_cache_of_objects_moves_whole_examples() -> None:
     assert all(tensor.is_meta for tensor in (image.tokens, image.img, image.gt, prior))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bf16", [True, False])
 @pytest.mark.parametrize("kind", ["adamw", "adam", "sgd"])
 def test_an_update_does_not_wait(kind: str, bf16: bool) -> None:
@@ -120,6 +121,7 @@ def own_loss(logits: Tensor, gt: Tensor) -> Tensor:
     return (logits - gt).abs().mean()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("criterion", [None, own_loss])
 def test_the_loss_of_own_networks_does_not_wait(criterion: contract.Loss | None) -> None:
     model, stage = contract.wrap_class(nn.Conv2d, loss=criterion), models.stages("ianet")["debug"]

@@ -158,6 +158,7 @@ def test_damaged_features_are_computed_again(train, source):
     assert [shard.read_bytes() for shard in shards] == contents and shards[2].stat().st_ino == inode
 
 
+@pytest.mark.slow
 def test_a_store_for_another_purpose_stays(train, source):
     other = pack_train(source, Path(source.root, "TINY_train.zarr"), size=(16, 16))
     assert "streams from datasets/TINY_train.32x40.zarr" in train()
@@ -203,6 +204,7 @@ def test_workers_of_a_cluster_compute_the_same(train, source, tmp_path, forks):
     np.testing.assert_allclose(zarr.open_array(find_array(source), mode="r")[:], remote, atol=2e-3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("network", "words", "message"),
     [
@@ -219,6 +221,7 @@ def test_what_cannot_be_cached_is_refused(train, tmp_path, network, words, messa
     assert not (tmp_path / "runs").exists()
 
 
+@pytest.mark.slow
 def test_a_stage_uses_a_store_only_if_it_fits(source, tmp_path, quiet):
     job = small_job.job(source, tmp_path / "run", "data.size=[32, 40]")
     pack_train(source, Path(source.root, "TINY_train.zarr"))

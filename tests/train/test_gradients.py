@@ -26,6 +26,7 @@ class Net(nn.Module):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("steps", [1, 5])
 def test_a_training_names_parameters_without_a_gradient_once(
     vsodpipe, source, tmp_path, steps, monkeypatch

@@ -169,6 +169,7 @@ def test_ranks_agree_on_micro_batches_if_one_runs_out_of_memory(train, source, t
     assert_same_weights("run", "asked")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("precision, tf32", [("fp32", False), ("bf16", True)])
 def test_fp32_asks_for_exact_convolutions(train, monkeypatch, precision, tf32):
     asked = set()
@@ -182,6 +183,7 @@ def test_fp32_asks_for_exact_convolutions(train, monkeypatch, precision, tf32):
     assert asked == {tf32}
 
 
+@pytest.mark.slow
 def test_what_never_fits_gets_a_remedy(train, monkeypatch):
     monkeypatch.setenv("FITS", "0")
     monkeypatch.setenv("FAILS", "cuda")

@@ -119,6 +119,7 @@ def test_a_run_killed_at_any_step_continues_exactly(
             assert equal(a.state_dict, b.state_dict) and equal(a.training, b.training)
 
 
+@pytest.mark.slow
 def test_a_run_in_use_is_not_continued(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -141,6 +142,7 @@ def test_a_run_in_use_is_not_continued(
     train_loop.train(second, QUIET, resume=True)  # finished, and free again
 
 
+@pytest.mark.slow
 def test_a_checkpoint_within_an_epoch_is_complete(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -176,6 +178,7 @@ def test_accumulated_parts_equal_the_whole_batch(
     assert [part["key"] for part in found] == [["a", "b"], ["c"]]
 
 
+@pytest.mark.slow
 def test_a_run_delivers_the_averaged_weights(source: Source, tmp_path: Path, device: str) -> None:
     """Two steps with decay 2/11 and 3/12, which has not reached 1/2 yet."""
     plain = job(source, tmp_path / "a", "epochs=1", device=device)
@@ -225,6 +228,7 @@ def test_best_weights_by_the_recipes_rule(
     assert sum("proxy" in line for line in said) == 4
 
 
+@pytest.mark.slow
 def test_scores_are_those_of_the_maps(source: Source, tmp_path: Path, vsodpipe: Run) -> None:
     last = train_loop.train(job(source, tmp_path / "run", "validate.split=TINY_test"), QUIET)
     found = rows(tmp_path / "run")[-1]["proxy"]
@@ -240,6 +244,7 @@ def test_scores_are_those_of_the_maps(source: Source, tmp_path: Path, vsodpipe: 
     assert found["mae"] == pytest.approx(total["mae"])
 
 
+@pytest.mark.slow
 def test_held_out_videos_are_not_trained_on(source: Source, tmp_path: Path, device: str) -> None:
     held = ("validate.split=train", "batch=2")
     stage = chosen(*held)[0]
@@ -313,6 +318,7 @@ def test_a_resumed_chain_also_passes_weights_on(
     assert equal(weights(train_loop.train(again, QUIET, resume=True)), weights(whole))
 
 
+@pytest.mark.slow
 def test_the_batch_of_a_nan_loss_is_saved(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, device: str
 ) -> None:
@@ -327,6 +333,7 @@ def test_the_batch_of_a_nan_loss_is_saved(
     assert all(bool(value.isfinite().all()) for value in kept.values())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("precision", "bad", "remedy"),
     [
@@ -357,6 +364,7 @@ def test_the_remedy_for_a_nan_loss(
         train_loop.train(job(source, tmp_path / "r", f"precision={precision}"), QUIET)
 
 
+@pytest.mark.slow
 def test_a_save_waits_for_the_loss_of_the_last_step(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, device: str
 ) -> None:
@@ -379,6 +387,7 @@ def test_a_save_waits_for_the_loss_of_the_last_step(
     assert all(bool(value.isfinite().all()) for value in kept.state_dict.values())
 
 
+@pytest.mark.slow
 def test_nan_weights_are_not_saved(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, device: str
 ) -> None:
@@ -393,6 +402,7 @@ def test_nan_weights_are_not_saved(
     assert not (tmp_path / "r/checkpoints/debug.pt").exists()
 
 
+@pytest.mark.slow
 def test_an_objective_replaces_forward_and_loss(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, device: str
 ) -> None:
@@ -412,6 +422,7 @@ def test_an_objective_replaces_forward_and_loss(
     assert seen[4:] == first, "random numbers are not reproducible"
 
 
+@pytest.mark.slow
 def test_loss_weights_clipping_and_unknown_heads(
     source: Source, tmp_path: Path, device: str
 ) -> None:
@@ -550,6 +561,7 @@ def test_batch_norm_over_processes_needs_a_gpu() -> None:
     assert train_state.create_state(network, stage, "cpu", Distributed()).network is network
 
 
+@pytest.mark.slow
 def test_compilation_is_optional(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -574,6 +586,7 @@ def test_a_compiled_network_trains_equally(source: Source, tmp_path: Path) -> No
         torch.testing.assert_close(compiled[key], value, atol=1e-5, rtol=1e-4)
 
 
+@pytest.mark.slow
 def test_a_printed_recipe_trains(source: Source, tmp_path: Path, vsodpipe: Run) -> None:
     changes = ("--set", "epochs=1", "--set", "precision=fp32")
     code, printed, _ = vsodpipe("recipe", "plainnet", "--stage", "debug", *changes)

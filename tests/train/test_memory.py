@@ -92,6 +92,7 @@ def read_result(run):
     return {**weights, "losses": torch.tensor([row["loss"] for row in rows])}
 
 
+@pytest.mark.slow
 def test_checkpointing_comes_before_splitting_and_changes_nothing(train, monkeypatch):
     train(LIMITED, "plain")
     monkeypatch.setenv("FITS", "4")
@@ -102,6 +103,7 @@ def test_checkpointing_comes_before_splitting_and_changes_nothing(train, monkeyp
         torch.testing.assert_close(read_result(run), read_result("plain"), rtol=0, atol=0)
 
 
+@pytest.mark.slow
 def test_splitting_is_the_last_resort(train, monkeypatch):
     monkeypatch.setenv("FITS", "2")
     assert "(accumulate=2)" in train(LIMITED, "both")
@@ -114,6 +116,7 @@ def test_a_network_without_blocks_cannot_be_forced(train):
     assert "checkpoint_blocks" in train(LINEAR, "run", "gradient_checkpointing=true", code=2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ranks", [1, pytest.param(2, marks=pytest.mark.slow)])
 def test_splitting_keeps_the_loss_of_sparse_masks(train, data_root, tmp_path, request, ranks):
     for mask in sorted((data_root / "TINY_train/ball/GT").iterdir())[1:4]:
@@ -155,6 +158,7 @@ def test_the_largest_batches_fit(name, gibibytes):
     assert count(name, models.stages(name)["finetune"], is_checkpointing=True) < gibibytes
 
 
+@pytest.mark.slow
 def test_padded_heads_give_the_features_of_timm(monkeypatch):
     ours = build_encoder("mobilevit_xxs")
     theirs = timm.create_model("mobilevit_xxs", features_only=True, out_indices=(1, 2, 3, 4))

@@ -54,6 +54,7 @@ def change_option(stage, key):
     return recipe.update(stage, {"network": {key: other}, "data": data})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", slow_except(["motion"], models.names()))
 def test_each_option_changes_the_loss(name):
     stage = models.stages(name)["debug"]
@@ -72,6 +73,7 @@ def test_each_option_changes_the_loss(name):
             assert abs(compute_loss(name, change_option(variant, key)) - loss) > 0, key
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", slow_except(["motion", "objects"], models.names()))
 def test_the_loss_is_the_weighted_sum_of_its_terms(name):
     def weigh(weights):

@@ -101,6 +101,7 @@ def test_train_resume_test_predict_and_eval(
     assert vsodpipe("inspect", "whole", "--network", "mine.py")[0] == 0
 
 
+@pytest.mark.slow
 def test_clips_and_options(vsodpipe: Run, source: Source, tmp_path: Path, device: str) -> None:
     (tmp_path / "mine.py").write_text(NET.format(extra="frames_per_clip = 3"))
     train(vsodpipe, source, "run", "--set", "network.width=2")
@@ -109,6 +110,7 @@ def test_clips_and_options(vsodpipe: Run, source: Source, tmp_path: Path, device
     assert vsodpipe("test", "mine.py", "--checkpoint", "run", "--manifest", source.file)[0] == 0
 
 
+@pytest.mark.slow
 def test_an_error_inside_the_network_names_its_line(
     vsodpipe: Run, source: Source, tmp_path: Path
 ) -> None:
@@ -158,6 +160,7 @@ def test_fit_trains_continues_and_predicts(
     assert len(list(vp.Predictor(whole, network=Plain)(frames))) == 5
 
 
+@pytest.mark.slow
 def test_fit_takes_a_loss_and_settings(source: Source, tmp_path: Path, device: str) -> None:
     seen: list[tuple[int, ...]] = []
 

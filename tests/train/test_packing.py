@@ -39,6 +39,7 @@ def set_free_bytes(monkeypatch, free):
     monkeypatch.setattr(shutil, "disk_usage", lambda _: usage)
 
 
+@pytest.mark.slow
 def test_stages_and_runs_share_one_store_that_is_not_in_the_way(train, vsodpipe):
     err = train("--stage", "debug", "--stage", "other")
     assert err.count(f"{STORE}: packing TINY_train at 32x32, once (about") == 1
@@ -48,6 +49,7 @@ def test_stages_and_runs_share_one_store_that_is_not_in_the_way(train, vsodpipe)
     assert "packing" not in err and STREAMS in err
 
 
+@pytest.mark.slow
 def test_the_store_of_the_user_is_read_but_never_changed(train, vsodpipe):
     vsodpipe("pack", "TINY_train", "--size", "32")
     assert "streams from datasets/TINY_train.zarr" in train()
@@ -57,12 +59,14 @@ def test_the_store_of_the_user_is_read_but_never_changed(train, vsodpipe):
     assert (len(Store("datasets/TINY_train.zarr")), len(Store(str(STORE)))) == (9, 12)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["data.masks=soft", "data.resize=bicubic"])
 def test_what_a_store_would_change_comes_from_files(train, change):
     assert f"reads image files, because the recipe has {change}" in train("--set", change)
     assert not STORE.exists()
 
 
+@pytest.mark.slow
 def test_a_store_takes_a_quarter_of_the_free_space_at_most(train, vsodpipe, source, monkeypatch):
     data = loop.recipe.Data(size=(32, 32))
     needed = packing.StageStore(source, source.split("TINY_train"), data).bytes
@@ -76,6 +80,7 @@ def test_a_store_takes_a_quarter_of_the_free_space_at_most(train, vsodpipe, sour
     assert STREAMS in train()
 
 
+@pytest.mark.slow
 def test_a_read_only_root_gets_a_store_elsewhere(train, vsodpipe, source, monkeypatch):
     monkeypatch.setattr(os, "access", lambda path, *_, **__: path != source.root)
     err = train()
@@ -84,6 +89,7 @@ def test_a_read_only_root_gets_a_store_elsewhere(train, vsodpipe, source, monkey
     assert "streams from TINY_train.zarr" in train(manifest="TINY_train.zarr")
 
 
+@pytest.mark.slow
 def test_a_run_that_began_on_files_resumes_on_files(train, monkeypatch):
     def interrupt(*_):
         raise KeyboardInterrupt
@@ -95,6 +101,7 @@ def test_a_run_that_began_on_files_resumes_on_files(train, monkeypatch):
     assert "because the run began with them" in train("--run", "run") and not STORE.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["zarr.json", "img/c/0/0/0/0"])
 def test_train_repairs_its_own_store(train, vsodpipe, name):
     train("--set", "epochs=1")
@@ -106,6 +113,7 @@ def test_train_repairs_its_own_store(train, vsodpipe, name):
     assert STREAMS in train("--set", "epochs=1") and (STORE / name).read_bytes() == content
 
 
+@pytest.mark.slow
 def test_a_damaged_checkpoint_names_the_last_finished_stage(train):
     train("--run", "run")
     Path("run/checkpoints/last.pt").write_bytes(b"")

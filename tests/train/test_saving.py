@@ -54,6 +54,7 @@ def change_split(source, name, **changes):
     return replace(source, manifest=manifest)
 
 
+@pytest.mark.slow
 def test_checkpoints_events_and_logs_follow_the_progress(interrupted, monkeypatch, capsys):
     job = interrupted
     unfinished = {"epochs": 2, "following": ["second"], "ended": False}
@@ -81,6 +82,7 @@ def test_checkpoints_events_and_logs_follow_the_progress(interrupted, monkeypatc
     assert [(bar["done"], bar["total"]) for bar in (bars[0], bars[-1])] == [(3, 4), (4, 4)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seconds, expected",
     [
@@ -98,6 +100,7 @@ def test_a_run_saves_after_each_epoch_and_when_overdue(job, quiet, monkeypatch, 
     assert [tuple(vars(call.args[2]).values()) for call in save_last.mock_calls] == expected
 
 
+@pytest.mark.slow
 def test_validation_data_may_change_only_after_a_run_has_finished(interrupted, tmp_path):
     job = interrupted
     (tmp_path / "other.json").write_text("{}")
@@ -109,6 +112,7 @@ def test_validation_data_may_change_only_after_a_run_has_finished(interrupted, t
     assert run_folder.read_saved_stages(job.run, NETWORK, other) == job.stages
 
 
+@pytest.mark.slow
 def test_a_run_does_not_resume_with_another_order_or_other_masks(interrupted, quiet):
     job = interrupted
     weighted = change_split(job.source, "TINY_train", weight=2)

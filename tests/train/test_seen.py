@@ -31,6 +31,7 @@ def written(root: Path, out: Path, name: str) -> Source:
     return read_manifest(write_manifest(made, out, root)[0])
 
 
+@pytest.mark.slow
 def test_videos_are_known_by_name_and_as_copies(source: Source, tmp_path: Path) -> None:
     run = tmp_path / "run"
     train_loop.train(job(source, run, "steps_per_epoch=1"), QUIET)
@@ -50,6 +51,7 @@ def test_videos_are_known_by_name_and_as_copies(source: Source, tmp_path: Path) 
     ]
 
 
+@pytest.mark.slow
 def test_held_out_videos_are_not_seen(source: Source, tmp_path: Path) -> None:
     run = tmp_path / "run"
     train_loop.train(job(source, run, "steps_per_epoch=1", "validate.split=train"), QUIET)

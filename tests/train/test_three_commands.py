@@ -105,6 +105,7 @@ def test_an_empty_folder_leads_to_the_demo(vsodpipe, words):
     assert code == 2 and "vsodpipe demo" in err and "vsodpipe import davis" in err
 
 
+@pytest.mark.slow
 def test_a_cpu_is_offered_raft_and_dis_until_it_has_flow(vsodpipe, data_root, monkeypatch):
     monkeypatch.setattr(hints, "has_gpu", lambda: False)
     _, out, err = vsodpipe("import", "--own", "mine", data_root / "TINY_test/dice/RGB")

@@ -44,6 +44,7 @@ def equal(a: dict[str, torch.Tensor], b: dict[str, torch.Tensor]) -> bool:
     return a.keys() == b.keys() and all(torch.equal(a[key], b[key]) for key in a)
 
 
+@pytest.mark.slow
 def test_a_run_folder_records_its_origin(source: Source, tmp_path: Path) -> None:
     printed: list[str] = []
     reporter = Reporter(quiet=True)
@@ -154,6 +155,7 @@ def test_a_signal_saves_and_stops_after_the_step(
     assert losses(run) == losses(tmp_path / "whole"), "rows after the last checkpoint were kept"
 
 
+@pytest.mark.slow
 def test_a_signal_in_the_last_step_of_a_stage_keeps_its_checkpoint(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -171,6 +173,7 @@ def test_a_signal_in_the_last_step_of_a_stage_keeps_its_checkpoint(
     assert (run / "checkpoints" / "debug.pt").is_file()
 
 
+@pytest.mark.slow
 def test_two_runs_never_share_a_folder(source: Source, tmp_path: Path) -> None:
     quiet = Reporter(quiet=True)
     train_loop.train(job(source, tmp_path / "run"), quiet)
@@ -192,6 +195,7 @@ def test_stages_of_different_networks_cannot_follow_each_other(
     assert not (tmp_path / "r").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("key", "words"),
     [
@@ -236,6 +240,7 @@ def test_stages_pass_their_weights_on(source: Source, tmp_path: Path) -> None:
     assert all(torch.allclose(before[key], after[key], atol=1e-6) for key in trained)
 
 
+@pytest.mark.slow
 def test_init_takes_the_weights_of_another_run(source: Source, tmp_path: Path) -> None:
     quiet = Reporter(quiet=True)
     first = train_loop.train(job(source, tmp_path / "a"), quiet)
@@ -311,6 +316,7 @@ def test_a_last_frame_without_flow(data_root: Path, tmp_path: Path, source: Sour
     assert not (tmp_path / "r").exists()
 
 
+@pytest.mark.slow
 def test_resume_refuses_another_manifest_or_model(source: Source, tmp_path: Path) -> None:
     run = tmp_path / "run"
     train_loop.train(job(source, run), Reporter(quiet=True))
@@ -325,6 +331,7 @@ def test_resume_refuses_another_manifest_or_model(source: Source, tmp_path: Path
         run_folder.read_saved_stages(tmp_path, NETWORK, source)
 
 
+@pytest.mark.slow
 def test_a_damaged_run_folder_is_named(source: Source, tmp_path: Path) -> None:
     run = tmp_path / "run"
     train_loop.train(job(source, run, "steps_per_epoch=1"), Reporter(quiet=True))
@@ -343,6 +350,7 @@ def saved(source: Source, tmp_path: Path) -> Path:
     return train_loop.train(job(source, tmp_path / "run"), Reporter(quiet=True))
 
 
+@pytest.mark.slow
 def test_checkpoints_of_other_networks_are_refused(saved: Path, tmp_path: Path) -> None:
     content = torch.load(saved, weights_only=True)
     bad = tmp_path / "bad.pt"
@@ -385,6 +393,7 @@ def test_a_pickle_is_not_executed(tmp_path: Path) -> None:
     assert not (tmp_path / "executed").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_lanes", [True, False])
 def test_a_run_keeps_the_order_that_it_began_with(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_lanes: bool
