@@ -159,6 +159,7 @@ def test_only_the_planner_knows_the_kinds_of_sources() -> None:
         assert not words & kinds, f"{name} knows {words & kinds}"
 
 
+@pytest.mark.slow
 def test_a_missing_manifest_is_reported_without_torch(tmp_path) -> None:
     code = (
         "import sys; sys.argv = ['vsodpipe', 'train', 'dbsnet', '--manifest', 'gone.json']\n"

@@ -150,6 +150,7 @@ def test_a_result_is_shown_as_tables_and_stays_a_dict():
     assert yaml.safe_dump(shown) == yaml.dump(shown) == yaml.dump(value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "way", ["train", *(pytest.param(way, marks=pytest.mark.slow) for way in ("fit", "failure"))]
 )

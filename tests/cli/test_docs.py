@@ -144,6 +144,7 @@ def test_pages_named_in_the_source_exist() -> None:
                     assert (ROOT / page).is_file(), f"{file.relative_to(ROOT)} names {page}"
 
 
+@pytest.mark.slow
 def test_every_environment_variable_is_declared() -> None:
     """Or the reference would lack it. torchrun and `serve` set the others for their processes."""
     read = re.compile(r'(?:environ\.get\(|environ\[|getenv\(|envvar=)"(\w+)"|\b(VSODPIPE_[A-Z_]+)')

@@ -17,6 +17,7 @@ def say(vsodpipe):
     return run
 
 
+@pytest.mark.slow
 def test_the_command_that_detects_an_encoding_reports_it(say, data_root, tmp_path):
     dice = data_root / "TINY_test/dice"
     shutil.copytree(dice / "RGB", tmp_path / "frames/dice")
@@ -42,6 +43,7 @@ def test_manifest_names_the_command_for_missing_flow_once(say, data_root):
     assert "Run: vsodpipe flow TINY_test" in say("manifest", "--quiet")
 
 
+@pytest.mark.slow
 def test_flow_and_manifest_name_what_they_count(say, data_root):
     err = say("flow", "TINY_train", "--engine", "dis")
     assert "Computed the flow of 9 frames in" in err and "and 1 more folder\n" in err

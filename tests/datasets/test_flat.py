@@ -34,6 +34,7 @@ def compute_flow(root, name="flat_train", **options):
     return flow_job.run(options, Reporter(quiet=True)).value
 
 
+@pytest.mark.slow
 def test_flow_is_written_where_the_loader_of_dpa_reads_it(root):
     compute_flow(root, formats=("jpg", "flo"), preview=root / "sheet.png")
     compute_flow(root, "nested_train")

@@ -165,6 +165,7 @@ def test_a_damaged_mask_leaves_no_empty_folder(official: Path, quiet: Reporter) 
     assert [v.name for v in catalogue.find("DAVIS_train", root).videos] == ["bear", "bus"]
 
 
+@pytest.mark.slow
 def test_real_davis(davis: Path, tmp_path: Path, quiet: Reporter) -> None:
     done = import_dataset("davis", davis, tmp_path / "datasets", quiet)
     counts = {d.dataset: (d.videos, d.frames) for d in done}

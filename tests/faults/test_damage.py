@@ -126,6 +126,7 @@ def test_metadata_is_restored_without_computing(vsodpipe, store, monkeypatch, na
     assert code == 0 and f"restored {name}" in err and tree(store) == expected
 
 
+@pytest.mark.slow
 def test_an_outdated_spare_copy_restores_nothing(vsodpipe, store):
     outdated = (store / spare_metadata.FILE).read_bytes()
     write_file("clips/c.mp4", render_shot(2, 3))

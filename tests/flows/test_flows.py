@@ -205,6 +205,7 @@ def test_unknown_engine_lists_the_known_ones() -> None:
         flows.create("raft_smal")
 
 
+@pytest.mark.slow
 def test_listing_names_imports_no_large_package() -> None:
     code = (
         "import sys, vsodpipe.flows as f; assert 'dis' in f.names();"

@@ -98,6 +98,7 @@ def test_files_without_a_usable_engine(text: str, words: str, tmp_path: Path) ->
         flows.create(str(tmp_path / "other.py"))
 
 
+@pytest.mark.slow
 def test_a_checkpoint_never_runs_code(
     saved: checkpoint.Checkpoint, source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -126,6 +126,7 @@ def test_one_pair_per_thread(
     assert set(threading.enumerate()) <= before and torch.get_num_threads() == 2
 
 
+@pytest.mark.slow
 def test_threads_end_when_a_clip_is_abandoned(
     make: Callable[..., flows.Engine], two_threads: None
 ) -> None:

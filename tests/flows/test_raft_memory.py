@@ -77,6 +77,7 @@ def test_large_frames_return_free_memory(
     assert len(calls) == times
 
 
+@pytest.mark.slow
 def test_large_products_are_complete() -> None:
     torch.manual_seed(0)
     levels = [torch.randn(h * w, 8) for h, w in ((45, 50), (22, 25))]

@@ -224,6 +224,7 @@ def test_no_escape_sequences_reach_the_terminal(
     assert code == 2 and "\\x1b[31m" in err and "\x1b" not in out + err
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(
     names=st.lists(st.text("abc é_-.", min_size=1, max_size=8), min_size=1, max_size=5, unique=True)

@@ -100,6 +100,7 @@ def test_maps_and_features_as_published(
         ), name
 
 
+@pytest.mark.slow
 @torch.no_grad()
 def test_the_object_side_as_published(network: a2s.A2S, expected: dict[str, NDArray[Any]]) -> None:
     weight = network.decoder["fusion"].conv[0].weight  # type: ignore[index,union-attr]

@@ -147,6 +147,7 @@ def test_wrong_inputs_and_options_give_clear_errors() -> None:
         ianet.Options(width=0)
 
 
+@pytest.mark.slow
 def test_the_recipe_is_the_published_one(network: nn.Module) -> None:
     stage = models.stages("ianet")["train"]
     optim = stage.optim

@@ -155,6 +155,7 @@ def test_wrong_inputs_give_clear_errors(tiny: SMCF) -> None:
         smcf.Options(group=0)
 
 
+@pytest.mark.slow
 def test_finetuning_begins_with_both_pretrainings(tiny: SMCF) -> None:
     """Intended: weights of flow with the trunk of RGB. Published: only those of RGB."""
     rgb = {key: torch.zeros(1) for key in tiny.state_dict()}

@@ -103,6 +103,7 @@ def test_updates_and_copies_keep_backward_flow(pack):
     assert "flow_backward" not in Store(pack(direction="forward", force=True)).arrays
 
 
+@pytest.mark.slow
 def test_samples_have_backward_flow_in_each_form(pack):
     url = pack(direction="both")
     assert "flow_backward" not in vp.VideoDataset(url)[0]
@@ -163,6 +164,7 @@ def test_the_error_without_backward_flow_names_a_command_that_works(pack, vsodpi
     assert "flow_backward" in vp.VideoDataset(source, direction="both")[0]
 
 
+@pytest.mark.slow
 def test_small_flow_is_not_enlarged_for_a_small_store(pack, monkeypatch):
     options = {"direction": "both", "occlusion": True, "max_side": SIZE[1] // 2}
     assert read_motion(pack("native.zarr", **options), "flow_backward").tolist() == BACKWARD * 2

@@ -31,6 +31,7 @@ def read_files(folder, pattern):
     return [(file.relative_to(folder), file.read_bytes()) for file in files]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("compression", slow_except(["raw"], ["raw", "video"]))
 def test_a_store_does_not_depend_on_the_cores(clips, monkeypatch, compression):
     options = {"engine": "dis", "preset": "ultrafast", "size": "32x40", "compression": compression}

@@ -33,6 +33,7 @@ def pack(**options):
     return commands.pack("./clip", out="a.zarr", **{"weights": "raft.pth", **options})
 
 
+@pytest.mark.slow
 def test_only_a_new_store_gets_a_proposal_and_it_is_not_applied(widths, capsys):
     assert pack()["proposal"] == {"max_side": 960, "saving": 0.75, "seconds": None}
     assert "--max-side 960 suits it, and saves 75 %" in capsys.readouterr().err
@@ -40,6 +41,7 @@ def test_only_a_new_store_gets_a_proposal_and_it_is_not_applied(widths, capsys):
     assert "proposal" not in pack()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("size", "max_side"), [("64", 960), ("256x512", 1280)])
 def test_a_dry_run_times_the_proposal(widths, size, max_side):
     proposal = pack(size=size, dry_run=True)["proposal"]
@@ -47,6 +49,7 @@ def test_a_dry_run_times_the_proposal(widths, size, max_side):
     assert widths == {1920, max_side}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options", [{"size": "native"}, {"max_side": 1920}, {"engine": "dis", "weights": None}]
 )

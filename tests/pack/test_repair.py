@@ -85,6 +85,7 @@ def test_a_repair_needs_only_the_sources_of_the_damaged_frames(vsodpipe, clips):
     assert code == 0 and read_store("s.zarr") == content, err
 
 
+@pytest.mark.slow
 def test_a_check_compares_the_videos_and_masks_on_this_machine(vsodpipe, clips):
     fsspec.filesystem("memory").put_file("b.mp4", "memory://b.mp4")
     words = ("a.mp4", "memory://b.mp4", "--masks", "masks", "--out", "s.zarr", "--size", "32x40")

@@ -207,6 +207,7 @@ def test_force_stops_for_videos_that_it_cannot_rebuild(project):
     project.assert_fresh(*jpeg)
 
 
+@pytest.mark.slow
 def test_an_interrupted_new_store_continues(project, monkeypatch):
     with monkeypatch.context() as patch:
         interrupt_after(patch, "write", 1, "notes/")

@@ -45,6 +45,7 @@ class Fake(nn.Module):
         return {"saliency": torch.logit(p)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 2, 3, 4, 7, 8])
 def test_every_frame_is_written_once_at_native_size(
     saved: checkpoint.Checkpoint,
@@ -112,6 +113,7 @@ def test_flow_of_another_kind_is_noticed(
     assert len(warned) == 1 and "other settings than in training" in warned[0]
 
 
+@pytest.mark.slow
 def test_folders_with_other_files_are_not_emptied(
     saved: checkpoint.Checkpoint, source: Source, tmp_path: Path, quiet: Reporter
 ) -> None:

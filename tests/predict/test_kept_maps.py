@@ -91,6 +91,7 @@ def test_corrected_frames_get_new_maps(
     assert len(HEARD) == 1 and "TINY_train/cube: recreating it, because the input has" in HEARD[0]
 
 
+@pytest.mark.slow
 def test_flow_of_other_colours_needs_a_new_manifest(
     saved: Checkpoint, source: Source, tmp_path: Path, vsodpipe: Run
 ) -> None:

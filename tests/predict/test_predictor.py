@@ -136,6 +136,7 @@ def test_clips_predicted_at_once_keep_their_order() -> None:
     np.testing.assert_allclose(together, alone, atol=1e-4)
 
 
+@pytest.mark.slow
 def test_weights_learned_from_photographs_take_frames_of_any_shape() -> None:
     frames = np.random.default_rng(0).integers(0, 256, (3, 90, 160, 3), np.uint8)
     maps = list(Predictor("motion_photos", device="cpu")(frames))

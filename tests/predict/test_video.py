@@ -438,6 +438,7 @@ def test_kept_flow_is_that_of_the_flow_command(
         np.testing.assert_array_equal(image, io_images.read_map(tmp_path / f"clip_maps/{name}.png"))
 
 
+@pytest.mark.slow
 def test_flow_is_computed_as_in_training(tmp_path: Path) -> None:
     known = {"A_train": record("radius:4", tail="repeat", gap=2, formats=("png",))}
     saved = checkpoint.read(write_run(tmp_path / "a", "dbsnet", known), None)

@@ -60,6 +60,7 @@ def cache_features(url, monkeypatch):
     return starts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "url"), [(FILES, "datasets/OLD_train.zarr"), ((*VIDEOS, "--occlusion"), "clips.zarr")]
 )

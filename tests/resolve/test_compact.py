@@ -81,6 +81,7 @@ def test_both_versions_are_read_alike(monkeypatch, options):
     assert counts == [split.frames for split in listed.manifest.datasets]
 
 
+@pytest.mark.slow
 def test_a_selection_of_a_selection_has_the_frames_of_the_store(low_limit):
     join(where="frame > 1")
     video = join(FILE, where="frame != 5")["datasets"][0]["videos"][0]
@@ -147,6 +148,7 @@ def test_namesakes_are_joined_once_one_is_renamed(name):
     assert VideoDataset(FILE)[0]["video"] == f"{name}/a"
 
 
+@pytest.mark.slow
 def test_a_large_split_reads_no_frame_and_keeps_copies_together(packed, monkeypatch, capsys):
     shutil.copy(packed / "city/a.mp4", "twin.mp4")
     commands.pack(packed / "city/a.mp4", "twin.mp4", out="city.zarr", quiet=True)

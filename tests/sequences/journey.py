@@ -28,6 +28,7 @@ from sequences.model import Video, require
 from sequences.table import IMPORTED, IN_DATA_ROOT
 from vsodpipe.flows import compute_video
 from vsodpipe.runtime import hints, plugins, progress
+from vsodpipe.store import hdf5_format
 from vsodpipe.store import schema as store_schema
 
 MAIN = "W_train"
@@ -37,6 +38,7 @@ WEIGHT = 2
 """That of OTHER in a mixture."""
 SHORT = Video(0, frames=tuple(range(7)), size=(30, 50))
 """At none of the sizes here does the centre of a new pixel fall on the edge of an old one."""
+BRIEF = replace(SHORT, frames=SHORT.frames[:5])
 CUT = Video(2, has_cut=True, size=SHORT.size)
 WORLD = {
     MAIN: {
@@ -45,8 +47,10 @@ WORLD = {
         "dog_sparse": replace(SHORT, recording=6, size=(42, 70), without_masks=(2, 3, 5)),
         "dog_twin": replace(SHORT, recording=1, brightness=8),
     },
-    OTHER: {"cat_pan": replace(SHORT, recording=5), "cow_still": replace(SHORT, recording=4)},
+    OTHER: {"cat_pan": replace(BRIEF, recording=5), "cow_still": replace(BRIEF, recording=4)},
 }
+WITH_DUPLICATE = ("--sample", "no duplicates")
+"""The selections for which, as for a split, the world has `dog_twin`."""
 ENGINE = Path(__file__).with_name("engine.py")
 NETWORK = Path(probe.__file__)
 RUN = Path("run")
@@ -85,6 +89,8 @@ def travel(choices: dict[str, object]) -> None:
         stack.enter_context(mock.patch.object(plugins, "entry_points", _find_entry_points))
         stack.enter_context(mock.patch.object(compute_video, "CHECKPOINT_PAIRS", 2))
         stack.enter_context(mock.patch.object(store_schema, "SHARD_BYTES", SHARD_BYTES))
+        # a guard against damaged files, whose process would double the time of a journey
+        stack.enter_context(mock.patch.object(hdf5_format, "_probe_in_subprocess"))
         try:
             journey.travel()
         except Exception as error:
@@ -129,8 +135,10 @@ class Journey:
         self.store_paths: dict[str, str] = {}
         self.sources: dict[str, str] = {}
         """What names each dataset in the next command."""
-        self.originals = dict(WORLD)
+        self.originals = {name: dict(videos) for name, videos in WORLD.items()}
         """The whole videos that each dataset is made of."""
+        if self.choices.selection not in WITH_DUPLICATE and not self.choices.hold_out:
+            del self.originals[MAIN]["dog_twin"]
         self._interruption = self.choices.interruption
 
     def travel(self) -> None:
@@ -174,7 +182,7 @@ class Journey:
 
     def prepare(self, name: str) -> None:
         """Import a dataset, compute its flow and pack it; with an update, twice."""
-        videos = WORLD[name]
+        videos = self.originals[name]
         update = self.choices.update if name == MAIN else "none"
         before = {
             "none": videos,
@@ -277,9 +285,10 @@ class Journey:
     def expect_dataset(self, name: str) -> None:
         """Compute what the files and the store of a dataset have to hold, and check both."""
         choices = self.choices
-        videos = WORLD[name]
+        videos = self.originals[name]
         stride = 1 if choices.stride == 1 else 2
-        dataset = Expected({k: reference.record_video(v, stride) for k, v in videos.items()})
+        keys = ("img", "gt", *["depth"] * choices.depth, *self.maps)
+        dataset = Expected({k: reference.record_video(v, keys, stride) for k, v in videos.items()})
         dataset = dataset.compress("img") if choices.form == "imported videos" else dataset
         for title, frames in dataset.videos.items():
             if choices.way == "pack --engine":  # its flow stops at cuts

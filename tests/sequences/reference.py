@@ -37,8 +37,8 @@ class Frame:
         return replace(self, arrays=self.arrays | arrays)
 
 
-def record_video(video: Video, stride: int = 1) -> list[Frame]:
-    """Return every `stride`-th frame of a video, with its mask if it has one."""
+def record_video(video: Video, keys: tuple[str, ...], stride: int = 1) -> list[Frame]:
+    """Return every `stride`-th frame of a video, with those of the arrays `keys` that it has."""
     frames = []
     for number in video.frames[::stride]:
         arrays = {"img": footage.render_image(video, number).astype(np.float32)}
@@ -50,7 +50,8 @@ def record_video(video: Video, stride: int = 1) -> list[Frame]:
             arrays["ignore"] = np.float32(labels == footage.VOID)
             arrays["object_ids"] = labels * (1 - arrays["ignore"])
             arrays["gt"] = footage.render_mask(video, number)[..., None] / np.float32(255)
-        frames.append(Frame(number, footage.find_shot(video, number), arrays))
+        wanted = {key: array for key, array in arrays.items() if key in keys}
+        frames.append(Frame(number, footage.find_shot(video, number), wanted))
     return frames
 
 

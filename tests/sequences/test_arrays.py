@@ -59,6 +59,7 @@ def write_edges(frames=SHORT.frames):
             save_map(f"edges/{name}/{frame:05d}.png", footage.render_mask(video, frame))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("role", slow_except(["labels"], OWN_MAPS))
 def test_the_role_of_a_map_is_found_and_its_values_are_kept(role):
     suffix, values, one = OWN_MAPS[role]
@@ -93,6 +94,7 @@ def test_the_flags_of_a_map_follow_the_frames_that_a_transform_picks():
     assert sample["has_edge"].tolist() == [False, True]
 
 
+@pytest.mark.slow
 def test_a_map_is_added_without_computing_flow_and_outlives_its_folder(monkeypatch):
     write_dataset("white")
     write_edges()
@@ -110,6 +112,7 @@ def test_a_map_is_added_without_computing_flow_and_outlives_its_folder(monkeypat
     succeed(f"store {url} --check --preview sheet.png")
 
 
+@pytest.mark.slow
 def test_a_store_without_object_ids_gets_them(monkeypatch):
     write_dataset()
     with monkeypatch.context() as patch:
@@ -243,6 +246,7 @@ def test_network_and_loss_get_maps_by_name():
     assert calls and all(calls)
 
 
+@pytest.mark.slow
 def test_an_objective_gets_maps_by_name():
     write_dataset()
     Path("own.py").write_text(
@@ -266,6 +270,7 @@ def test_each_clip_draws_its_step():
     assert {last - first for first, last in times} == {1, 3}
 
 
+@pytest.mark.slow
 def test_the_example_propagates_objects(monkeypatch, capsys):
     write_dataset()
     succeed(f"pack toy_train --engine {ENGINE} --direction both --size native --out objects.zarr")

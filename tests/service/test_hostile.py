@@ -197,6 +197,7 @@ def test_servers_that_are_not_vsodpipe(vsodpipe: Any, answer: bytes) -> None:
     assert code == 2 and "this is not a vsodpipe serve" in err
 
 
+@pytest.mark.slow
 def test_a_service_of_another_version(vsodpipe: Any) -> None:
     async def app(scope: Any, receive: Any, send: Any) -> None:
         said = '{"id": 1}' if scope["method"] == "POST" else "event: job\ndata: {}\n\n"

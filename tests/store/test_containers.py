@@ -116,6 +116,7 @@ def test_unusable_archives_are_refused(packed, tmp_path, monkeypatch):
         Store(str(tmp_path / "damaged.zip")).read(0, 0, "img")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reader", ["open", "pickled", "files closed", "overwritten in place"])
 def test_a_store_that_is_packed_anew_is_noticed(packed, source, tmp_path, monkeypatch, reader):
     if reader == "files closed":

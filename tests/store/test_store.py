@@ -86,6 +86,7 @@ def test_imagecodecs_keeps_its_codec(tmp_path, monkeypatch):
         array[:]
 
 
+@pytest.mark.slow
 def test_xarray_names_dimensions_and_scales_flow(source: Source, tmp_path: Path) -> None:
     xarray = pytest.importorskip("xarray", reason="xarray is not installed")
     add_vectors(Path(source.root))

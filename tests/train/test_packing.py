@@ -149,6 +149,7 @@ def open_store(job, reporter):
     return stores.open_stores(job, job.stages[0], job.source, ("TINY_train",), reporter)[0]
 
 
+@pytest.mark.slow
 def test_a_store_is_not_replaced_while_a_run_reads_it(source, tmp_path, quiet, monkeypatch):
     monkeypatch.chdir(tmp_path)
     first, second = (small_job.job(source, tmp_path / name) for name in ("first", "second"))

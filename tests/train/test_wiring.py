@@ -84,6 +84,7 @@ def test_multi_scale_training_scales_flow_vectors():
     assert flow.mean((0, 1, 3, 4)).tolist() == pytest.approx([3, 2])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", slow_except(["dbsnet"], models.names()))
 def test_each_input_changes_the_output(name, monkeypatch):
     backbone.use(monkeypatch)
