@@ -264,6 +264,7 @@ def test_trainings_of_the_same_second_have_folders_of_their_own(
         Path("runs", name).mkdir(parents=True)
 
 
+@pytest.mark.slow
 def test_demo(vsodpipe: Run, made: Path, tmp_path: Path) -> None:
     """`environments/check_demo.py` checks the scores of the whole demo."""
     result = json.loads((made / "printed.json").read_text())
