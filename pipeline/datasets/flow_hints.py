@@ -168,13 +168,18 @@ def format_settings(settings: Mapping[str, Any]) -> tuple[str, ...]:
 
 def _read_records(folder: Path) -> Iterator[derived.Record]:
     """Yield the records of the flow that vsodpipe has computed for the dataset in `folder`."""
+    for record in map(derived.read_record, _list_record_files(folder)):
+        engine = record.settings.get("engine") if record else None
+        if record and isinstance(engine, dict) and engine.get("engine") != "unknown":
+            yield record
+
+
+def _list_record_files(folder: Path) -> Iterator[Path]:
     for base, inner, video in _list_flow_places(folder):
         for suffix in ("", *VECTOR_FOLDERS):
             place = base.with_name(base.name + suffix) / (inner or video if suffix else inner)
-            record = derived.read_record(folders.locate_flow_record(place, video))
-            engine = record.settings.get("engine") if record else None
-            if record and isinstance(engine, dict) and engine.get("engine") != "unknown":
-                yield record
+            yield folders.locate_flow_record(place, video)
+    yield folder / folders.DELETED_FLOW_RECORD
 
 
 def _list_flow_places(folder: Path) -> Iterator[tuple[Path, str, str]]:

@@ -15,6 +15,8 @@ from vsodpipe.io.text import read_toml
 
 FLOW_RECORD = "flow.json"
 """File in a flow folder that records how the flow was computed."""
+DELETED_FLOW_RECORD = ".flow.json"
+"""In an imported dataset: the record of flow that an update has deleted, for its settings."""
 MAPS_RECORD = "maps.json"
 """File in a folder of saliency maps that records how they were made."""
 STORE_SUFFIXES = (".zarr", ".h5", ".hdf5", ".zarr.zip")

@@ -4,7 +4,8 @@ from collections.abc import Sequence
 from typing import Literal
 
 from vsodpipe import arrays
-from vsodpipe.errors import DataError, UsageError, few, names_of, shell, unknown
+from vsodpipe.errors import DataError, UsageError, few, names_of, unknown
+from vsodpipe.flows import record as flow_record
 from vsodpipe.manifest.maps import propose_map
 from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.stream.readers import Reader, find_sparse_maps, require_backward_flow
@@ -50,7 +51,7 @@ def choose_keys(
     for reader, available in zip(readers, keys_by_reader, strict=True):
         for key in keys or ():
             if key not in available and key not in sparse:
-                raise _missing_key_error(reader.dataset, key, available)
+                raise _missing_key_error(reader, key, available)
     shared = set.intersection(*keys_by_reader) - {"flow_backward"}
     common = tuple(dict.fromkeys(keys or (key for key in KEYS if key in shared)))
     if with_backward and "flow_backward" not in common:
@@ -85,13 +86,17 @@ def has_key(reader: Reader, key: str) -> bool:
     return key == "img" or reader.holds(key)
 
 
-def _missing_key_error(dataset: str, key: str, available: set[str]) -> DataError:
+def _missing_key_error(reader: Reader, key: str, available: set[str]) -> DataError:
     remedy = f"Leave {key} out of keys."
     if key == "flow":
-        remedy = f"Compute it with {shell('vsodpipe', 'flow', dataset)}, or leave flow out of keys."
+        source, split = reader.describe_source()
+        command = flow_record.format_remedy(split.original_name, source.root, "", source.local_file)
+        remedy = f"Leave flow out of keys, or compute it. {command}"
     if key == "occlusion":
         remedy = "Pack it with --engine and --occlusion, or leave occlusion out of keys."
-    return DataError(f"{dataset}: has no {key}, only {', '.join(sorted(available))}. {remedy}")
+    return DataError(
+        f"{reader.dataset}: has no {key}, only {', '.join(sorted(available))}. {remedy}"
+    )
 
 
 def exclude_videos(readers: Sequence[Reader], videos: Sequence[str] | None) -> set[tuple[str, str]]:

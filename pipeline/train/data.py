@@ -11,6 +11,7 @@ import torch
 from vsodpipe import models
 from vsodpipe.arrays import is_sparse_key
 from vsodpipe.errors import DataError, counted, shell
+from vsodpipe.flows import record as flow_record
 from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import choose, frozen
@@ -105,9 +106,11 @@ def _require_flow(source: Source, split: Split) -> None:
     need = Need(["flow_picture"], accepts=frozenset(Kind) - {Kind.LACKS, Kind.UNREADABLE})
     if split.flow is None and (found := open_dataset(source, split, need).store) is not None:
         store = shorten_url(found.url)
+        remedy = flow_record.format_remedy(split.original_name, source.root, "", source.local_file)
         raise DataError(
             f"{split.dataset} has no flow files, but {store} has flow. Train on that store with "
-            f"{shell('--manifest', store)}, or name it in vsodpipe manifest."
+            f"{shell('--manifest', store)}, name it in vsodpipe manifest, or compute the files. "
+            f"{remedy}"
         )
     require_flow(split, source.root, source.local_file)
 

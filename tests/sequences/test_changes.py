@@ -122,6 +122,17 @@ def test_what_is_made_of_a_list_follows_that_list(command):
     assert follow_status() == [f"vsodpipe {command}"]
 
 
+def test_flow_that_an_import_deletes_is_proposed_with_its_engine():
+    write_clip(video=replace(SHORT, without_masks=(6,)))
+    succeed(IMPORT)
+    succeed("flow toy_test --engine dis --preset ultrafast")
+    files.save_video_file(Path("clips/cat.avi"), replace(SHORT, frames=SHORT.frames[:-1]))
+    (command,) = succeed(IMPORT).list_next()
+    assert command == ("flow", "toy_test", "--engine", "dis", "--preset", "ultrafast")
+    with pytest.raises(vp.VsodpipeError, match=" ".join(command)):
+        vp.VideoDataset("toy_test", keys=("img", "flow"))
+
+
 def test_added_videos_get_the_stride_of_the_dataset():
     write_clip()
     succeed(f"{IMPORT} --stride 3")

@@ -18,6 +18,7 @@ from vsodpipe.io import derived, images
 from vsodpipe.io.files import (
     link_or_copy,
     name_in_project,
+    read_bytes,
     read_json,
     remove_atomically,
     replace_atomically,
@@ -178,6 +179,9 @@ def drop_leftovers(target: Path, say: Callable[[str], None]) -> Iterator[None]:
     lost = earlier - _list_frame_names(target)
     for folder in folders.list_entries(target):
         if lost and (folder / folders.FLOW_RECORD).is_file():
+            if folder.name == "FLOW":
+                record = read_bytes(folder / folders.FLOW_RECORD)
+                write_bytes(target.parent / folders.DELETED_FLOW_RECORD, record)
             remove_atomically(folder)
             say(f"{folder}: deleted, because the video has lost frames.")
         elif folders.guess_kind(folder) not in (None, "img", "flow"):
