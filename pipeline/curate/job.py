@@ -317,7 +317,7 @@ def _convert_lists(
     source = _keep_other_splits(listed, options.out)
     head = manifest_commands.read_head(options.out / f"{source.manifest.name}.json")
     earlier = [] if source is listed else manifest_commands.split_commands(head.get("converted_by"))
-    commands = [shell(*words) for words in (*earlier, _list_words(options))]
+    commands = [*(shell(*words) for words in earlier), shell(*_list_words(options))]
     converted_by = " && ".join(dict.fromkeys(commands))
     return replace(
         source, manifest=source.manifest.model_copy(update={"converted_by": converted_by})

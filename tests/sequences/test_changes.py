@@ -11,6 +11,7 @@ import pytest
 from PIL import Image
 
 import vsodpipe as vp
+from helpers.systems import needs_links
 from sequences import files, footage
 from sequences.edits import play_edits
 from sequences.journey import ENGINE, SHORT
@@ -111,9 +112,11 @@ def test_a_copy_of_a_store_follows_its_original(caplog):
     assert len(follow_status()) == 2 and read_masks()[2].any()
 
 
+@needs_links
 @pytest.mark.parametrize("command", ["manifest rows.txt", "pack rows.txt --out datasets/rows.zarr"])
 def test_what_is_made_of_a_list_follows_that_list(command):
-    files.add_video("data", "cat", SHORT)
+    files.add_video("disk", "cat", SHORT)
+    Path("data").symlink_to("disk")
     rows = [f"data/cat/RGB/{n:05d}.png data/cat/GT/{n:05d}.png\n" for n in SHORT.frames]
     Path("rows.txt").write_text("".join(rows[:-1]))
     succeed(command)

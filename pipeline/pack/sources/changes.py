@@ -6,6 +6,7 @@ Only local sources are compared, and one that is gone is no change.
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -120,9 +121,15 @@ def _is_selected_from(source: Source, split: Split, listed: Source) -> bool:
     """Return whether a list still has the rows of `split`, and as many as it had."""
     whole = listed.split(split.original_name)
 
+    resolve_folder = cache(os.path.realpath)  # a manifest has its root without links
+
+    def locate(path: str) -> str:
+        folder, name = os.path.split(path)
+        return path if "://" in path else os.path.join(resolve_folder(folder), name)
+
     def list_rows(owner: Source, own: Split) -> set[tuple[str | None, ...]]:
         pairs = ((frame.img, frame.gt) for video in own.videos for frame in video.frames)
-        return {tuple(p and os.path.abspath(owner.path(p)) for p in pair) for pair in pairs}
+        return {tuple(p and locate(owner.path(p)) for p in pair) for pair in pairs}
 
     frames = split.selections[0].of_frames if split.selections else split.frames
     is_as_long = frames == whole.frames or (split.origin is not None and not split.selections)
