@@ -10,7 +10,6 @@ Results appear only when complete. An interrupted run continues with the frames 
 import hashlib
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import Future
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import cached_property, partial
@@ -36,7 +35,7 @@ from vsodpipe.predict.options import PredictOptions
 from vsodpipe.predict.outputs import overlay
 from vsodpipe.predict.outputs.exports import SIGNATURE_PREFIX, SUFFIXES, Export, WriteFrame
 from vsodpipe.predict.predictor import Predictor
-from vsodpipe.runtime.background import run_behind
+from vsodpipe.runtime.background import write_in_order
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
 
@@ -269,8 +268,7 @@ class VideoJob:
             _add_to_exports(encoded, writers, in_order=False)
             return encoded
 
-        def write(future: Future[_EncodedFrame]) -> None:
-            encoded = future.result()
+        def write(encoded: _EncodedFrame) -> None:
             for file, data in encoded.files.items():
                 file.write_bytes(data)
             _add_to_exports(encoded, writers, in_order=True)
@@ -289,12 +287,9 @@ class VideoJob:
                 for number, (time, img) in enumerate(islice(source.frames(), first.number))
             )
             # One thread writes the files in order, so that a kill leaves at most one incomplete.
-            with (
-                run_behind(self._choose_threads(first.img), queued) as start_encoding,
-                run_behind(1, queued) as start_writing,
-            ):
+            with write_in_order(encode, write, self._choose_threads(first.img), queued) as submit:
                 for frame in chain(skipped if first.number else (), (first,), frames):
-                    start_writing(partial(write, start_encoding(partial(encode, frame))))
+                    submit(frame)
         for draft in drafts.values():
             remove(draft / FLOW_FOLDER)
             remove(draft / STATE_FOLDER)

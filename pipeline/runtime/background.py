@@ -95,3 +95,35 @@ def run_behind(threads: int, depth: int) -> Iterator[Submit]:
             pending.popleft().result()
     finally:
         pool.shutdown(cancel_futures=True)
+
+
+@contextmanager
+def write_in_order(
+    encode: Callable[[T], R], write: Callable[[R], None], threads: int, depth: int
+) -> Iterator[Callable[[T], None]]:
+    """Yield a function that has `threads` encode an item, and one thread write the results.
+
+    It blocks while more than `depth` items are pending. Items are written in order and without a
+    gap: none after one that failed. An error or Ctrl-C drops only what is not encoded yet.
+    """
+    pending: deque[Future[None]] = deque()
+
+    def write_next(encoded: Future[R], previous: Future[None] | None) -> None:
+        if previous is not None:
+            previous.result()
+        write(encoded.result())
+
+    def submit(item: T) -> None:
+        previous = pending[-1] if pending else None
+        pending.append(writer.submit(write_next, encoders.submit(encode, item), previous))
+        while len(pending) > depth or (pending and pending[0].done()):
+            pending.popleft().result()
+
+    encoders = ThreadPoolExecutor(threads, "encode")
+    with ThreadPoolExecutor(1, "write") as writer:
+        try:
+            yield submit
+            while pending:
+                pending.popleft().result()
+        finally:
+            encoders.shutdown(cancel_futures=True)

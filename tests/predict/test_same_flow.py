@@ -246,7 +246,7 @@ def test_backward_flow_is_required_and_survives_an_interruption(run):
     Path("net.py").write_text(NETWORK.replace("flow", "flow_backward"))
     train = f"{TRAIN} s.zarr --set data.flow=vectors"
     run(PACK)
-    assert "vsodpipe pack VIDEOS --force --direction both --out s.zarr" in run(train, code=2)
+    assert "vsodpipe pack VIDEOS --out s.zarr --direction both --force" in run(train, code=2)
     for command in (f"{PACK} --direction both --force", train, IMPORT, PREDICT):
         run(command)
     assert "--direction both" in run(f"{TEST} s", code=2)

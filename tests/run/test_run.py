@@ -69,7 +69,8 @@ def get_states(result: dict) -> dict[str, str]:
 
 def list_times(*folders: str) -> dict[Path, int]:
     files = (file for folder in folders for file in Path(folder).rglob("*") if file.is_file())
-    return {file: file.stat().st_mtime_ns for file in files}
+    # a `.run` file says that a training needs a store, and goes when the training ends
+    return {file: file.stat().st_mtime_ns for file in files if file.suffix != ".run"}
 
 
 @pytest.mark.slow

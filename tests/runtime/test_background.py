@@ -50,3 +50,50 @@ def test_running_behind_is_bounded() -> None:
             there = len(begun)
             assert there <= 2 or gate.is_set()
     assert len(begun) == 8
+
+
+def test_what_is_encoded_is_written_after_an_interruption() -> None:
+    written: list[int] = []
+    encoded, interrupted = threading.Semaphore(0), threading.Event()
+
+    def encode(number: int) -> int:
+        encoded.release()
+        return number
+
+    def write(number: int) -> None:
+        assert interrupted.wait(30)
+        written.append(number)
+
+    with pytest.raises(KeyboardInterrupt), background.write_in_order(encode, write, 2, 8) as submit:
+        for number in range(6):
+            submit(number)
+            assert encoded.acquire(timeout=30)
+        interrupted.set()
+        raise KeyboardInterrupt
+    assert written == list(range(6))
+
+
+@pytest.mark.parametrize("failing", ["encode", "write"])
+def test_all_before_a_failure_is_written_and_nothing_after_it(failing: str) -> None:
+    written: list[int] = []
+    submitted = threading.Event()
+
+    def encode(number: int) -> int:
+        if (failing, number) == ("encode", 3):
+            raise OSError("broken")
+        return number
+
+    def write(number: int) -> None:
+        assert submitted.wait(30)
+        if (failing, number) == ("write", 3):
+            raise OSError("broken")
+        written.append(number)
+
+    with (
+        pytest.raises(OSError, match="broken"),
+        background.write_in_order(encode, write, 2, 8) as submit,
+    ):
+        for number in range(6):
+            submit(number)
+        submitted.set()
+    assert written == [0, 1, 2]
