@@ -14,6 +14,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
+from sequences import covering  # noqa: E402
 from sequences.edits import play_edits  # noqa: E402
 from sequences.journey import travel  # noqa: E402
 from sequences.machine import play_sequences  # noqa: E402
@@ -35,7 +36,15 @@ def main() -> int:
         action="store_true",
         help="edit a project and compare it with a fresh one instead",
     )
+    parser.add_argument(
+        "--pairs",
+        action="store_true",
+        help="only choose the combinations of the default tests again, after a change of table.py",
+    )
     asked = parser.parse_args()
+    if asked.pairs:
+        print(f"{covering.FILE}: {covering.write_combinations(TABLE)} combinations")
+        return 0
     first = random.randrange(10**9) if asked.seed is None else asked.seed
     end = time.monotonic() + 60 * asked.minutes
     faults: Counter[str] = Counter()

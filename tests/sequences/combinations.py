@@ -26,8 +26,7 @@ class Choice:
 class Table:
     """Choices, and which of their values go together.
 
-    A set of values is an int with a bit for each position in `values`, which makes the search fast
-    enough to run whenever the tests are collected.
+    A set of values, such as a combination, is an int with a bit for each position in `values`.
     """
 
     def __init__(self, **choices: Choice) -> None:
@@ -37,7 +36,8 @@ class Table:
             for name, choice in choices.items()
             for value in [*choice.values, *[None][: len(choice.conditions)]]
         ]
-        self._by_choice = [self._select(lambda v, name=name: v[0] == name) for name in choices]
+        self.by_choice = [self._select(lambda v, name=name: v[0] == name) for name in choices]
+        self.real = self._select(lambda value: value[1] is not None)
         self._fitting = [
             self._select(lambda b, a=a: self._allows(a, b) and self._allows(b, a))
             for a in self.values
@@ -61,29 +61,41 @@ class Table:
 
         It prefers the values with the highest `rate(value, chosen values)`.
         """
-        options = [possible & own for own in self._by_choice]
+        options = [possible & own for own in self.by_choice]
         if not all(options):
             return 0
         chosen = sum(own for own in options if own.bit_count() == 1)
         narrowed = possible
-        for value in _list_bits(chosen):
+        for value in list_bits(chosen):
             narrowed &= self._fitting[value]
         if narrowed != possible:
             return self._complete(narrowed, rate)
         if chosen == possible:
             return chosen
-        best = max(_list_bits(possible & ~chosen), key=lambda value: rate(value, chosen))
+        best = max(list_bits(possible & ~chosen), key=lambda value: rate(value, chosen))
         with_best = self._complete(possible & self._fitting[best], rate)
         return with_best or self._complete(possible & ~(1 << best), rate)
 
-    def _name(self, combination: int) -> dict[str, object]:
-        return dict(self.values[number] for number in _list_bits(combination))
+    def name_values(self, combination: int) -> dict[str, object]:
+        """Return the value of each choice."""
+        return dict(self.values[number] for number in list_bits(combination))
 
-    def cover_pairs(self) -> Iterator[dict[str, object]]:
+    def swap_values(self, combination: int, values: int) -> int:
+        """Return a `combination` with other `values`, or 0 if they do not go with the rest."""
+        changed = combination & ~sum(own for own in self.by_choice if own & values) | values
+        return 0 if any(changed & ~self._fitting[v] for v in list_bits(values)) else changed
+
+    def adapt(self, combination: int, pair: int, generator: random.Random) -> int:
+        """Return a combination with a `pair` of values that is close to the given one."""
+        first, second = (self._fitting[value] for value in list_bits(pair))
+        return self._complete(
+            first & second, lambda v, _: (combination >> v & 1, generator.random())
+        )
+
+    def cover_pairs(self) -> Iterator[int]:
         """Yield combinations until every pair of values that can occur together has done so."""
-        real = self._select(lambda value: value[1] is not None)
         missing = [
-            fitting & real & ~(1 << value) if real >> value & 1 else 0
+            fitting & self.real & ~(1 << value) if self.real >> value & 1 else 0
             for value, fitting in enumerate(self._fitting)
         ]
 
@@ -92,19 +104,20 @@ class Table:
 
         while any(missing):
             first = max(range(len(missing)), key=lambda value: rate(value, 0))
-            second = max(_list_bits(missing[first]), key=lambda value: rate(value, 0))
+            second = max(list_bits(missing[first]), key=lambda value: rate(value, 0))
             combination = self._complete(self._fitting[first] & self._fitting[second], rate)
             done = combination or 1 << first | 1 << second  # other choices may rule out a pair
-            for value in _list_bits(done):
+            for value in list_bits(done):
                 missing[value] &= ~done
             if combination:
-                yield self._name(combination)
+                yield combination
 
     def sample(self, seed: int) -> dict[str, object]:
         """Return a random combination."""
         ranks = random.Random(seed).sample(range(len(self.values)), len(self.values))
-        return self._name(self._complete(self._select(bool), lambda value, _: ranks[value]))
+        return self.name_values(self._complete(self._select(bool), lambda value, _: ranks[value]))
 
 
-def _list_bits(values: int) -> list[int]:
+def list_bits(values: int) -> list[int]:
+    """Return the positions of a set of `values`."""
     return [number for number, bit in enumerate(reversed(f"{values:b}")) if bit == "1"]

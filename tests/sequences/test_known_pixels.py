@@ -5,10 +5,11 @@ from itertools import combinations, product
 import pytest
 
 from sequences.combinations import Choice, Table
+from sequences.covering import read_combinations, shrink_cover
 from sequences.journey import travel
 from sequences.table import TABLE
 
-COMBINATIONS = list(TABLE.cover_pairs())
+COMBINATIONS = read_combinations()
 
 
 @pytest.mark.parametrize("number", range(len(COMBINATIONS)))
@@ -21,9 +22,12 @@ def list_pairs(rows):
     return {(a, b) for a, b in pairs if a[1] is not None and b[1] is not None}
 
 
-def test_the_combinations_have_every_value_and_the_pairs_of_random_ones():
-    assert {value for row in COMBINATIONS for value in row.items()} == set(TABLE.values)
-    assert list_pairs(map(TABLE.sample, range(100))) <= list_pairs(COMBINATIONS)
+def test_the_combinations_have_every_value_and_every_pair():
+    remedy = "table.py has changed. Run: python -m tests.sequences --pairs"
+    assert {value for row in COMBINATIONS for value in row.items()} == set(TABLE.values), remedy
+    possible = list_pairs(map(TABLE.name_values, TABLE.cover_pairs()))
+    assert list_pairs(COMBINATIONS) == possible, remedy
+    assert list_pairs(map(TABLE.sample, range(30))) <= possible
 
 
 def test_pairs_are_covered_unless_a_third_choice_rules_them_out():
@@ -40,6 +44,6 @@ def test_pairs_are_covered_unless_a_third_choice_rules_them_out():
         )
         if (size is None) == (way == "files") and (masks, way) != ("soft", "store")
     ]
-    rows = list(table.cover_pairs())
+    rows = shrink_cover(table, patience=50)
     assert all(row in possible for row in rows) and len(rows) < len(possible)
     assert list_pairs(rows) == list_pairs(possible)
