@@ -31,7 +31,7 @@ class WatchedSource(DecodedSource):
 
     places: Places = field(default_factory=dict)
     _removed: list[str] = field(default_factory=list, init=False, compare=False)
-    """The files of the videos that `--remove` takes out, which may well stay in their place."""
+    """The files of the videos that `--remove` takes out, and that stay in their place."""
 
     def load_stored(self, url: str) -> list[ScannedVideo]:
         """See `PackSource`. In a copy of the project, their files are those of the copy."""
@@ -39,8 +39,8 @@ class WatchedSource(DecodedSource):
 
     def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
         """See `PackSource`."""
-        stored = (video for video in context.stored if "://" not in video.url)
-        self._removed[:] = [video.url for video in stored if context.is_removed(video.name)]
+        removed = (video.url for video in context.stored if context.is_removed(video.name))
+        self._removed[:] = filter(os.path.isfile, removed)
         return super().list_videos(context)
 
     def describe(self, listing: Listing[ScannedVideo]) -> Provenance:
