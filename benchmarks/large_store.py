@@ -57,10 +57,11 @@ def write_large_store(out: Path, videos: int, length: int = 100) -> None:
             write_clip(folder / f"clips/{number}.mp4", length, number, folder / "masks")
         seed = folder / out.name
         vp.commands.pack(folder / "clips", masks=folder / "masks", size=SIDE, out=seed, quiet=True)
-        _enlarge_store(seed, out, videos, length)
+        enlarge_store(seed, out, videos, length)
 
 
-def _enlarge_store(seed: Path, out: Path, videos: int, length: int) -> None:
+def enlarge_store(seed: Path, out: Path, videos: int, length: int) -> None:
+    """Write a store of `videos` from a `seed`, whose videos of `length` frames fill a shard."""
     parts = zarr_format.load(Files(str(seed), None, 0))
     (group,) = parts.about.groups
     group = group.model_copy(update={"frames": videos * length})

@@ -350,8 +350,8 @@ def trace(path: str | Path | None = None) -> dict[str, Any]:
     """Show the provenance of a result, step by step, and which inputs have changed since.
 
     Args:
-        path: Metrics, saliency maps, run, checkpoint, store, manifest, flow or report (default: the
-            status of the whole project).
+        path: Metrics, saliency maps, run, checkpoint, store, manifest, flow, imported dataset or
+            report (default: the status of the whole project).
 
     Returns what `vsodpipe trace --json` prints. Raises VsodpipeError.
     """

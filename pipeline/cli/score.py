@@ -168,8 +168,8 @@ def trace(
     path: Annotated[
         Path | None,
         Argument(
-            help="Metrics, saliency maps, run, checkpoint, store, manifest, flow or report "
-            "(default: the status of the whole project)."
+            help="Metrics, saliency maps, run, checkpoint, store, manifest, flow, imported "
+            "dataset or report (default: the status of the whole project)."
         ),
     ] = None,
     as_json: app.JsonOption = False,

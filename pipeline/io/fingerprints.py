@@ -36,7 +36,7 @@ MIN_THREADED_BYTES = 2**19
 WAITING_FILES = 64
 """Files that wait for these threads; each takes more memory than a row of a manifest."""
 FILES_PER_BATCH = 10_000
-"""Files looked up at once, to bound the memory."""
+"""Files looked up at once, to bound the memory, unless their folders have more."""
 
 
 def compute_fingerprints(groups: Iterable[Mapping[str, Path | str]]) -> list[str]:
@@ -47,6 +47,18 @@ def compute_fingerprints(groups: Iterable[Mapping[str, Path | str]]) -> list[str
     ahead, groups = tee(groups)
     contents = _iter_digests(file for files in ahead for file in files.values())
     return [_combine_digests(dict(zip(files, contents, strict=False))) for files in groups]
+
+
+def read_time_stamp(file: str) -> str | None:
+    """Return the size and the modification time of a local file; None if it is not there.
+
+    Unlike a `Stamp`, these stay the same when the file is moved, so records can keep them.
+    """
+    try:
+        status = os.stat(file)
+    except (OSError, ValueError):
+        return None
+    return f"{status.st_size} {status.st_mtime_ns}"
 
 
 def read_fingerprint(files: Mapping[str, Path | str]) -> str:
@@ -69,12 +81,15 @@ def compute_digests(files: Iterable[Path | str]) -> list[str]:
 
 def _iter_digests(files: Iterable[Path | str]) -> Iterator[str]:
     remaining = iter(files)
-    while batch := list(islice(remaining, FILES_PER_BATCH)):
-        yield from _digest_batch(batch)
+    known = 0
+    # a folder is loaded and saved whole, so small batches of a large one would take quadratic time
+    while batch := list(islice(remaining, max(FILES_PER_BATCH, known))):
+        digests, known = _digest_batch(batch)
+        yield from digests
 
 
-def _digest_batch(files: Sequence[Path | str]) -> list[str]:
-    """Return the digests of `files`, from the cache where their stamp is unchanged."""
+def _digest_batch(files: Sequence[Path | str]) -> tuple[list[str], int]:
+    """Return the digests of `files`, and about how many the cache has of their folders."""
     places = [os.path.split(os.path.abspath(file)) for file in files]
     cached = _load_cache({folder for folder, _ in places})
     stamps = [_read_stamp(file) for file in files]
@@ -97,7 +112,7 @@ def _digest_batch(files: Sequence[Path | str]) -> list[str]:
                 new.setdefault(folder, {})[name] = (stamps[number], digest)
         if new:
             _update_cache(new)
-    return contents
+    return contents, sum(map(len, cached.values())) + len(missing)
 
 
 def _hash_files(files: Sequence[Path | str], size: int) -> list[str]:

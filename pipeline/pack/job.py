@@ -1,5 +1,6 @@
 """`vsodpipe pack`: from its options to the stores that it writes, and the command that follows."""
 
+import time
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import asdict, replace
@@ -82,10 +83,11 @@ def _pack_stores(options: PackOptions, reporter: Reporter) -> Outcome:
                 announce,
                 maps,
             )
+            started = time.monotonic()
             with Cluster(options.cluster, reporter.say) as cluster:
                 result = pack_store(request, cluster, reporter)
             ledger.disown(plan.url)
-            video_changes.fill_cache(result.path, len(result.layout.videos))
+            video_changes.fill_cache(result.path, len(result.layout.videos), started)
             pixels.warn_of_pixels(source, result, reporter)
             value, own_lines = _report_result(plan, result, reporter)
             name = use_slashes(str(plan.manifest or value["manifest"] or result.path))

@@ -4,6 +4,7 @@ Each step is compared with the current files, and changes are reported.
 """
 
 import json
+import os
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -11,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.datasets import catalogue, folders
+from vsodpipe.datasets.importing import data_folder
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import derived, fingerprints
@@ -64,6 +66,10 @@ def _trace_path(path: Path) -> Iterator[Step]:
         yield from _trace_path(next(part for part in parts if part.exists()))
     elif (path / folders.FLOW_RECORD).is_file():
         yield _trace_flow(path)
+    elif data_folder.is_imported(path):
+        folder = Path(os.path.abspath(path))
+        source = open_source(folder.name, data=folder.parent)
+        yield from _trace_dataset(source, source.split(folder.name))
     elif path.is_dir():
         yield from _trace_maps(path)
     elif folders.has_record(path.parent):
@@ -184,9 +190,8 @@ def _trace_dataset(source: Source, split: Split) -> Iterator[Step]:
     source = source.of(split)
     root = source.location if "://" in source.location else shorten_path(Path(source.location))
     place = str(root) if source.store else f"{root}/{split.original_name}"
-    found: list[str] = []
-    changes.warn_of_changes(source, [split.dataset], found.append)
-    yield Step("frames", place, counted(split.frames, "frame"), next(iter(found), None))
+    found = map(str, changes.find_changes(source, [split.dataset]))
+    yield Step("frames", place, counted(split.frames, "frame"), next(found, None))
 
 
 def _trace_store(path: Path) -> Iterator[Step]:

@@ -30,6 +30,7 @@ from vsodpipe.runtime import locks
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.time_limit import NO_LIMIT, TimeLimit
 
 UNPACKED_FOLDER = ".sources"
 """Folder of the data root with unpacked archives, whose files the imported links point to."""
@@ -485,9 +486,9 @@ def _write_calls(folder: Path, record: Mapping[str, object], calls: Sequence[Imp
     write_bytes(folder / RECORD, text.encode() + b"\n")
 
 
-def describe_changes(folder: Path) -> tuple[str, list[str]] | None:
+def describe_changes(folder: Path, limit: TimeLimit = NO_LIMIT) -> tuple[str, list[str]] | None:
     """Return which sources of an imported dataset have changed, and the commands that update it."""
-    changed = source_record.list_changed(folder)
+    changed = source_record.list_changed(folder, limit)
     if not changed:
         return None
     card = None

@@ -18,11 +18,12 @@ from pydantic import BaseModel, TypeAdapter, ValidationError
 from vsodpipe.errors import DataError
 from vsodpipe.io import archive, images
 from vsodpipe.io.files import name_in_project, read_bytes, write_bytes
-from vsodpipe.io.fingerprints import compute_digests
+from vsodpipe.io.fingerprints import compute_digests, read_time_stamp
+from vsodpipe.runtime.time_limit import NO_LIMIT, TimeLimit
 
 FILE = ".sources.json"
 """File in the folder of a dataset."""
-_SUFFIXES = (
+_SUFFIXES = tuple(
     images.IMAGE_SUFFIXES | images.VIDEO_SUFFIXES | {".json", ".xml", ".txt", ".npy", ".npz"}
 )
 _OUTPUT_FOLDERS = ("manifests", "runs")
@@ -35,6 +36,8 @@ class _Folder(BaseModel):
     digests: dict[str, str] = {}
     inner: list[str] | None = None
     """Its folders, if it was named and has any; a further one may be a new video."""
+    stamps: dict[str, str] = {}
+    """Size and time of its video files, which are not read again while they keep these."""
 
 
 _RECORD = TypeAdapter(dict[str, _Folder])
@@ -74,16 +77,18 @@ def record_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]
     }
     converted = [file for file in files if os.path.realpath(file) not in linked and file.is_file()]
     fresh = {folder: _Folder(names=digest) for folder, digest in names.items()}
+    for file in (file for file in converted if file.suffix.lower() in images.VIDEO_SUFFIXES):
+        fresh.setdefault(file.parent, _Folder()).stamps[file.name] = str(read_time_stamp(str(file)))
     for file, digest in zip(converted, compute_digests(converted), strict=True):
         fresh.setdefault(file.parent, _Folder()).digests[file.name] = digest
     record = _read_record(dataset)
     for folder, entry in fresh.items():
         name = name_in_project(folder, dataset)
         if entry.names is None and name in record:
-            entry = record[name].model_copy(
-                update={"digests": record[name].digests | entry.digests}
-            )
-        record[name] = entry
+            record[name].digests |= entry.digests
+            record[name].stamps |= entry.stamps
+        else:
+            record[name] = entry
     _write_record(dataset, record)
 
 
@@ -113,26 +118,46 @@ def forget_videos(
         elif entry.names == _hash_names({*present, *(entry.digests.keys() - digests.keys())}):
             entry.names = _hash_names(present)  # the file of a video was deleted first
         if digests or entry.names or entry.inner:
-            record[name] = _Folder(names=entry.names, digests=digests, inner=entry.inner)
+            stamps = {file: stamp for file, stamp in entry.stamps.items() if file in digests}
+            record[name] = entry.model_copy(update={"digests": digests, "stamps": stamps})
     _write_record(dataset, record)
 
 
-def list_changed(dataset: Path) -> list[Path]:
+def list_changed(dataset: Path, limit: TimeLimit = NO_LIMIT) -> list[Path]:
     """Return the source files of a dataset that have changed, and folders with other files."""
-    changed = []
-    digests: dict[Path, str] = {}
     start = os.path.realpath(dataset)
-    for name, entry in _read_record(dataset).items():
-        folder = Path(os.path.normpath(os.path.join(start, name)))
-        names = _list_names(folder) if entry.names is not None else []
-        if names and _hash_names(names) != entry.names:
-            changed.append(folder)
-        if entry.inner is not None:
-            changed += _list_new_folders(folder, entry.inner, dataset)
-        digests |= {folder / file: digest for file, digest in entry.digests.items()}
-    present = [file for file in digests if os.access(file, os.R_OK)]
-    pairs = zip(present, compute_digests(present), strict=True)
-    return changed + [file for file, digest in pairs if digest != digests[file]]
+    record = list(_read_record(dataset).items())
+    folders = []
+    files: list[Path] = []
+    for part in limit.split(record, "folders of its sources"):
+        digests: dict[str, str] = {}
+        for name, entry in part:
+            folder = os.path.normpath(os.path.join(start, name))
+            names = _list_names(folder) if entry.names is not None else []
+            if names and _hash_names(names) != entry.names:
+                folders.append(Path(folder))
+            if entry.inner is not None:
+                folders += _list_new_folders(Path(folder), entry.inner, dataset)
+            digests |= _list_suspects(os.path.join(folder, ""), entry)
+        pairs = zip(digests.items(), compute_digests(digests), strict=True)
+        files += (Path(file) for (file, recorded), digest in pairs if digest != recorded)
+    return folders + files
+
+
+def _list_suspects(prefix: str, entry: _Folder) -> dict[str, str]:
+    """Return path and digest of the files that are there, except videos that are untouched."""
+    return {
+        prefix + name: digest
+        for name, digest in entry.digests.items()
+        if (name not in entry.stamps or read_time_stamp(prefix + name) != entry.stamps[name])
+        and os.access(prefix + name, os.R_OK)
+    }
+
+
+def hash_record(dataset: Path) -> str:
+    """Return a hash of the recorded names and contents."""
+    values = _RECORD.dump_python(_read_record(dataset), exclude={"__all__": {"stamps"}})
+    return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:16]
 
 
 def _list_new_folders(parent: Path, known: Collection[str], dataset: Path) -> list[Path]:
@@ -164,12 +189,14 @@ def _is_left_out(folder: Path, outputs: set[str]) -> bool:
     return folder.name.startswith(".") or is_ours or os.path.realpath(folder) in outputs
 
 
-def _list_names(folder: Path) -> list[str]:
+def _list_names(folder: Path | str) -> list[str]:
     """Return the names of the files in a folder that an import may read."""
     with suppress(OSError), os.scandir(folder) as entries:
-        files = (Path(entry) for entry in entries if entry.is_file() and entry.name[0] != ".")
+        files = (entry for entry in entries if entry.is_file() and entry.name[0] != ".")
         return sorted(
-            f.name for f in files if f.suffix.lower() in _SUFFIXES or archive.is_archive(f)
+            f.name
+            for f in files
+            if f.name.lower().endswith(_SUFFIXES) or archive.is_archive(Path(f))
         )
     return []
 

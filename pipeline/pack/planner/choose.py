@@ -39,7 +39,8 @@ from vsodpipe.pack.sources.dataset_flow import Completion
 from vsodpipe.pack.sources.named_places import WatchedSource, choose_places
 from vsodpipe.pack.sources.remainder import RemainderSource
 from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
-from vsodpipe.pack.sources.videos import DecodedSource, load_scanned_videos
+from vsodpipe.pack.sources.source_list import load_videos
+from vsodpipe.pack.sources.videos import DecodedSource
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
@@ -145,7 +146,7 @@ def _has_own_content(url: str, settings: DecodeSettings) -> bool:
     if any(plan.list_stored(settings, DECODE_KEYS).values()):
         return True
     with suppress(DataError):  # packing reports it
-        labels = (video.labels for video in load_scanned_videos(url))
+        labels = (video.labels for video in load_videos(url))
         return any("gt" in own.arrays and "gt" not in dict(own.fingerprints) for own in labels)
     return False
 

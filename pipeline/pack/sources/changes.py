@@ -1,11 +1,12 @@
 """Noticing that the sources of an imported dataset, or of a store, have changed since.
 
-Only local sources are compared, and one that is gone is no change.
+Only local sources are compared, and one that is gone is no change. Functions with an
+`on_timeout` keep to a time limit if they get one, and give it a warning of what they have left out.
 """
 
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -21,14 +22,22 @@ from vsodpipe.pack.remedies import format_commands, shorten_url
 from vsodpipe.pack.sources import (
     added_maps,
     dataset_changes,
-    label_exports,
     named_places,
     origin,
     video_changes,
 )
 from vsodpipe.pack.sources.video_changes import VideoComparison
 from vsodpipe.resolve import source_files
+from vsodpipe.runtime.time_limit import NO_LIMIT, TimeLimit
 from vsodpipe.store.reader import Store
+
+CHECK_SECONDS = 4.0
+"""The time limit for the sources of one store or dataset."""
+MAX_MAP_FILES = 50_000
+"""Files of `--map` that can be compared in about that time."""
+MAX_NAMED_VIDEOS = 20
+"""Videos that a command names one by one, although their folder would do."""
+Warn = Callable[[str], None]
 
 
 class Change(NamedTuple):
@@ -45,17 +54,19 @@ class Change(NamedTuple):
         return f"{self.place}: {self.reason}. {format_commands(self.commands)}"
 
 
-def warn_of_changes(
-    source: Source, datasets: Iterable[str] | None, warn: Callable[[str], None]
-) -> None:
+def warn_of_changes(source: Source, datasets: Iterable[str] | None, warn: Warn) -> None:
     """Warn if some `datasets` of a manifest, by default all, are older than their sources."""
-    for change in _find_changes(source, datasets, ()):
+    for change in find_changes(source, datasets, warn):
         warn(str(change))
 
 
-def _find_changes(
-    source: Source, datasets: Iterable[str] | None, copies: Sequence[str]
+def find_changes(
+    source: Source,
+    datasets: Iterable[str] | None,
+    on_timeout: Warn | None = None,
+    copies: Sequence[str] = (),
 ) -> Iterator[Change]:
+    """Yield the changes that `warn_of_changes` warns of. `copies` is as in `compare_chain`."""
     if listed := compare_lists(source):
         yield listed
     places: dict[str, bool] = {}
@@ -68,17 +79,19 @@ def _find_changes(
         if "://" not in place:
             with suppress(DataError):  # reading it reports the damage
                 if is_store:
-                    change = compare_chain(Store(place), copies)
+                    change = compare_chain(Store(place), on_timeout, copies)
                 else:
-                    change = compare_dataset(Path(place))
+                    change = compare_dataset(Path(place), on_timeout)
                 if change is not None:
                     yield change
 
 
-def compare_dataset(folder: Path) -> Change | None:
+def compare_dataset(folder: Path, on_timeout: Warn | None = None) -> Change | None:
     """Return how the sources of an imported dataset have changed, if at all."""
-    found = data_folder.describe_changes(folder)
-    return None if found is None else Change(shorten_url(str(folder)), *found)
+    place = shorten_url(str(folder))
+    with _limit_time(place, on_timeout) as limit:
+        found = data_folder.describe_changes(folder, limit)
+    return None if found is None else Change(place, *found)
 
 
 def compare_flow(source: Source, split: Split) -> Change | None:
@@ -136,7 +149,9 @@ def _is_selected_from(source: Source, split: Split, listed: Source) -> bool:
     return is_as_long and list_rows(source.of(split), split) <= list_rows(listed, whole)
 
 
-def compare_chain(store: Store, copies: Sequence[str] = ()) -> Change | None:
+def compare_chain(
+    store: Store, on_timeout: Warn | None = None, copies: Sequence[str] = ()
+) -> Change | None:
     """Return the earliest change on the way from the user's files to a store, if any.
 
     `copies` are the real paths of the stores that have led to this one, which may form a circle.
@@ -144,13 +159,14 @@ def compare_chain(store: Store, copies: Sequence[str] = ()) -> Change | None:
     if (place := os.path.realpath(store.url)) in copies:
         return None
     if packed := origin.compare_with_origin(store):
-        earlier = _find_changes(packed.source, [store.attributes["dataset"]], [*copies, place])
+        datasets = [store.attributes["dataset"]]
+        earlier = find_changes(packed.source, datasets, on_timeout, [*copies, place])
         if change := next(earlier, None):
             return change._replace(is_wrong=False)
-        return _describe_origin(store, packed) or _compare_sources(store, None)
+        return _describe_origin(store, packed) or _compare_sources(store, None, on_timeout)
     found = dataset_changes.compare_with_folder(store)
-    change = _compare_sources(store, found)
-    if found is None or (imported := compare_dataset(found.folder)) is None:
+    change = _compare_sources(store, found, on_timeout)
+    if found is None or (imported := compare_dataset(found.folder, on_timeout)) is None:
         return change
     return imported._replace(is_wrong=change is not None and change.is_wrong)
 
@@ -170,7 +186,9 @@ def _describe_origin(store: Store, packed: origin.Comparison) -> Change | None:
     return Change(shorten_url(store.url), reason, packed.update)
 
 
-def _compare_sources(store: Store, dataset: dataset_changes.Comparison | None) -> Change | None:
+def _compare_sources(
+    store: Store, dataset: dataset_changes.Comparison | None, on_timeout: Warn | None = None
+) -> Change | None:
     if "://" in store.url:
         return None
     place = shorten_url(store.url)
@@ -179,11 +197,12 @@ def _compare_sources(store: Store, dataset: dataset_changes.Comparison | None) -
         update = dataset_changes.propose_update(store, dataset.differences, dataset.folder.parent)
         if dataset.differences:
             return Change(place, str(dataset.differences[0]), update, dataset.is_wrong)
-    videos = video_changes.compare_videos(store)
-    if commands := label_exports.propose_updates(videos.converted, Path(store.url)):
-        return Change(place, "its labels have changed since packing", commands)
-    added = named_places.find_added_videos(store.url, store.attributes, videos.urls)
-    files = [file for video in videos.changed for file in video.files] + added
+    with _limit_time(place, on_timeout) as limit:
+        maps = _find_changed_maps(store, limit)
+        videos = video_changes.compare_videos(store, limit)
+    if videos.export_updates:
+        return Change(place, "its labels have changed since packing", [*videos.export_updates])
+    files = [*(file for video in videos.changed for file in video.files), *videos.added]
     if dataset is not None:
         roots = dict.fromkeys(video.masks for video in videos.changed if video.masks)
         with_masks = (
@@ -194,26 +213,53 @@ def _compare_sources(store: Store, dataset: dataset_changes.Comparison | None) -
         )
         update = [command for commands in with_masks for command in commands] or update
     else:
-        update = _propose_videos(place, videos, added)
-    if maps := added_maps.find_changed_folders(store):
+        update = _propose_videos(store, videos)
+    if maps:
         # every update of a store reads its maps again
         first = next(filter(os.path.exists, videos.urls), None)
         update = update or ([_format_pack(place, [first], None)] if first else [])
     if not files and not maps:
         return None
-    shown = few([shorten_url(file) for file in (*files, *maps)])
+    files += maps
+    shown = few([*map(shorten_url, files[:MAX_NAMED_VIDEOS]), *files[MAX_NAMED_VIDEOS:]])
     return Change(place, f"its sources have changed since packing: {shown}", update)
 
 
-def _propose_videos(store: str, videos: VideoComparison, added: Sequence[str]) -> list[str]:
-    """Return the commands that give a store its changed videos and the `added` ones."""
+@contextmanager
+def _limit_time(place: str, on_timeout: Warn | None) -> Iterator[TimeLimit]:
+    """Yield the limit for the check of a store or dataset, and then say what it has cut short."""
+    limit = NO_LIMIT if on_timeout is None else TimeLimit(CHECK_SECONDS)
+    yield limit
+    if on_timeout is not None and limit.left_out:
+        on_timeout(
+            f"{place}: to save time, {' and '.join(limit.left_out)} were not checked for changes. "
+            f"To check all, run: {shell('vsodpipe', 'trace', place)}"
+        )
+
+
+def _find_changed_maps(store: Store, limit: TimeLimit) -> list[str]:
+    """Return the folders of `--map` that have changed; they can only be compared as a whole."""
+    arrays = added_maps.read_stored_maps(store.attributes)
+    if limit.is_set and sum(store.has(array).sum() for array in arrays) > MAX_MAP_FILES:
+        limit.left_out.append("the folders of --map")
+        return []
+    return added_maps.find_changed_folders(store)
+
+
+def _propose_videos(store: Store, videos: VideoComparison) -> list[str]:
+    """Return the commands that give a store its changed videos and the added ones."""
     by_masks: dict[str | None, list[str]] = {}
     for video in videos.changed:
         by_masks.setdefault(video.masks, []).append(video.url)
-    for file in added:
+    for file in videos.added:
         roots = (root for root in videos.mask_roots if Path(root, Path(file).stem).is_dir())
         by_masks.setdefault(next(roots, None), []).append(file)
-    return [_format_pack(store, urls, masks) for masks, urls in by_masks.items()]
+    commands = []
+    for masks, urls in by_masks.items():
+        if len(urls) > MAX_NAMED_VIDEOS and len(videos.mask_roots) <= 1:
+            urls = named_places.replace_with_places(store.url, store.attributes, urls)
+        commands.append(_format_pack(shorten_url(store.url), urls, masks))
+    return commands
 
 
 def _format_pack(store: str, urls: Sequence[str], masks: str | None) -> str:

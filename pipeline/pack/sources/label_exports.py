@@ -12,7 +12,7 @@ import hashlib
 import io
 import os
 import tempfile
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -28,7 +28,6 @@ from vsodpipe.datasets.importing.own_masks import MaskFinder, OwnVideo
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io.files import link_or_copy, name_in_project, read_bytes, shorten_path, write_bytes
 from vsodpipe.pack.sources.listing import ListedVideo
-from vsodpipe.pack.sources.scanned import ScannedVideo
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 
@@ -112,7 +111,7 @@ def _convert_export(
         origin = _Origin(
             video=_name_place(_locate_argument(video), folder),
             masks=name_in_project(source, folder) if is_named else None,
-            version=_hash_record(export),
+            version=source_record.hash_record(export),
         )
         write_bytes(folder / _ORIGIN_FILE, origin.model_dump_json().encode())
     return chosen
@@ -138,10 +137,6 @@ def _name_place(place: str, folder: Path) -> str:
 
 def _hash_path(path: str | Path, root: Path) -> str:
     return hashlib.sha256(os.fsencode(_name_place(str(path), root))).hexdigest()[:12]
-
-
-def _hash_record(export: Path) -> str:
-    return hashlib.sha256(read_bytes(export / source_record.FILE)).hexdigest()[:16]
 
 
 def _name_masks(video: OwnVideo) -> dict[str, Path]:
@@ -189,31 +184,36 @@ def _encode_objects(mask: Path) -> bytes:
     return buffer.getvalue()
 
 
-def propose_updates(videos: Iterable[ScannedVideo], store: Path) -> list[str]:
-    """Return the commands that pack those `videos` of a store again whose export has changed."""
+class ExportChanges:
+    """Collects the videos of a store whose export has changed."""
 
-    @cache
-    def read_version(export: Path) -> str | None:
-        return None if source_record.list_changed(export) else _hash_record(export)
+    def __init__(self) -> None:
+        self._versions: dict[Path, str | None] = {}
+        self._outdated: dict[tuple[str, ...], list[str]] = {}
 
-    outdated: dict[tuple[str, ...], list[str]] = {}
-    for folder in filter(None, map(find_converted, videos)):
+    def add_video(self, folder: Path) -> None:
+        """Compare the video with this result of `find_converted`."""
         with suppress(DataError, ValidationError):  # it is gone, which is no change
             origin = _Origin.model_validate_json(read_bytes(folder / _ORIGIN_FILE))
-            if origin.version != read_version(folder.parent):
+            if (export := folder.parent) not in self._versions:
+                is_changed = source_record.list_changed(export)
+                self._versions[export] = None if is_changed else source_record.hash_record(export)
+            if origin.version != self._versions[export]:
                 options = ("--masks", _locate_place(origin.masks, folder)) if origin.masks else ()
-                outdated.setdefault(options, []).append(_locate_place(origin.video, folder))
-    return [
-        shell("vsodpipe", "pack", *dict.fromkeys(places), *options, "--out", shorten_path(store))
-        for options, places in outdated.items()
-    ]
+                self._outdated.setdefault(options, []).append(_locate_place(origin.video, folder))
+
+    def propose_updates(self, store: Path) -> list[str]:
+        """Return the commands that pack these videos into their `store` again."""
+        out = ("--out", shorten_path(store))
+        return [
+            shell("vsodpipe", "pack", *sorted(set(places)), *options, *out)
+            for options, places in self._outdated.items()
+        ]
 
 
-def find_converted(video: ScannedVideo) -> Path | None:
-    """Return the folder that has the origin of a video's masks, if they were converted."""
-    masks = video.labels.list_files().get("gt", ()) if video.labels.arrays else ()
-    first = next(filter(None, masks), None)
-    return Path(first).parents[1] if isinstance(first, str) and str(_FOLDER) in first else None
+def find_converted(mask: str) -> Path | None:
+    """Return the folder that has the origin of a video's `mask`, if it was converted."""
+    return Path(mask).parents[1] if str(_FOLDER) in mask else None
 
 
 def _locate_place(name: str, folder: Path) -> str:

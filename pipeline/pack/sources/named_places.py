@@ -76,6 +76,16 @@ def find_added_videos(url: str, attributes: Mapping[str, Any], urls: Collection[
     return sorted({file for file in added if not folders.is_mask_or_result(Path(file))})
 
 
+def replace_with_places(url: str, attributes: Mapping[str, Any], files: Sequence[str]) -> list[str]:
+    """Return video `files` of a store, or their folder or glob if no video of that was left out."""
+    places = []
+    for place, left_out in _read_places(url, attributes).items():
+        if not left_out and (covered := set(files).intersection(_list_files(place, files))):
+            places.append(place)
+            files = [file for file in files if file not in covered]
+    return [*places, *files]
+
+
 def _read_places(url: str, attributes: Mapping[str, Any]) -> dict[str, list[str]]:
     try:
         entry = attributes["packed_from"]["made"][RECORD_KEY]
@@ -88,18 +98,20 @@ def _read_places(url: str, attributes: Mapping[str, Any]) -> dict[str, list[str]
     return {locate(place): list(map(locate, files)) for place, files in places.items()}
 
 
-def _list_unpacked(place: str, urls: Collection[str]) -> list[str]:
-    """Return the video files of a place that are not among `urls`.
+def _list_unpacked(place: str, urls: set[str]) -> list[str]:
+    """Return the video files of a place that are not among `urls`."""
+    others = set(_list_files(place, urls)) - urls
+    return sorted(file for file in others if file.lower().endswith(_SUFFIXES))
 
-    Of the folders below it, only those with packed videos count.
-    """
+
+def _list_files(place: str, urls: Collection[str]) -> list[str]:
+    """Return the files of a place. Of the folders below it, only those with some `urls` count."""
     if not os.path.isdir(place):
-        files = glob.glob(place, recursive=True)
-    else:
-        files = []
-        below = os.path.join(place, "")
-        inner = {url.rpartition(os.sep)[0] for url in urls if url.startswith(below)}
-        for folder in {place, *inner}:
-            with suppress(OSError):
-                files += (f"{folder}{os.sep}{n}" for n in os.listdir(folder) if n[0] != ".")
-    return sorted(f for f in files if f not in urls and f.lower().endswith(_SUFFIXES))
+        return glob.glob(place, recursive=True)
+    files = []
+    below = os.path.join(place, "")
+    packed = {url[: url.rfind(os.sep) + 1] for url in urls}
+    for folder in {below, *(folder for folder in packed if folder.startswith(below))}:
+        with suppress(OSError):
+            files += [folder + name for name in os.listdir(folder) if name[0] != "."]
+    return files

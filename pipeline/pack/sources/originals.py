@@ -18,7 +18,7 @@ from vsodpipe.pack.sources.dataset_changes import propose_update
 from vsodpipe.pack.sources.files import FileSource
 from vsodpipe.pack.sources.scanned import ScannedVideo, decompress
 from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
-from vsodpipe.pack.sources.videos import load_scanned_videos
+from vsodpipe.pack.sources.source_list import load_videos
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
@@ -108,7 +108,7 @@ def _compare_video(video: ScannedVideo, result: SourceComparison) -> FrameSource
 def _find_decoded_videos(store: Store, reporter: Reporter) -> dict[str, ScannedVideo]:
     """Return the videos of the store whose sources are on this machine, by their names."""
     try:
-        videos = load_scanned_videos(store.url) if store.container == "zarr" else []
+        videos = load_videos(store.url) if store.container == "zarr" else []
     except DataError as error:
         reporter.warn(f"checking only the store, without its source files: {error}")
         return {}

@@ -4,6 +4,7 @@ A store records absolute paths. The project is the working directory.
 """
 
 import os
+from collections.abc import Iterable
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
@@ -41,9 +42,21 @@ class Relocator:
     def locate_videos(self, videos: list[ScannedVideo]) -> list[ScannedVideo]:
         """Return stored `videos` with the places of their files in this project."""
         labelled = (video for video in videos if video.labels.files)
-        for video in (*videos[:PROBED_VIDEOS], *islice(labelled, PROBED_VIDEOS)):
+        self.probe((*videos[:PROBED_VIDEOS], *islice(labelled, PROBED_VIDEOS)))
+        return self.translate_videos(videos)
+
+    def probe(self, videos: Iterable[ScannedVideo]) -> None:
+        """Find out from the files of some `videos` whether the project has moved."""
+        for video in videos:
             self._locate_video(video)
+
+    def translate_videos(self, videos: list[ScannedVideo]) -> list[ScannedVideo]:
+        """Return `videos` with the places that follow from `probe`."""
         return videos if self._earlier is None else list(map(self._locate_video, videos))
+
+    def translate_paths(self, paths: list[str]) -> list[str]:
+        """Return the places of `paths` that follow from `probe`."""
+        return paths if self._earlier is None else list(map(self.locate, paths))
 
     def _locate_video(self, video: ScannedVideo) -> ScannedVideo:
         def locate_files(files: Any) -> Any:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
-from vsodpipe.pack.sources.videos import load_scanned_videos
+from vsodpipe.pack.sources.source_list import load_videos
 from vsodpipe.store.reader import Store
 
 
@@ -20,7 +20,7 @@ def find_origin(store: Store, is_wanted: Callable[[str], bool]) -> VideoOrigin |
     """Return the first video that was decoded from a wanted path or URL. Raises DataError."""
     if not isinstance(parse_settings(store.attributes, store.url), DecodeSettings):
         return None
-    for video in load_scanned_videos(store.url):
+    for video in load_videos(store.url):
         if is_wanted(video.url):
             masks: list[str] = []
             for entry in filter(None, video.labels.list_files().get("gt", ())):

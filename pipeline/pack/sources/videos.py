@@ -1,6 +1,5 @@
 """Video files and folders of frames, which are decoded and get their flow on the way."""
 
-import json
 import math
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -14,18 +13,17 @@ from vsodpipe.flows import Engine
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.derived import Record
-from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Selection
 from vsodpipe.pack.rows import ReadContext, RowReader
 from vsodpipe.pack.settings import Size, check_video_count
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
-from vsodpipe.pack.sources import checks, decode, labels, listing, naming, scan
+from vsodpipe.pack.sources import checks, decode, labels, listing, naming, scan, source_list
 from vsodpipe.pack.sources.credentials import Credentials, redact_video
 from vsodpipe.pack.sources.file_rows import plan_file_rows
 from vsodpipe.pack.sources.labels import MaskSettings
 from vsodpipe.pack.sources.listing import ListedVideo
-from vsodpipe.pack.sources.scanned import VIDEOS, Labels, ScannedVideo, compress
+from vsodpipe.pack.sources.scanned import Labels, ScannedVideo, compress
 from vsodpipe.pack.sources.settings import DecodeSettings
 from vsodpipe.pack.stored import SOURCES
 from vsodpipe.pack.tasks import split_tasks
@@ -72,7 +70,7 @@ class DecodedSource:
 
     def load_stored(self, url: str) -> list[ScannedVideo]:
         """See `PackSource`."""
-        return load_scanned_videos(url)
+        return source_list.load_videos(url)
 
     def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
         """See `PackSource`. A stored video whose file has gone bad stays as it is."""
@@ -231,8 +229,6 @@ class DecodedSource:
             if video.frames.files
             for array, fingerprint in (("img", video.frames.content), *video.labels.fingerprints)
         }
-        sources = {"videos": VIDEOS.dump_python(list(map(redact_video, listing.videos)))}
-        group = {"zarr_format": 3, "node_type": "group", "attributes": sources}
         return Provenance(
             dataset=self.dataset,
             split=self.split,
@@ -245,7 +241,7 @@ class DecodedSource:
                 "vsodpipe pack", {"dataset": self.dataset, **settings.as_record()}, inputs
             ),
             skipped=listing.skipped,
-            files={SOURCES: json.dumps(group).encode()},
+            files={SOURCES: source_list.encode_videos(list(map(redact_video, listing.videos)))},
         )
 
     def report_videos(self, videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
@@ -316,19 +312,6 @@ def _describe_part(
         option = f"--stride {settings.stride}" if settings.stride else f"--fps {settings.fps:g}"
         selections += (Selection(option=option, of_frames=total),)
     return inheritance.StoredPart(selections=selections or None, ends=ends)
-
-
-def load_scanned_videos(url: str) -> list[ScannedVideo]:
-    """Return the scanned videos of a finished store. Raises DataError if they are unreadable."""
-    try:
-        return VIDEOS.validate_python(
-            json.loads(OutputFolder(url).read(SOURCES) or b"")["attributes"]["videos"]
-        )
-    except (ValueError, KeyError, TypeError) as error:
-        raise DataError(
-            f"{url}/{SOURCES}: missing or corrupt, so no videos can be added. Use --force to pack "
-            "all of them again."
-        ) from error
 
 
 _list_sources = lru_cache(maxsize=1)(labels.list_sources)  # the tasks of a video follow each other

@@ -1,0 +1,116 @@
+"""Comparing one video of a store with its local files, by content."""
+
+import os
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+from pathlib import Path
+from typing import NamedTuple
+
+from vsodpipe.datasets import folders
+from vsodpipe.io import fingerprints
+from vsodpipe.pack.sources import file_rows, label_exports, listing, scan
+from vsodpipe.pack.sources.scanned import ScannedVideo, decompress
+from vsodpipe.store.reader import Store
+
+
+class ChangedVideo(NamedTuple):
+    """A video whose sources have changed."""
+
+    name: str
+    url: str
+    files: list[str]
+    """The files that differ, and folders that have other files."""
+    masks: str | None
+    """The folder to name with `--masks`, if its masks are not a part of its layout."""
+
+
+class StoredVideo:
+    """The files of a stored `video`."""
+
+    def __init__(self, video: ScannedVideo) -> None:
+        self.video = video
+        self.url = video.url
+        frames = decompress(video.frames.files) if video.frames.files else ()
+        self._frames = [file for _, file in frames]
+        self._labels = {
+            kind: list(map(_wrap, files)) for kind, files in video.labels.list_files().items()
+        }
+        self._masks = [file for own in self._labels.get("gt", ()) for file in own]
+        self._mask_folders = list(dict.fromkeys(map(os.path.dirname, self._masks)))
+        self.has_masks = bool(self._masks)
+        self.converted = label_exports.find_converted(self._masks[0]) if self._masks else None
+        """The folder with the origin of its masks, if they were converted from an export."""
+        is_in_layout = "gt" in dict(video.labels.fingerprints)
+        self._has_named_masks = self.converted is None and not is_in_layout
+
+    @cached_property
+    def mask_root(self) -> str | None:
+        """The folder above that of its masks, if that is named after the video."""
+        if not self._has_named_masks:
+            return None
+        names = (self.video.name, os.path.splitext(os.path.basename(self.url))[0])
+        for folder in (folder for folder in self._mask_folders[-1:] if "://" not in folder):
+            for path in (folder, os.path.dirname(folder)):  # objects have folders of their own
+                if os.path.basename(path) in names:
+                    return os.path.dirname(path)
+        return None
+
+    def list_paths(self) -> list[str]:
+        """Return its URL, and the other files and folders whose change concerns it."""
+        labels = [file for files in self._labels.values() for own in files for file in own]
+        return [self.url, *self._frames, *labels, *self._mask_folders]
+
+    def compare(self, store: Store, number: int) -> ChangedVideo | None:
+        """Return how it differs from the video `number` of `store`, if at all."""
+        frames = [self.url] if self._has_other_frames() else []
+        present = list(map(os.path.isfile, self._masks))
+        lost = self._mask_folders[:1] if any(present) and not all(present) else []
+        added = self.find_added_masks(self._mask_folders) if self.mask_root else []
+        files = [*frames, *self._find_changed_labels(store, number), *lost, *added]
+        if not files:
+            return None
+        masks = self.mask_root
+        if masks is None and self._masks and self._has_named_masks:
+            masks = self._mask_folders[-1]
+        return ChangedVideo(self.video.name, self.url, files, masks)
+
+    def _has_other_frames(self) -> bool:
+        frames = self.video.frames
+        if not self._frames:
+            is_touched = (
+                os.path.isfile(self.url) and listing.read_stamp(self.url) != self.video.stamp
+            )
+            return is_touched and scan.hash_file(self.url) != frames.content
+        present = list(map(os.path.isfile, self._frames))
+        if not all(present):
+            return any(present)
+        files = {str(position): file for position, file in enumerate(self._frames)}
+        return fingerprints.compute_fingerprints([files]) != [frames.content]
+
+    def _find_changed_labels(self, store: Store, number: int) -> Iterator[str]:
+        no_vectors = file_rows.VectorFiles(())
+        for kind in (kind for kind in self._labels if kind in store.arrays):
+            checksums = store.source_crc32c[store.offsets[number] :, store.arrays.index(kind)]
+            for files, checksum in zip(self._labels[kind], checksums, strict=False):
+                if files and all(map(os.path.isfile, files)):
+                    own = files[0] if len(files) == 1 else dict.fromkeys(files, 0)
+                    if file_rows.compute_source_crc(kind, own, "", no_vectors) != checksum:
+                        yield files[0]
+
+    def find_added_masks(self, mask_folders: Sequence[str]) -> list[str]:
+        """Return its `mask_folders` with images, if these are more than it was packed with."""
+        places = [folder for folder in mask_folders if "://" not in folder]
+        has_objects = any(len(own) > 1 for own in self._labels.get("gt", ()))
+        labels = self.video.labels
+        left_out = labels.left_out_files or labels.left_out
+        is_left_out_known = not (has_objects and left_out) or labels.left_out_files is not None
+        # a later folder may have replaced masks of an earlier one, which are still there
+        is_countable = is_left_out_known and (len(self._mask_folders) < 2 or has_objects)
+        counts = {folder: len(folders.list_images(Path(folder))) for folder in places}
+        if is_countable and sum(counts.values()) > len(set(self._masks)) + left_out:
+            return [folder for folder, count in counts.items() if count]
+        return []
+
+
+def _wrap(files: str | list[str] | None) -> list[str]:
+    return [files] if isinstance(files, str) else files or []

@@ -1,0 +1,32 @@
+"""A time limit for a check, which remembers what it has cut short."""
+
+import math
+import time
+from collections.abc import Iterator, Sequence
+from typing import TypeVar
+
+T = TypeVar("T")
+
+ITEMS_PER_STEP = 100
+"""Items between two looks at the clock. So a check of a benchmark is never cut short."""
+
+
+class TimeLimit:
+    """Some `seconds` from now."""
+
+    def __init__(self, seconds: float = math.inf) -> None:
+        self.is_set = math.isfinite(seconds)
+        self._end = time.monotonic() + seconds
+        self.left_out: list[str] = []
+        """What was not done, such as `20 videos`."""
+
+    def split(self, items: Sequence[T], noun: str) -> Iterator[Sequence[T]]:
+        """Yield `items` in parts while there is time, and the first part in any case."""
+        for start in range(0, len(items), ITEMS_PER_STEP):
+            if start and time.monotonic() > self._end:
+                self.left_out.append(f"{len(items) - start:,} {noun}")
+                return
+            yield items[start : start + ITEMS_PER_STEP]
+
+
+NO_LIMIT = TimeLimit()
