@@ -167,6 +167,11 @@ def shorten_path(path: Path) -> Path:
     return absolute.relative_to(Path.cwd()) if absolute.is_relative_to(Path.cwd()) else absolute
 
 
+def shorten_location(location: str) -> str:
+    """Return a path as a user would type it; a URL as it is."""
+    return location if "://" in location else str(shorten_path(Path(location)))
+
+
 def make_relative(path: str | Path, folder: str | Path) -> str:
     """Return `path` relative to `folder`, with slashes; absolute if it is on another drive."""
     try:

@@ -18,6 +18,7 @@ ATTRIBUTE = "part"
 """The attribute of a store that holds only a part of a dataset."""
 FILE = ".inherited.json"
 """The file of a `FolderRecord`."""
+_RATE_OPTIONS = ("--stride", "--fps")
 
 
 class StoredPart(BaseModel):
@@ -45,6 +46,11 @@ def read_part(attributes: Mapping[str, Any], url: str) -> StoredPart:
     """Return which part of a dataset the store at `url` holds. Raises DataError."""
     with valid(f"{url}: corrupt store", "Pack it again with --force."):
         return StoredPart.model_validate(attributes.get(ATTRIBUTE) or {})
+
+
+def is_only_rate(steps: Sequence[Selection]) -> bool:
+    """Return whether `steps` at most lower the frame rate, which is a setting of the whole."""
+    return all(str(step.option).startswith(_RATE_OPTIONS) for step in steps)
 
 
 class FolderRecord(BaseModel):

@@ -7,7 +7,7 @@ from pathlib import Path
 from vsodpipe.datasets import catalogue, manifest_commands, next_step
 from vsodpipe.datasets.next_step import DatasetProgress, ManifestProgress
 from vsodpipe.errors import shell
-from vsodpipe.io.files import shorten_path
+from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest.schema import Source, Split
 
 
@@ -46,11 +46,6 @@ def describe_dataset(source: Source, split: Split) -> DatasetProgress:
     return replace(
         progress, flow="vectors" if in_folder and in_folder.flow == "vectors" else "none"
     )
-
-
-def shorten_location(location: str) -> str:
-    """Return a path as a user would type it; a URL as it is."""
-    return location if "://" in location else str(shorten_path(Path(location)))
 
 
 def describe_manifest(source: Source) -> ManifestProgress:

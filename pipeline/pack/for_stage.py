@@ -21,17 +21,11 @@ def select_training_splits(splits: tuple[Split, ...]) -> tuple[Split, ...]:
     return tuple(split for split in splits if split.split in ("train", None)) or splits
 
 
-def name_decoded_store(usual: str, data: Data) -> str:
-    """Return the place of a stage's store of decoded videos if the `usual` one is taken."""
-    return f"{usual.removesuffix('.zarr')}.{data.size[0]}x{data.size[1]}.decoded.zarr"
-
-
 def choose_target(source: Source, split: Split, data: Data, options: PackSettings) -> str:
     """Return where to pack a dataset for a stage, without replacing a store for another purpose."""
     usual = f"{source.root}/{split.dataset}.zarr"
-    name = store_names.name_store(source, split)
-    sized = store_names.name_sized_store(store_names.locate_stores(source), name, data.size)
-    if "://" in usual or name != split.dataset:  # the usual name is for the whole
+    sized = store_names.name_sized_store(store_names.locate_stem(source, split), data.size)
+    if "://" in usual or store_names.is_part(source, split):  # the usual name is for the whole
         return sized
     if not Path(usual).exists():
         return sized if Path(sized).exists() else usual

@@ -12,7 +12,7 @@ from vsodpipe.datasets import next_step, own_maps
 from vsodpipe.errors import DataError, UsageError, shell, use_slashes
 from vsodpipe.flows import advice
 from vsodpipe.io import archive
-from vsodpipe.manifest.progress import shorten_location
+from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import ledger, manifest, summary

@@ -8,27 +8,17 @@ from typing import Any
 
 from vsodpipe.datasets import catalogue, flow_hints
 from vsodpipe.errors import DataError, shell, use_slashes
-from vsodpipe.io.files import shorten_path
+from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.sources.settings import has_computed_flow
 from vsodpipe.resolve import store_names
-from vsodpipe.resolve.choice import Candidate, open_dataset
+from vsodpipe.resolve.choice import Candidate, Choice, open_dataset
 from vsodpipe.resolve.differences import Difference, Kind, Need, is_decoded
 from vsodpipe.resolve.store_inputs import has_vector_files
 from vsodpipe.store import view
 from vsodpipe.store.reader import CACHE_BYTES, Store
-
-
-def shorten_url(url: str) -> str:
-    """Return the path or URL of a store as a message names it."""
-    return url if "://" in url else str(shorten_path(Path(url)))
-
-
-def format_commands(commands: Sequence[str]) -> str:
-    """Return the advice to run `commands`; without any, to repeat the one that made a store."""
-    return f"Run: {' && '.join(commands)}" if commands else "Pack it again as you did before."
 
 
 def _make_options(name: object, root: str | Path, **options: Any) -> PackOptions:
@@ -54,7 +44,7 @@ def format_update(
         name,
         root,
         container="hdf5" if store.container == "hdf5" else "zarr",
-        out=None if is_usual or "://" in store.url else shorten_url(store.url),
+        out=None if is_usual or "://" in store.url else shorten_location(store.url),
         masks=masks,
         remove=[name for own in differences if own.kind is Kind.MORE_FRAMES for name in own.names],
         force=Kind.OTHER_FILES in kinds and not is_decoded(store),  # it may lose an array
@@ -94,17 +84,16 @@ def explain_refusal(refused: Candidate, source: Source, split: Split) -> str:
             others = (own for own in differences if own.kind is not Kind.MORE_FRAMES)
             differences = [*others, Difference(Kind.MORE_FRAMES, gone)]
         remedy = f"Run: {format_update(store, differences, name, source.root, usual)}"
-    return f"{shorten_url(store.url)}: {first}. {remedy}"
+    return f"{shorten_location(store.url)}: {first}. {remedy}"
 
 
-def explain_absence(refused: Sequence[Candidate], source: Source, split: Split) -> str:
-    """Return why a dataset has no store, given the `refused` ones, and how it gets one."""
-    if refused:
-        return explain_refusal(refused[0], source, split)
-    url = shorten_url(f"{source.of(split).root}/{store_names.name_store(source, split)}.zarr")
-    return (
-        f"{url}: no such store. Run: {PackOptions(use_slashes(str(source.file))).format_command()}"
-    )
+def explain_absence(choice: Choice, source: Source, split: Split) -> str:
+    """Return why a dataset has no store, and how it gets one."""
+    if choice.refused:
+        return explain_refusal(choice.refused[0], source, split)
+    url = shorten_location(f"{store_names.locate_stem(source.of(split), split)}.zarr")
+    command = PackOptions(use_slashes(str(source.file))).format_command()
+    return f"{url}: no such store. Run: {command}"
 
 
 def require_store(
@@ -113,7 +102,7 @@ def require_store(
     """Return the frames of a dataset in a store of any size. Raises DataError with a remedy."""
     choice = open_dataset(source, split, Need(is_required=True), cache, cache_bytes)
     if choice.store is None:
-        raise DataError(explain_absence(choice.refused, source, split))
+        raise DataError(explain_absence(choice, source, split))
     return view.select_frames(choice.store, split)
 
 

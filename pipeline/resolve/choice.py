@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
@@ -40,14 +39,13 @@ class Candidate(NamedTuple):
         return {difference.kind for difference in self.differences}
 
 
-@dataclass(frozen=True)
-class Choice:
+class Choice(NamedTuple):
     """The store that serves a dataset, if any. It may hold more; see `view.select_frames`."""
 
     store: Store | None
     accepted: list[Difference]
     refused: list[Candidate]
-    """The user's stores that do not serve, with the differences that rule them out."""
+    """If none serves: the user's stores, with the differences that rule them out."""
 
 
 def describe_need(split: Split, data: Data, *, is_required: bool = False) -> Need:
@@ -102,25 +100,15 @@ def open_dataset(
         elif Kind.OTHER_SIZE in candidate.kinds or (need.is_required and _has_twin(candidate.url)):
             serving.append(candidate)
         else:
-            return Choice(candidate.store, candidate.differences, refused)
-    return _choose_among(serving, refused)
-
-
-def _choose_among(serving: list[Candidate], refused: list[Candidate]) -> Choice:
-    """Return the first of the `serving` stores, unless an HDF5 file is an equal choice."""
+            return Choice(candidate.store, candidate.differences, [])
     if not serving:
         return Choice(None, [], refused)
     first = serving[0]
-    for twin in (own for own in serving if own.url == _name_twin(first.url)):
+    for twin in (own for own in serving if own.url == f"{first.url.removesuffix('.zarr')}.h5"):
         if _read_settings(twin) != _read_settings(first):
-            return Choice(
-                None, [], [first._replace(differences=[Difference(Kind.TWIN, (twin.url,))])]
-            )
-    return Choice(first.store, first.differences, refused)
-
-
-def _name_twin(url: str) -> str:
-    return f"{url.removesuffix('.zarr')}.h5"
+            doubt = Difference(Kind.TWIN, (twin.url,))
+            return Choice(None, [], [first._replace(differences=[doubt])])
+    return Choice(first.store, first.differences, [])
 
 
 def _has_twin(url: str) -> bool:
@@ -148,9 +136,9 @@ def _list_places(source: Source, split: Split, is_part: bool, need: Need) -> lis
     places = []
     for name in dict.fromkeys(names if need.size or need.is_required else reversed(names)):
         if not is_remote and need.accepts:
-            places += store_names.list_sized_stores(folder, name, need.size)
+            places += store_names.list_sized_stores(f"{folder}/{name}", need.size)
         elif need.features and need.size:
-            places.append(store_names.name_sized_store(folder, name, need.size))
+            places.append(store_names.name_sized_store(f"{folder}/{name}", need.size))
         urls = (f"{folder}/{name}{suffix}" for suffix in suffixes if source.store is None)
         places += (url for url in urls if is_remote or os.path.exists(url))
     if need.size is None:

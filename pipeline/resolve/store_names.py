@@ -46,9 +46,14 @@ def locate_stores(source: Source) -> str:
     return source.root if source.store is None else os.path.dirname(source.store[0])
 
 
-def name_sized_store(folder: str, name: str, size: Size, number: int = 1) -> str:
-    """Return the place of a store that `train` packs."""
-    return f"{folder}/{name}.{size[0]}x{size[1]}{f'.{number}' if number > 1 else ''}.zarr"
+def locate_stem(source: Source, split: Split) -> str:
+    """Return the path or URL of a dataset's store, without size and suffix."""
+    return f"{locate_stores(source)}/{name_store(source, split)}"
+
+
+def name_sized_store(stem: str, size: Size, mark: object = None) -> str:
+    """Return the place of a store for a stage; a `mark` tells it from others of its size."""
+    return f"{stem}.{size[0]}x{size[1]}{f'.{mark}' if mark else ''}.zarr"
 
 
 def is_sized(url: str) -> bool:
@@ -56,8 +61,9 @@ def is_sized(url: str) -> bool:
     return SIZED_STORE.fullmatch(os.path.basename(url)) is not None
 
 
-def list_sized_stores(folder: str, name: str, size: Size | None) -> list[str]:
-    """Return the stores of `size` in a local folder; for None all, the largest first."""
+def list_sized_stores(stem: str, size: Size | None) -> list[str]:
+    """Return the local stores of `size`; for None all, the largest first."""
+    folder, _, name = stem.rpartition("/")
     found = []
     for path in folders.list_entries(Path(folder)):
         if (match := SIZED_STORE.fullmatch(path.name)) and match["name"] == name:

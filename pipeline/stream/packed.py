@@ -6,14 +6,16 @@ Flow vectors are only in stores, so for them any store of these frames serves.
 
 import logging
 from collections.abc import Collection
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
 
 from vsodpipe.errors import DataError
+from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.models.recipe import Data
 from vsodpipe.pack import remedies
-from vsodpipe.pack.remedies import shorten_url
-from vsodpipe.resolve.choice import WITH_OWN_FLOW, Candidate, Choice, open_dataset
+from vsodpipe.resolve.choice import WITH_OWN_FLOW, Candidate, Choice, describe_need, open_dataset
 from vsodpipe.resolve.differences import INEXACT, OUTDATED, Kind, Need
 from vsodpipe.store import view
 from vsodpipe.store.reader import CACHE_BYTES, Store
@@ -38,7 +40,7 @@ def choose_fastest(reader: Reader, keys: Collection[str]) -> Reader:
             reason = remedies.explain_refusal(refused, source, split)
             _say_once(f"{reader.dataset}: reading the image files, not its store. {reason}")
             continue
-        name = shorten_url(refused.url)
+        name = shorten_location(refused.url)
         use = f"write the manifest again, with {name} in place of {refused.store.dataset}."
         if split.frames == len(refused.store) and split.weight is None:
             use = f"name it: VideoDataset({name!r})"
@@ -58,10 +60,29 @@ def choose_vectors(reader: Reader) -> Reader:
     if (store := choice.store) is None:
         return reader
     for change in [own for own in choice.accepted if own.kind in INEXACT][:1]:
-        name = shorten_url(store.url)
+        name = shorten_location(store.url)
         _say_once(f"{reader.dataset}: frames and flow vectors come from {name}; {change}.")
     is_whole = reader.split.frames == len(store) and reader.dataset == store.dataset
     return StoreReader(store if is_whole else view.select_frames(store, reader.split))
+
+
+def find_vectors(source: Source, split: Split, data: Data) -> Store | None:
+    """Return the store with the vectors that validation and `test` read as training does, if any.
+
+    Raises DataError if the network takes backward flow, and there is none.
+    """
+    source = source.of(split)
+    if data.takes_backward_flow:
+        return open_both_directions(source, split)
+    whole = source.split(split.dataset)
+    need = describe_need(whole, replace(data, aux_inputs=(), features=False))
+    # any size will do, so a store that the manifest lists needs no copy
+    size = None if source.store else need.size
+    need = replace(need, size=size, accepts=need.accepts | {Kind.OTHER_SIZE})
+    store, _, refused = open_dataset(source, whole, need)
+    for damaged in (candidate for candidate in refused if candidate.store is None):
+        raise DataError(str(damaged.differences[0]))
+    return store if store and "flow" in store.arrays and store.has("flow").all() else None
 
 
 def open_both_directions(
@@ -84,7 +105,7 @@ def _open_with_flow(
 ) -> Choice:
     """Choose a store with a kind of flow. Raises DataError if that one is damaged or outdated."""
     choice = open_dataset(source, split, Need([array], accepts=WITH_OWN_FLOW), cache, cache_bytes)
-    for refused in choice.refused if choice.store is None else ():
+    for refused in choice.refused:
         if Kind.LACKS not in refused.kinds:
             raise DataError(remedies.explain_refusal(refused, source, split))
     for change in (own for own in choice.accepted if own.kind is Kind.OTHER_VECTORS):

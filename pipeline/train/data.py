@@ -12,11 +12,11 @@ from vsodpipe import models
 from vsodpipe.arrays import is_sparse_key
 from vsodpipe.errors import DataError, counted, shell
 from vsodpipe.flows import record as flow_record
+from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import choose, frozen
 from vsodpipe.models.recipe import Data, Stage
-from vsodpipe.pack.remedies import shorten_url
 from vsodpipe.resolve.choice import open_dataset
 from vsodpipe.resolve.differences import Kind, Need
 from vsodpipe.runtime.devices import copy_to_device
@@ -105,7 +105,7 @@ def _require_flow(source: Source, split: Split) -> None:
     """Raise DataError if a dataset lacks flow; if its store has some, the error names that."""
     need = Need(["flow_picture"], accepts=frozenset(Kind) - {Kind.LACKS, Kind.UNREADABLE})
     if split.flow is None and (found := open_dataset(source, split, need).store) is not None:
-        store = shorten_url(found.url)
+        store = shorten_location(found.url)
         remedy = flow_record.format_remedy(split.original_name, source.root, "", source.local_file)
         raise DataError(
             f"{split.dataset} has no flow files, but {store} has flow. Train on that store with "

@@ -22,6 +22,7 @@ import torch
 from torch import nn
 
 from vsodpipe.errors import few
+from vsodpipe.io.files import shorten_location
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.sources import changes
@@ -40,7 +41,6 @@ from vsodpipe.train import (
     optimisers,
     run_folder,
     saving,
-    stores,
     validate,
 )
 from vsodpipe.train.gradients import GradientWatch
@@ -255,10 +255,10 @@ def _run_stages(runs: Sequence[StageRun], position: Position, state: TrainState)
             )
             state = _start_stage(job, number, network)
             position = Position(number)
-        store_names = stores.name_stores(run.clips.readers)
+        store_names = [shorten_location(r.packing.url) for r in run.clips.readers if r.packing]
         for line in train_data.describe_data(run.stage, run.data, store_names):
             run.reporter.say(line)
-        stores.warn_of_narrow_batch_norm(run, state.network)
+        micro_batches.warn_of_narrow_batch_norm(run, state.network)
         if job.ranks.is_main:
             train_data.report_masks(run.stage, run.clips, run.data, run.reporter)
         _run_stage(run, position, state)

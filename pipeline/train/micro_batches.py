@@ -3,16 +3,20 @@
 The batch size and the loss stay the same.
 """
 
+import math
 from collections.abc import Callable
 from typing import TypeVar
 
 import torch
+from torch import nn
 
 from vsodpipe import models
 from vsodpipe.errors import VsodpipeError, counted
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime import devices
+from vsodpipe.stream.order import REMOTE_WINDOW
 from vsodpipe.stream.readers import Sample
+from vsodpipe.train.stage_run import StageRun
 from vsodpipe.train.state import TrainState
 
 T = TypeVar("T")
@@ -110,3 +114,21 @@ def describe_fallback(state: TrainState, samples: int) -> str:
         f"of {counted(size, 'sample')} (accumulate={state.accumulate}). The batch size stays "
         f"{state.stage.batch}{'; batch norm sees one micro-batch at a time' if has_norm else ''}."
     )
+
+
+def warn_of_narrow_batch_norm(run: StageRun, network: nn.Module) -> None:
+    """Warn if batch norm sees few videos, because a micro-batch spans few lanes; see `lanes`."""
+    window = run.clips.shard_window
+    kinds = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d)
+    has_batch_norm = any(isinstance(part, kinds) and part.training for part in network.modules())
+    if window is None or not run.provenance.get("has_lanes") or not has_batch_norm:
+        return
+    parts = run.job.ranks.world * run.stage.accumulate
+    shards = max(2, 2 * window.size // parts)
+    enough = min(REMOTE_WINDOW, run.stage.batch // parts)
+    if parts > 1 and shards < enough:
+        run.reporter.warn(
+            f"stage {run.stage.name}: batch norm sees few videos, as each micro-batch comes from "
+            f"{shards} shards. For {enough}, start a run with "
+            f"--set data.window={math.ceil(enough * parts / 2)}."
+        )

@@ -69,7 +69,7 @@ def test_what_a_store_would_change_comes_from_files(train, change):
 @pytest.mark.slow
 def test_a_store_takes_a_quarter_of_the_free_space_at_most(train, vsodpipe, source, monkeypatch):
     data = loop.recipe.Data(size=(32, 32))
-    needed = packing.StageStore(source, source.split("TINY_train"), data).bytes
+    needed = packing.StageStore(None, source, source.split("TINY_train"), data, None).bytes
     set_free_bytes(monkeypatch, 4 * needed - 1)
     err = train()
     assert "more than 25% of the free" in err and not STORE.exists()

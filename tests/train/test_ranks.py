@@ -9,6 +9,7 @@ import torch
 
 from helpers import small_job
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
+from vsodpipe.resolve import store_names
 from vsodpipe.train import distributed, loop, nodes, one_network, stores
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.options import TrainOptions
@@ -102,7 +103,7 @@ def test_nodes_may_keep_the_backbone_weights_of_a_recipe_elsewhere(source, tmp_p
     ],
 )
 def test_rank_0_computes_remote_features_first(backend, monkeypatch, quiet, place, rank, expected):
-    monkeypatch.setattr(stores.store_names, "locate_stores", lambda source: place)
+    monkeypatch.setattr(store_names, "locate_stem", lambda *_: f"{place}/set")
     monkeypatch.setattr(stores.StageStore, "find", Mock())
     monkeypatch.setattr(stores.StageStore, "provide", backend.pack)
     monkeypatch.setattr(stores, "add_features", backend.add_features)

@@ -28,7 +28,7 @@ from vsodpipe.store.stored_frames import StoredFrames
 from vsodpipe.stream import lanes, order
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.readers import FileReader
-from vsodpipe.train import data_hashes, run_folder, stores
+from vsodpipe.train import data_hashes, micro_batches, run_folder
 from vsodpipe.train import loop as train_loop
 
 
@@ -441,7 +441,7 @@ def test_batch_norm_on_few_lanes_gets_a_warning(source: Source, tmp_path: Path, 
         reporter=SimpleNamespace(warn=warnings.append),
     )
     for network in (torch.nn.BatchNorm2d(1), torch.nn.Conv2d(1, 1, 1)):
-        stores.warn_of_narrow_batch_norm(run, network)
+        micro_batches.warn_of_narrow_batch_norm(run, network)
     assert [line.endswith("--set data.window=8.") for line in warnings] == [True] * warns
 
 

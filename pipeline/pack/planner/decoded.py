@@ -12,9 +12,10 @@ from vsodpipe.datasets.lists.videos import FrameList, is_list
 from vsodpipe.errors import UsageError, few, shell
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES
-from vsodpipe.pack import for_stage, parts, plan
+from vsodpipe.pack import plan
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.plan import PackPlan
+from vsodpipe.pack.planner import parts
 from vsodpipe.pack.planner.context import Place, PlanContext, inspect_place
 from vsodpipe.pack.planner.engine import attach_engine, choose_engine, warn_of_engine
 from vsodpipe.pack.planner.inherit import (
@@ -32,7 +33,7 @@ from vsodpipe.pack.sources.listing import ListedVideo
 from vsodpipe.pack.sources.named_places import WatchedSource, choose_places
 from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
 from vsodpipe.redaction import redact
-from vsodpipe.resolve import names
+from vsodpipe.resolve import names, store_names
 from vsodpipe.store import hdf5_format
 from vsodpipe.store.reader import Store
 
@@ -241,7 +242,8 @@ def _choose_decoded_place(context: PlanContext, usual: str) -> Place:
         return place
     if isinstance(place.settings, DecodeSettings) and serves_stage(context, place.settings):
         return place
-    return inspect_place(for_stage.name_decoded_store(place.url, context.stage.data))
+    stem = place.url.removesuffix(".zarr")
+    return inspect_place(store_names.name_sized_store(stem, context.stage.data.size, "decoded"))
 
 
 def _name_store(context: PlanContext, list_videos: Callable[[], Sequence[ListedVideo]]) -> str:

@@ -12,8 +12,9 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.manifest import build, current
 from vsodpipe.manifest.layouts.read import is_single_dataset
 from vsodpipe.manifest.schema import Manifest, Source, Split, read_manifest
-from vsodpipe.pack import destination, for_stage, losses, parts, plan
+from vsodpipe.pack import destination, for_stage, losses, plan
 from vsodpipe.pack.plan import PackPlan
+from vsodpipe.pack.planner import parts
 from vsodpipe.pack.planner.context import Place, PlanContext, inspect_place
 from vsodpipe.pack.planner.engine import make_device_error
 from vsodpipe.pack.planner.inherit import (

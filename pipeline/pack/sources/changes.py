@@ -15,10 +15,10 @@ from vsodpipe.datasets import catalogue, flow_hints, manifest_commands
 from vsodpipe.datasets.importing import data_folder
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.flows import record as flow_record
+from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.pack.options import PackOptions
-from vsodpipe.pack.remedies import format_commands, shorten_url
 from vsodpipe.pack.sources import (
     added_maps,
     dataset_changes,
@@ -26,6 +26,7 @@ from vsodpipe.pack.sources import (
     origin,
     video_changes,
 )
+from vsodpipe.pack.sources.dataset_changes import format_commands
 from vsodpipe.pack.sources.video_changes import VideoComparison
 from vsodpipe.resolve import source_files
 from vsodpipe.runtime.time_limit import NO_LIMIT, TimeLimit
@@ -88,7 +89,7 @@ def find_changes(
 
 def compare_dataset(folder: Path, on_timeout: Warn | None = None) -> Change | None:
     """Return how the sources of an imported dataset have changed, if at all."""
-    place = shorten_url(str(folder))
+    place = shorten_location(str(folder))
     with _limit_time(place, on_timeout) as limit:
         found = data_folder.describe_changes(folder, limit)
     return None if found is None else Change(place, *found)
@@ -114,7 +115,7 @@ def compare_flow(source: Source, split: Split) -> Change | None:
                 data = catalogue.data_option(folder.parent)
                 command = shell("vsodpipe", "flow", folder.name, *options, *data)
                 reason = f"frames of {video.name} were deleted after its flow was computed"
-                return Change(shorten_url(str(folder)), reason, [command])
+                return Change(shorten_location(str(folder)), reason, [command])
     return None
 
 
@@ -181,9 +182,9 @@ def compare_store(store: Store) -> Change | None:
 def _describe_origin(store: Store, packed: origin.Comparison) -> Change | None:
     if not packed.differences:
         return None
-    name = shorten_url(str(packed.source.file))
+    name = shorten_location(str(packed.source.file))
     reason = f"differs from {name}, its source: {packed.differences[0]}"
-    return Change(shorten_url(store.url), reason, packed.update)
+    return Change(shorten_location(store.url), reason, packed.update)
 
 
 def _compare_sources(
@@ -191,7 +192,7 @@ def _compare_sources(
 ) -> Change | None:
     if "://" in store.url:
         return None
-    place = shorten_url(store.url)
+    place = shorten_location(store.url)
     update = []
     if dataset is not None:
         update = dataset_changes.propose_update(store, dataset.differences, dataset.folder.parent)
@@ -207,7 +208,7 @@ def _compare_sources(
         roots = dict.fromkeys(video.masks for video in videos.changed if video.masks)
         with_masks = (
             dataset_changes.propose_update(
-                store, (), dataset.folder.parent, masks=shorten_url(root)
+                store, (), dataset.folder.parent, masks=shorten_location(root)
             )
             for root in roots
         )
@@ -221,7 +222,7 @@ def _compare_sources(
     if not files and not maps:
         return None
     files += maps
-    shown = few([*map(shorten_url, files[:MAX_NAMED_VIDEOS]), *files[MAX_NAMED_VIDEOS:]])
+    shown = few([*map(shorten_location, files[:MAX_NAMED_VIDEOS]), *files[MAX_NAMED_VIDEOS:]])
     return Change(place, f"its sources have changed since packing: {shown}", update)
 
 
@@ -258,11 +259,11 @@ def _propose_videos(store: Store, videos: VideoComparison) -> list[str]:
     for masks, urls in by_masks.items():
         if len(urls) > MAX_NAMED_VIDEOS and len(videos.mask_roots) <= 1:
             urls = named_places.replace_with_places(store.url, store.attributes, urls)
-        commands.append(_format_pack(shorten_url(store.url), urls, masks))
+        commands.append(_format_pack(shorten_location(store.url), urls, masks))
     return commands
 
 
 def _format_pack(store: str, urls: Sequence[str], masks: str | None) -> str:
-    name, *more = map(shorten_url, urls)
-    options = PackOptions(name, more, out=store, masks=masks and shorten_url(masks))
+    name, *more = map(shorten_location, urls)
+    options = PackOptions(name, more, out=store, masks=masks and shorten_location(masks))
     return options.format_command()

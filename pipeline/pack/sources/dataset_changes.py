@@ -10,7 +10,7 @@ from vsodpipe.datasets import catalogue, manifest_commands
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Split, Video
-from vsodpipe.pack import parts, remedies
+from vsodpipe.pack import remedies
 from vsodpipe.pack.sources.copied import is_copy
 from vsodpipe.resolve import source_files
 from vsodpipe.resolve.differences import Difference, Inputs, Kind, compare_inputs, is_decoded
@@ -93,7 +93,7 @@ def _compare_frames(
     if broken := tuple(faults[name] for name in store.videos if name in faults):
         return [Difference(Kind.UNREADABLE, (broken[0].removesuffix("."),))]
     part = inheritance.read_part(store.attributes, store.url)
-    if part.origin or not parts.is_only_rate(part.selections or ()):
+    if part.origin or not inheritance.is_only_rate(part.selections or ()):
         return []
     counts = dict(zip(store.videos, (store.offsets[1:] - store.offsets[:-1]).tolist(), strict=True))
     skipped = {bad["video"] for bad in store.attributes.get("skipped") or ()}
@@ -115,7 +115,9 @@ def propose_update(
     """Return the commands that update a store from its dataset in `root`; none if unknown."""
     dataset = store.attributes["dataset"]
     part = inheritance.read_part(store.attributes, store.url)
-    is_whole = not part.selections or (is_decoded(store) and parts.is_only_rate(part.selections))
+    is_whole = not part.selections or (
+        is_decoded(store) and inheritance.is_only_rate(part.selections)
+    )
     if is_whole and not part.origin:
         return [remedies.format_update(store, differences, dataset, root, dataset, masks)]
     stem = Path(store.url).stem
@@ -123,3 +125,8 @@ def propose_update(
     if not (rewrite := manifest_commands.format_rewrite(file)):
         return []
     return [*rewrite.split(" && "), remedies.format_update(store, differences, file, root, stem)]
+
+
+def format_commands(commands: Sequence[str]) -> str:
+    """Return the advice to run `commands`; without any, to repeat the one that made a store."""
+    return f"Run: {' && '.join(commands)}" if commands else "Pack it again as you did before."

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from vsodpipe.datasets import catalogue, flow_hints, manifest_commands
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError, shell
-from vsodpipe.io.files import shorten_path
+from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.pack import remedies
 from vsodpipe.pack.sources.settings import ORIGIN
@@ -71,7 +71,7 @@ def compare_with_origin(store: Store) -> Comparison | None:
         split = source.split(store.attributes["dataset"])
         own = source.of(split)
         if own.store and (latest := Store(own.store[0])).fingerprint != own.store[1]:
-            changed = Difference(Kind.CHANGED_FILES, (remedies.shorten_url(latest.url),))
+            changed = Difference(Kind.CHANGED_FILES, (shorten_location(latest.url),))
             differences = [changed, *_find_removed(store, latest.videos)]
             rewrite = manifest_commands.list_commands(path)
         else:

@@ -11,10 +11,9 @@ from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.build import split_of
 from vsodpipe.manifest.schema import Split
-from vsodpipe.pack.remedies import format_commands
 from vsodpipe.pack.sources import added_maps, file_rows, labels, scan
 from vsodpipe.pack.sources.copied import is_copy
-from vsodpipe.pack.sources.dataset_changes import propose_update
+from vsodpipe.pack.sources.dataset_changes import format_commands, propose_update
 from vsodpipe.pack.sources.files import FileSource
 from vsodpipe.pack.sources.scanned import ScannedVideo, decompress
 from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings

@@ -9,8 +9,6 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Selection
 
-_RATE_OPTIONS = ("--stride", "--fps")
-
 
 @dataclass(frozen=True)
 class DatasetPart:
@@ -31,10 +29,10 @@ def protect_whole(url: str, attributes: Mapping[str, Any], part: DatasetPart) ->
     with suppress(DataError, KeyError, TypeError):  # a corrupt store can be replaced
         marks = inheritance.read_part(attributes, url)
         steps = marks.selections or ()
-        if marks.origin or not is_only_rate(steps):
+        if marks.origin or not inheritance.is_only_rate(steps):
             return
-        if steps and part.selections and is_only_rate(part.selections):  # a copy is updated
-            return
+        if steps and part.selections and inheritance.is_only_rate(part.selections):
+            return  # a copy is updated
         frames = steps[0].of_frames if steps else sum(g["frames"] for g in attributes["groups"])
         # earlier versions did not mark the store of a part, which that part may still update
         if frames > part.frames or not set(attributes["videos"]) <= set(part.videos):
@@ -42,8 +40,3 @@ def protect_whole(url: str, attributes: Mapping[str, Any], part: DatasetPart) ->
                 f"{url}: holds more of {attributes['dataset']} than {part.name}, which must not "
                 "replace it. Choose another store with --out, or delete that one."
             )
-
-
-def is_only_rate(steps: Sequence[Selection]) -> bool:
-    """Return whether `steps` at most lower the frame rate, which is a setting of the whole."""
-    return all(str(step.option).startswith(_RATE_OPTIONS) for step in steps)
