@@ -2,13 +2,14 @@
 
 import math
 import time
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TypeVar
 
 T = TypeVar("T")
 
 ITEMS_PER_STEP = 100
-"""Items between two looks at the clock. So a check of a benchmark is never cut short."""
+"""Items between two looks at the clock. So the check of a small dataset is never cut short."""
 
 
 class TimeLimit:
@@ -17,14 +18,14 @@ class TimeLimit:
     def __init__(self, seconds: float = math.inf) -> None:
         self.is_set = math.isfinite(seconds)
         self._end = time.monotonic() + seconds
-        self.left_out: list[str] = []
-        """What was not done, such as `20 videos`."""
+        self.left_out: Counter[str] = Counter()
+        """How many items were not done, by their noun."""
 
     def split(self, items: Sequence[T], noun: str) -> Iterator[Sequence[T]]:
         """Yield `items` in parts while there is time, and the first part in any case."""
         for start in range(0, len(items), ITEMS_PER_STEP):
             if start and time.monotonic() > self._end:
-                self.left_out.append(f"{len(items) - start:,} {noun}")
+                self.left_out[noun] += len(items) - start
                 return
             yield items[start : start + ITEMS_PER_STEP]
 

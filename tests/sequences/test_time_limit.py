@@ -107,7 +107,7 @@ def test_many_maps_are_left_to_trace(monkeypatch):
     assert "edges" in check()[0].reason
     monkeypatch.setattr(changes, "MAX_MAP_FILES", 0)
     change, (warning,) = check()
-    assert change is None and "the folders of --map were not checked" in warning
+    assert change is None and "files of --map were not checked" in warning
     assert "edges" in list_faults()[0]
 
 
@@ -132,7 +132,7 @@ def test_an_import_says_which_folders_were_left_out(caplog):
     write_mask("c", rows=12)
     files.save_image(Path("masks/c/00001.png"), np.zeros(SHORT.size, np.uint8))
     vp.VideoDataset("toy_test", keys=["img"])
-    assert "folders of its sources were not checked" in caplog.text
+    assert "source folders were not checked" in caplog.text
     assert "masks/c" not in caplog.text and "run: vsodpipe trace datasets/toy_test" in caplog.text
     assert "masks/c" in list_faults("datasets/toy_test")[0]
 

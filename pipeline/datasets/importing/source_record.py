@@ -126,29 +126,30 @@ def forget_videos(
 def list_changed(dataset: Path, limit: TimeLimit = NO_LIMIT) -> list[Path]:
     """Return the source files of a dataset that have changed, and folders with other files."""
     start = os.path.realpath(dataset)
-    record = list(_read_record(dataset).items())
+    entries = _load_entries(dataset)  # validating them all may take seconds
     folders = []
     files: list[Path] = []
-    for part in limit.split(record, "folders of its sources"):
+    for part in limit.split(list(entries), "source folders"):
         digests: dict[str, str] = {}
-        for name, entry in part:
+        for name, entry in _validate_entries({name: entries[name] for name in part}).items():
             folder = os.path.normpath(os.path.join(start, name))
             names = _list_names(folder) if entry.names is not None else []
             if names and _hash_names(names) != entry.names:
                 folders.append(Path(folder))
             if entry.inner is not None:
                 folders += _list_new_folders(Path(folder), entry.inner, dataset)
-            digests |= _list_suspects(os.path.join(folder, ""), entry)
+            digests |= _list_suspects(os.path.join(folder, ""), entry, limit)
         pairs = zip(digests.items(), compute_digests(digests), strict=True)
         files += (Path(file) for (file, recorded), digest in pairs if digest != recorded)
     return folders + files
 
 
-def _list_suspects(prefix: str, entry: _Folder) -> dict[str, str]:
+def _list_suspects(prefix: str, entry: _Folder, limit: TimeLimit) -> dict[str, str]:
     """Return path and digest of the files that are there, except videos that are untouched."""
     return {
-        prefix + name: digest
-        for name, digest in entry.digests.items()
+        prefix + name: entry.digests[name]
+        for names in limit.split(list(entry.digests), "source files")
+        for name in names
         if (name not in entry.stamps or read_time_stamp(prefix + name) != entry.stamps[name])
         and os.access(prefix + name, os.R_OK)
     }
@@ -175,13 +176,24 @@ def _list_new_folders(parent: Path, known: Collection[str], dataset: Path) -> li
 
 def _read_record(dataset: Path) -> dict[str, _Folder]:
     """Return the record by folder; earlier versions wrote none."""
-    with suppress(DataError, ValidationError):
-        return _RECORD.validate_json(read_bytes(dataset / FILE))
+    return _validate_entries(_load_entries(dataset))
+
+
+def _load_entries(dataset: Path) -> dict[str, object]:
+    with suppress(DataError, ValueError, TypeError, RecursionError):
+        return dict(json.loads(read_bytes(dataset / FILE)))
+    return {}
+
+
+def _validate_entries(entries: dict[str, object]) -> dict[str, _Folder]:
+    with suppress(ValidationError):
+        return _RECORD.validate_python(entries)
     return {}
 
 
 def _write_record(dataset: Path, record: dict[str, _Folder]) -> None:
-    write_bytes(dataset / FILE, json.dumps(_RECORD.dump_python(record)).encode())
+    values = _RECORD.dump_python(record, exclude_defaults=True)
+    write_bytes(dataset / FILE, json.dumps(values).encode())
 
 
 def _is_left_out(folder: Path, outputs: set[str]) -> bool:

@@ -232,8 +232,9 @@ def _limit_time(place: str, on_timeout: Warn | None) -> Iterator[TimeLimit]:
     limit = NO_LIMIT if on_timeout is None else TimeLimit(CHECK_SECONDS)
     yield limit
     if on_timeout is not None and limit.left_out:
+        left_out = " and ".join(f"{count:,} {noun}" for noun, count in limit.left_out.items())
         on_timeout(
-            f"{place}: to save time, {' and '.join(limit.left_out)} were not checked for changes. "
+            f"{place}: to save time, {left_out} were not checked for changes. "
             f"To check all, run: {shell('vsodpipe', 'trace', place)}"
         )
 
@@ -241,8 +242,9 @@ def _limit_time(place: str, on_timeout: Warn | None) -> Iterator[TimeLimit]:
 def _find_changed_maps(store: Store, limit: TimeLimit) -> list[str]:
     """Return the folders of `--map` that have changed; they can only be compared as a whole."""
     arrays = added_maps.read_stored_maps(store.attributes)
-    if limit.is_set and sum(store.has(array).sum() for array in arrays) > MAX_MAP_FILES:
-        limit.left_out.append("the folders of --map")
+    files = sum(int(store.has(array).sum()) for array in arrays)
+    if limit.is_set and files > MAX_MAP_FILES:
+        limit.left_out["files of --map"] = files
         return []
     return added_maps.find_changed_folders(store)
 

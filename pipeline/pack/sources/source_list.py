@@ -4,7 +4,8 @@ import json
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from itertools import pairwise
+
+import numpy as np
 
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
@@ -57,8 +58,8 @@ class SourceList:
 
     def list_with_files(self) -> list[int]:
         """Return the numbers of the videos that have image files: frames, masks or maps."""
-        spans = enumerate(pairwise(self._starts))
-        return [n for n, (start, end) in spans if _SOME_FILES.search(self._data, start, end)]
+        places = [match.start() for match in _SOME_FILES.finditer(self._data)]
+        return (np.unique(np.searchsorted(self._starts, places)) - 1).tolist()
 
     def get_entry(self, number: int) -> bytes:
         """Return the JSON of a video, which changes whenever `pack` reads other files for it."""
