@@ -1,5 +1,6 @@
 """The check for changed sources keeps to its time limit, and says what it has left out."""
 
+import hashlib
 import json
 import os
 from contextlib import chdir
@@ -14,6 +15,7 @@ import vsodpipe as vp
 from sequences import files
 from sequences.journey import SHORT
 from sequences.shell import succeed
+from vsodpipe.datasets.importing import source_record
 from vsodpipe.errors import DataError
 from vsodpipe.io import fingerprints
 from vsodpipe.pack.sources import changes, scan, source_list
@@ -179,3 +181,11 @@ def test_the_list_of_sources_is_read_in_parts_whatever_its_text(layout):
         file.write_text(json.dumps({**group, "attributes": {"videos": damaged}}, **layout))
         with pytest.raises(DataError, match="missing or corrupt"):
             changes.compare_store(Store("s.zarr"))
+
+
+def test_the_version_of_an_export_is_that_of_a_record_without_stamps():
+    earlier = {"../masks": {"names": None, "digests": {"a.avi": "0f"}, "inner": None}}
+    today = {"../masks": {"digests": {"a.avi": "0f"}, "stamps": {"a.avi": "1 2"}}}
+    Path(source_record.FILE).write_text(json.dumps(today))
+    expected = hashlib.sha256(json.dumps(earlier).encode()).hexdigest()[:16]
+    assert source_record.hash_record(Path()) == expected
