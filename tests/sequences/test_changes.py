@@ -241,6 +241,27 @@ def test_a_store_notices_its_maps_and_added_videos_in_a_copy(monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("name", ["rows.txt", "whole.zarr", "clips"])
+@pytest.mark.parametrize("is_gone", [False, True])
+def test_corrected_maps_have_a_remedy_with_and_without_the_frames(name, is_gone):
+    files.save_video_file(Path("clips/cat.avi"), SHORT)
+    for frame in range(2):
+        files.save_image(Path(f"frames/cat/{frame:05d}.png"), footage.render_image(SHORT, frame))
+    Path("rows.txt").write_text("frames/cat/00000.png\nframes/cat/00001.png\n")
+    edge = Path("edges/cat/00000.png")
+    files.save_image(edge, footage.render_depth(SHORT, 0))
+    succeed("pack rows.txt --size native --out whole.zarr")
+    succeed(f"pack {name} --size native --map edge=edges --out datasets/toy_test.zarr")
+    files.save_image(edge, np.zeros(SHORT.size, np.uint8))
+    for folder in ("frames", "clips", "whole.zarr") if is_gone else ():
+        shutil.rmtree(folder)
+    assert follow_status() == ["vsodpipe pack datasets/toy_test.zarr"]
+    assert not vp.VideoDataset("datasets/toy_test.zarr", keys=["edge"])[0]["edge"].any()
+    succeed("pack datasets/toy_test.zarr --format hdf5")
+    assert list(Path("datasets").glob("*.h5"))
+
+
+@pytest.mark.slow
 def test_a_correction_outlasts_the_packing_of_another_video(monkeypatch):
     write_clip(video=replace(SHORT, empty_masks=(2,)))
     succeed(PACK)

@@ -34,6 +34,7 @@ from vsodpipe.pack.rows import ReadContext
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.sources import listing
+from vsodpipe.pack.sources.added_maps import read_stored_maps
 from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.sources.dataset_flow import Completion
 from vsodpipe.pack.sources.named_places import WatchedSource, choose_places
@@ -51,9 +52,11 @@ def plan_packs(options: PackOptions, stage: Stage | None, reporter: Reporter) ->
     Raises UsageError for options that do not fit the source, and DataError for bad data.
     """
     context = PlanContext(options, stage, reporter)
-    if options.remove and not options.more and options.out is None:
-        if (store := context.find_named_store()) is not None:
-            return [_plan_removal(context, store)]
+    is_bare = _is_plain(options) and options.container == "zarr" and "://" not in options.name
+    if (options.remove or is_bare) and not options.more and options.out is None:
+        store = context.find_named_store()
+        if store is not None and (options.remove or read_stored_maps(store.attributes)):
+            return [_plan_update(context, store)]
     if options.is_dataset:
         return _plan_dataset(context)
     has_engine = options.engine is not None or options.needs_engine
@@ -62,12 +65,18 @@ def plan_packs(options: PackOptions, stage: Stage | None, reporter: Reporter) ->
     return plan_listed(context)
 
 
-def _plan_removal(context: PlanContext, named: Store) -> PackPlan:
-    options = context.options
+def _is_plain(options: PackOptions) -> bool:
+    """Return whether the options change no setting of a store."""
     plain = PackOptions(
         options.name, remove=options.remove, cluster=options.cluster, data=options.data
     )
-    if replace(options, more=(), container="zarr") != plain:
+    return replace(options, more=(), container="zarr") == plain
+
+
+def _plan_update(context: PlanContext, named: Store) -> PackPlan:
+    """Return the plan that removes videos from a store and reads its folders of `--map` again."""
+    options = context.options
+    if not _is_plain(options):
         raise UsageError(
             f"{options.name}: is a store, from which --remove only removes videos. Leave out "
             "the other options, or name the videos to pack and the store with --out."
@@ -82,7 +91,7 @@ def _plan_removal(context: PlanContext, named: Store) -> PackPlan:
             dataset=store.dataset, split=split, videos=(), settings=settings, places=places
         )
     return PackPlan(
-        source=f"its videos without {few(options.remove)}",
+        source=f"its videos without {few(options.remove)}" if options.remove else "its maps",
         url=store.url,
         settings=plan.merge_layers([(plan.STORE, plan.list_stored(settings))]),
         flow="",

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from vsodpipe.datasets import catalogue, flow_hints, manifest_commands
 from vsodpipe.datasets.importing import data_folder
-from vsodpipe.errors import DataError, few, shell
+from vsodpipe.errors import DataError, few, shell, use_slashes
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import inheritance
@@ -215,10 +215,8 @@ def _compare_sources(
         update = [command for commands in with_masks for command in commands] or update
     else:
         update = _propose_videos(store, videos)
-    if maps:
-        # every update of a store reads its maps again
-        first = next(filter(os.path.exists, videos.urls), None)
-        update = update or ([_format_pack(place, [first], None)] if first else [])
+    if maps and not update:  # every update of a store reads its maps again
+        update = [PackOptions(use_slashes(place)).format_command()]
     if not files and not maps:
         return None
     files += maps

@@ -36,8 +36,6 @@ FILL_SHARE = 0.05
 class VideoComparison(NamedTuple):
     """What has become of the videos of a store."""
 
-    urls: Sequence[str] = ()
-    """Where each is now."""
     mask_roots: Sequence[str] = ()
     """The folders that have a folder of masks for some of them."""
     changed: Sequence[ChangedVideo] = ()
@@ -98,7 +96,7 @@ class _Check:
         changed = [self._changed[number] for number in sorted(self._changed)]
         updates = self._exports.propose_updates(Path(self._store.url))
         roots = list(self._mask_roots)
-        return VideoComparison(self._urls, roots, changed, added, updates)
+        return VideoComparison(roots, changed, added, updates)
 
     def _list_pending(self) -> dict[int, str]:
         """Return the videos that need more than a `stat`, the most urgent first.
