@@ -35,7 +35,7 @@ def load_videos(url: str) -> list[ScannedVideo]:
 class SourceList:
     """The `urls` and `stamps` of a store's videos, in its order. The rest is parsed on demand.
 
-    Parsing 200,000 videos would take ten seconds. Raises DataError if the list is unreadable.
+    Parsing 200,000 videos takes several seconds. Raises DataError if the list is unreadable.
     """
 
     def __init__(self, store: Store) -> None:
