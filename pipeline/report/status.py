@@ -17,7 +17,7 @@ from vsodpipe.pack import ledger
 from vsodpipe.pack.sources import changes, dataset_changes, origin
 from vsodpipe.report.runs import compare_run_data, read_run_record
 from vsodpipe.report.trace import Step
-from vsodpipe.resolve import compact, store_names, stores
+from vsodpipe.resolve import compact, source_files, store_names, stores
 from vsodpipe.resolve.differences import is_decoded
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved
@@ -199,6 +199,7 @@ def _add_manifest(status: Status, file: Path) -> None:
     outline = schema.read_outline(file)
     about = ", ".join(split.dataset for split in outline.datasets)
     sources: list[Path] = _list_stores(file)
+    flow: list[str] = []
     try:
         source = open_source(file)
         if change := changes.compare_lists(source):
@@ -207,12 +208,17 @@ def _add_manifest(status: Status, file: Path) -> None:
         for split in local:
             if stores.open_store(source, split) is None:
                 sources.append(Path(source.of(split).root, split.original_name))
-        names = [split.dataset for split in local if current.has_local_files(source, split)]
-        fault = current.describe_outdated(source, names)
+        with_files = [split for split in local if current.has_local_files(source, split)]
+        fault = current.describe_outdated(source, [split.dataset for split in with_files])
+        if fault and any(current.find_flow_fault(s, source.of(s).root, source) for s in with_files):
+            # the flow of a list has no line of its own, unlike that of a dataset folder
+            for listed in source_files.open_lists(source):
+                flow += origin.propose_flow(Path(listed.file))
     except VsodpipeError as error:
         fault = str(error)
     fault = fault or status.describe_dependence(sources)
-    status.add("manifest", file, about, fault, _propose_rewrite(status, file, outline, sources))
+    rewrite = _propose_rewrite(status, file, outline, sources)
+    status.add("manifest", file, about, fault, [*flow, *rewrite])
 
 
 def _propose_rewrite(

@@ -304,3 +304,16 @@ def test_a_store_notices_the_deletion_of_a_linked_mask():
     succeed("pack toy_test --size 16")
     Path("masks/cat/00002.png").unlink()
     assert [command.split()[1] for command in follow_status()] == ["import", "pack"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", ["", "--where 'frame > 0' --name part"])
+def test_corrected_frames_of_a_list_get_their_flow_before_its_manifest(options):
+    files.add_video("data", "cat", SHORT)
+    rows = [f"data/cat/RGB/{n:05d}.png data/cat/GT/{n:05d}.png\n" for n in SHORT.frames]
+    Path("rows.txt").write_text("".join(rows))
+    succeed("flow rows.txt --engine dis")
+    succeed(f"manifest rows.txt {options}")
+    files.save_image(Path("data/cat/RGB/00002.png"), footage.render_image(SHORT, 5))
+    assert [command.split()[1] for command in follow_status()] == ["flow", "manifest"]
+    assert "flow" in vp.VideoDataset(f"manifests/{'part' if options else 'rows'}.json")[0]
