@@ -18,7 +18,7 @@ from sequences.journey import ENGINE, SHORT
 from sequences.shell import refuse, succeed
 from vsodpipe.io import fingerprints
 from vsodpipe.models import own_file
-from vsodpipe.pack.sources.stored_video import StoredVideo
+from vsodpipe.pack.sources.video_sources import VideoSources
 from vsodpipe.runtime import own_code
 
 NETWORK = """from torch import nn
@@ -268,7 +268,7 @@ def test_a_correction_outlasts_the_packing_of_another_video(monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(fingerprints, "SETTLE_SECONDS", -60)
         assert not list_faults()
-        patch.setattr(StoredVideo, "compare", None)  # the cache suffices
+        patch.setattr(VideoSources, "compare", None)  # the cache suffices
         assert not list_faults()
     write_masks(SHORT)
     files.save_video_file(Path("more/dog.avi"), replace(SHORT, recording=1))

@@ -24,7 +24,7 @@ from vsodpipe.io.files import read_json, write_bytes
 from vsodpipe.pack.sources import label_exports, named_places
 from vsodpipe.pack.sources.relocation import PROBED_VIDEOS, Relocator
 from vsodpipe.pack.sources.source_list import SourceList
-from vsodpipe.pack.sources.stored_video import ChangedVideo, StoredVideo
+from vsodpipe.pack.sources.video_sources import ChangedVideo, VideoSources
 from vsodpipe.pack.stored import SOURCES
 from vsodpipe.runtime.time_limit import ITEMS_PER_STEP, TimeLimit
 from vsodpipe.store.reader import Store
@@ -118,9 +118,9 @@ class _Check:
         known = [numbers.pop(name) for name in verified if name in numbers]
         return suspects | {number: others[number] for number in (*numbers.values(), *known)}
 
-    def _load_video(self, number: int) -> StoredVideo:
+    def _load_video(self, number: int) -> VideoSources:
         (video,) = self._relocator.translate_videos([self._list.load_video(number)])
-        return StoredVideo(video)
+        return VideoSources(video)
 
     def _compare_video(self, number: int, version: str) -> None:
         video = self._load_video(number)

@@ -24,7 +24,7 @@ class ChangedVideo(NamedTuple):
     """The folder to name with `--masks`, if its masks are not a part of its layout."""
 
 
-class StoredVideo:
+class VideoSources:
     """The files of a stored `video`."""
 
     def __init__(self, video: ScannedVideo) -> None:
