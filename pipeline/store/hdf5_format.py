@@ -6,10 +6,12 @@ separate process, `python -m vsodpipe.store.hdf5_format FILE`.
 """
 
 import json
+import math
 import os
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cache
@@ -27,7 +29,7 @@ from vsodpipe.store.zarr_format import name_shard_file
 
 SUFFIXES = (".h5", ".hdf5")
 TRIAL_SECONDS = 60
-"""CPU time after which reading the metadata counts as hanging."""
+"""CPU time, not counting imports, after which reading the metadata counts as hanging."""
 _WINDOWS_CRASH = 0xC0000000
 """The lowest exit code of a crashed process on Windows."""
 
@@ -117,10 +119,13 @@ def _probe_in_subprocess(url: str, _version: tuple[int, ...]) -> None:
 
 def _read_with_limits(url: str, seconds: int) -> None:
     """Read the metadata of a file with limited CPU time and without core dumps."""
+    import h5py  # noqa: F401 (a slow import is no fault of the file)
+
     with suppress(ImportError):  # not on Windows
         import resource
 
-        for limit, most in ((resource.RLIMIT_CPU, seconds), (resource.RLIMIT_CORE, 0)):
+        end = math.ceil(time.process_time()) + seconds
+        for limit, most in ((resource.RLIMIT_CPU, end), (resource.RLIMIT_CORE, 0)):
             resource.setrlimit(limit, (most, resource.getrlimit(limit)[1]))
     _read_metadata(Files(url, None, 0))
 

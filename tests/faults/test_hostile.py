@@ -442,11 +442,11 @@ def test_hdf5_that_crashes_the_library(
     monkeypatch.setenv("PYTHONPATH", str(libraries))
     libraries.mkdir()
     good.write_bytes(hdf5)
-    (libraries / "h5py.py").write_text("while True:\n    pass\n")
+    (libraries / "h5py.py").write_text("def File(*_):\n    while True:\n        pass\n")
     hangs = "corrupt store: the HDF5 library hangs when reading it"
     refused(lambda: reader.Store(str(good)), hangs)
-    monkeypatch.setattr(hdf5_format, "TRIAL_SECONDS", 60)  # imports take some of it
-    (libraries / "h5py.py").write_text("import os\nos.kill(os.getpid(), 11)\n")
+    monkeypatch.setattr(hdf5_format, "TRIAL_SECONDS", 60)
+    (libraries / "h5py.py").write_text("import os\ndef File(*_):\n    os.kill(os.getpid(), 11)\n")
     crashes = "corrupt store: the HDF5 library crashes when reading it"
     refused(lambda: reader.Store(str(good)), crashes)
     monkeypatch.delenv("PYTHONPATH")
@@ -456,6 +456,19 @@ def test_hdf5_that_crashes_the_library(
     for _ in range(2):
         assert len(reader.Store(str(good))) == 5
     assert len(tried) == 1, "the file was tried more than once"
+
+
+@pytest.mark.slow
+def test_a_slow_import_of_h5py_is_no_hanging_file(
+    tmp_path: Path, hdf5: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(hdf5_format, "TRIAL_SECONDS", 1)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    (tmp_path / "h5py.py").write_text(
+        "import time\nend = time.process_time() + 2\nwhile time.process_time() < end:\n    pass\n"
+    )
+    (tmp_path / "good.h5").write_bytes(hdf5)
+    assert len(reader.Store(str(tmp_path / "good.h5"))) == 5
 
 
 def test_raw_flow_must_be_zarr_3(tmp_path: Path) -> None:
