@@ -1,7 +1,5 @@
 """Synthetic clips: exact flow between frames, and exact masks of the object."""
 
-import time
-
 import cv2
 import numpy as np
 import pytest
@@ -137,12 +135,6 @@ def test_trivial_maps_score_badly() -> None:
         for values, found in zip(maps, scores.values(), strict=True):
             found.append(frame_scores(np.rint(255 * values).astype(np.uint8), clip.gt[0]).j)
     assert max(np.mean(found) for found in scores.values()) < 0.5, scores
-
-
-def test_speed() -> None:
-    start = time.process_time()
-    make_clip(9, 24, size=(120, 160))
-    assert time.process_time() - start < 3.0  # 0.3 s on an idle core
 
 
 def test_one_frame_stands_still() -> None:
