@@ -121,12 +121,8 @@ def _compare_frames(store: Store, split: Split, is_part: bool, need: Need) -> It
     if not may_share and not np.array_equal(rows, np.arange(len(store))):
         listed = {video.name for video in split.videos}
         yield Difference(Kind.MORE_FRAMES, tuple(v for v in store.videos if v not in listed))
-    numbers = {name: number for number, name in enumerate(store.videos)}
-    for video in split.videos:
-        number = numbers[video.name]
-        is_whole = store.offsets[number + 1] - store.offsets[number] == len(video.frames)
-        if is_whole and video.cuts and not set(video.cuts) <= set(store.cuts(number)):
-            yield Difference(Kind.FEWER_CUTS)
+    if view.lacks_cuts(store, split):
+        yield Difference(Kind.FEWER_CUTS)
 
 
 def compare_inputs(inputs: Inputs) -> list[Difference]:

@@ -21,7 +21,18 @@ def select_frames(store: Store, split: Split) -> Store:
     indices = locate_frames(store, split)
     is_whole = len(indices) == len(store) and bool((indices[1:] > indices[:-1]).all())
     is_same = is_whole and store.dataset == split.dataset and split.weight is None
-    return store if is_same else StoreView(store, split, indices)
+    return store if is_same and not lacks_cuts(store, split) else StoreView(store, split, indices)
+
+
+def lacks_cuts(store: Store, split: Split) -> bool:
+    """Return whether a whole video of `split` has a cut that it does not have in `store`."""
+    numbers = {name: number for number, name in enumerate(store.videos)}
+    for video in (video for video in split.videos if video.cuts):
+        number = numbers[video.name]
+        is_whole = store.offsets[number + 1] - store.offsets[number] == len(video.frames)
+        if is_whole and not set(video.cuts or ()) <= set(store.cuts(number)):
+            return True
+    return False
 
 
 def locate_frames(store: Store, split: Split) -> NDArray[np.int64]:

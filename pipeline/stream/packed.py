@@ -62,8 +62,7 @@ def choose_vectors(reader: Reader) -> Reader:
     for change in [own for own in choice.accepted if own.kind in INEXACT][:1]:
         name = shorten_location(store.url)
         _say_once(f"{reader.dataset}: frames and flow vectors come from {name}; {change}.")
-    is_whole = reader.split.frames == len(store) and reader.dataset == store.dataset
-    return StoreReader(store if is_whole else view.select_frames(store, reader.split))
+    return StoreReader(view.select_frames(store, reader.split))
 
 
 def find_vectors(source: Source, split: Split, data: Data) -> Store | None:

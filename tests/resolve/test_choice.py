@@ -1,5 +1,6 @@
 """Which store each caller takes in each situation."""
 
+import json
 import re
 import shlex
 import shutil
@@ -243,3 +244,18 @@ def test_the_remedy_leads_to_a_store(name, caller, vsodpipe):
             code, _, err = vsodpipe(*shlex.split(command)[1:])
             assert code == 0, err
     assert CALLERS[caller](name).endswith(f"{NAME}.zarr")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("situation", ["vectors"])
+def test_a_store_of_vectors_is_read_with_the_weight_and_cuts_of_the_manifest(name):
+    def open_reader(manifest):
+        (reader,) = vp.VideoDataset(manifest, flow="vectors")._spec.readers
+        return reader
+
+    assert open_reader(select(weight=f"{name}=3")).weight == 3
+    file = Path(select())
+    content = json.loads(file.read_text())
+    content["datasets"][0]["videos"][0]["cuts"] = [2]
+    file.write_text(json.dumps(content))
+    assert open_reader(file).store.cuts(0) == [2]
