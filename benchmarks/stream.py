@@ -45,7 +45,6 @@ from vsodpipe.io import images
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack import remedies
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import shards
@@ -157,9 +156,7 @@ def make_clips(
         uint8=uint8,
     )
     stage = Stage(name="bench", network=None, data=data, augment=augment, batch=batch)
-    return stream_loader.Clips(
-        [remedies.require_store(source, source.split("BENCH_train"), **options)], stage
-    )
+    return stream_loader.Clips([Store(f"{source.root}/BENCH_train.zarr", **options)], stage)
 
 
 def make_store_reader(
@@ -366,8 +363,7 @@ def describe_sizes(sources: dict[str, Source], files: list[dict[str, str]]) -> s
         found[compression] = sum(
             f.stat().st_size for f in Path(source.root).rglob("*") if f.is_file()
         )
-    store = remedies.require_store(sources["raw"], sources["raw"].split("BENCH_train"))
-    assert isinstance(store, Store)
+    store = Store(f"{sources['raw'].root}/BENCH_train.zarr")
     indices = sum(
         len(group.bytes) * group.shards * shards.count_index_bytes(group.shard)
         for group in store.groups
@@ -497,8 +493,7 @@ def compare_readers(
 
     size = chosen.size
     clip = chosen.clip
-    store = remedies.require_store(sources["raw"], sources["raw"].split("BENCH_train"))
-    assert isinstance(store, Store)
+    store = Store(f"{sources['raw'].root}/BENCH_train.zarr")
     shapes = {"img": (size, size, 3), "flow": (size, size, 3), "gt": (size, size)}
     held = {key: np.empty((len(files), *shape), np.uint8) for key, shape in shapes.items()}
     for key, out in held.items():

@@ -17,7 +17,6 @@ from typing import Any
 import fsspec
 
 from vsodpipe.manifest.schema import Source
-from vsodpipe.pack import remedies
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader
 
@@ -69,8 +68,7 @@ def measure_first_epoch(
         frames += len(batch["key"])
     took = time.perf_counter() - start
     requests, sent = (b - a for a, b in zip(before, read_server_counters(url), strict=True))
-    near = remedies.require_store(far, far.split("BENCH_train"))
-    assert isinstance(near, Store)
+    near = Store(f"{far.root}/BENCH_train.zarr")
     return {
         "frames_per_s": round(frames / took),
         "first_batch_s": round(first_batch, 2),
@@ -82,8 +80,7 @@ def measure_first_epoch(
 
 def measure_fsspec(source: Source, url: str) -> float:
     """Return the MB/s of fsspec itself, with 32 parallel requests of one frame each."""
-    store = remedies.require_store(source, source.split("BENCH_train"))
-    assert isinstance(store, Store)
+    store = Store(f"{source.root}/BENCH_train.zarr")
     frame = 3 * store.stored[0] * store.stored[1]
     total = min(128, len(store))
     system = fsspec.filesystem("http")

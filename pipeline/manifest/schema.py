@@ -32,7 +32,7 @@ from pydantic import (
 from pydantic.dataclasses import dataclass as pydantic_dataclass
 
 from vsodpipe import arrays
-from vsodpipe.datasets.masks import MaskEncoding
+from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError, has_drive, unknown, use_slashes
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io import images
@@ -354,6 +354,11 @@ class Split(_SplitHead):
     def frames(self) -> int:
         """Number of frames of all videos."""
         return sum(len(video.frames) for video in self.videos)
+
+    @property
+    def stated_encoding(self) -> MaskEncoding:
+        """How its masks are read, without looking at them: white on black if it does not say."""
+        return MaskEncoding.parse(self.masks) if self.masks else WHITE_ON_BLACK
 
     def list_kinds(self) -> tuple[str, ...]:
         """Return the kinds of files that some of its frames have."""

@@ -1,7 +1,6 @@
 """The commands that give a dataset the store that it needs."""
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -11,14 +10,14 @@ from vsodpipe.errors import DataError, shell, use_slashes
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.pack.destination import read_attributes
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.sources.settings import has_computed_flow
 from vsodpipe.resolve import store_names
-from vsodpipe.resolve.choice import Candidate, Choice, open_dataset
-from vsodpipe.resolve.differences import Difference, Kind, Need, is_decoded
+from vsodpipe.resolve.choice import Candidate, Choice
+from vsodpipe.resolve.differences import Difference, Kind, is_decoded
 from vsodpipe.resolve.store_inputs import has_vector_files
-from vsodpipe.store import view
-from vsodpipe.store.reader import CACHE_BYTES, Store
+from vsodpipe.store.reader import Store
 
 
 def _make_options(name: object, root: str | Path, **options: Any) -> PackOptions:
@@ -87,23 +86,15 @@ def explain_refusal(refused: Candidate, source: Source, split: Split) -> str:
     return f"{shorten_location(store.url)}: {first}. {remedy}"
 
 
-def explain_absence(choice: Choice, source: Source, split: Split) -> str:
-    """Return why a dataset has no store, and how it gets one."""
+def require_store(choice: Choice, source: Source, split: Split) -> Store:
+    """Return the chosen store of a dataset. Raises DataError with a remedy if there is none."""
+    if choice.store is not None:
+        return choice.store
     if choice.refused:
-        return explain_refusal(choice.refused[0], source, split)
+        raise DataError(explain_refusal(choice.refused[0], source, split))
     url = shorten_location(f"{store_names.locate_stem(source.of(split), split)}.zarr")
     command = PackOptions(use_slashes(str(source.file))).format_command()
-    return f"{url}: no such store. Run: {command}"
-
-
-def require_store(
-    source: Source, split: Split, cache: Path | None = None, cache_bytes: int = CACHE_BYTES
-) -> Store:
-    """Return the frames of a dataset in a store of any size. Raises DataError with a remedy."""
-    choice = open_dataset(source, split, Need(is_required=True), cache, cache_bytes)
-    if choice.store is None:
-        raise DataError(explain_absence(choice, source, split))
-    return view.select_frames(choice.store, split)
+    raise DataError(f"{url}: no such store. Run: {command}")
 
 
 def propose_vectors(source: Source, split: Split, record: Mapping[str, Any] | None = None) -> str:
@@ -132,8 +123,8 @@ def propose_vectors(source: Source, split: Split, record: Mapping[str, Any] | No
     return f"For vectors, run: {' && '.join(commands)}"
 
 
-def propose_backward_flow(source: Source, split: Split) -> str:
-    """Return a sentence on how a dataset gets a store with backward flow."""
+def explain_missing_backward_flow(source: Source, split: Split) -> str:
+    """Return that a dataset has no backward flow, and how it gets a store with that."""
     source = source.of(split)
     name = split.original_name
     url = source.store[0] if source.store else f"{source.root}/{name}.zarr"
@@ -141,7 +132,8 @@ def propose_backward_flow(source: Source, split: Split) -> str:
     root = path.parent
     has_folder = catalogue.is_dataset(root / name)
     options = _make_options(name, root) if has_folder else PackOptions("VIDEOS")
-    if "://" not in url and _is_decoded_with_flow(path):  # it keeps its engine and other settings
+    attributes = read_attributes(url) if "://" not in url and path.is_dir() else None
+    if attributes and has_computed_flow(attributes):  # it keeps its engine and other settings
         options = replace(options, force=True)
     else:
         defaults = flow_hints.ENGINE_OPTIONS
@@ -150,10 +142,5 @@ def propose_backward_flow(source: Source, split: Split) -> str:
         if path.exists():
             path = root / f"{name}.both.zarr"
     command = options.format_command(direction="both", out=shorten_path(path))
-    return f"Pack a store with it, and name that store: {command}"
-
-
-def _is_decoded_with_flow(path: Path) -> bool:
-    with suppress(DataError):
-        return path.is_dir() and has_computed_flow(Store(str(path)).attributes)
-    return False
+    remedy = f"Pack a store with it, and name that store: {command}"
+    return f"{split.dataset}: has no backward flow. {remedy}"

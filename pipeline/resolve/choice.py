@@ -1,11 +1,9 @@
 """The one choice of the store that serves a dataset, for loading, training, `test` and `trace`."""
 
 import os
-from collections.abc import Iterator
-from pathlib import Path
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.manifest import maps
 from vsodpipe.manifest.schema import Source, Split
@@ -20,7 +18,7 @@ from vsodpipe.resolve.differences import (
     compare,
     compare_arrays,
 )
-from vsodpipe.store.reader import CACHE_BYTES, Store
+from vsodpipe.store.reader import Store
 
 WITH_OWN_FLOW = frozenset(Kind) - OUTDATED - {Kind.LACKS}
 """What a caller accepts that takes the flow of any store with the right frames and masks."""
@@ -50,8 +48,8 @@ class Choice(NamedTuple):
 
 def describe_need(split: Split, data: Data, *, is_required: bool = False) -> Need:
     """Return what a stage reads of a dataset. If a store `is_required`, any size will do."""
-    reading = MaskEncoding.parse(split.masks) if split.masks else WHITE_ON_BLACK
-    arrays = sorted(maps.list_maps(split, reading).keys() & {*data.inputs, *data.aux_inputs})
+    inputs = {*data.inputs, *data.aux_inputs}
+    arrays = sorted(inputs.intersection(maps.list_maps(split, split.stated_encoding)))
     may_have_flow = split.flow is not None or (data.flow == "vectors" and not split.is_still)
     if may_have_flow and (data.takes_flow or "flow" in data.aux_inputs):
         arrays.append("flow" if data.flow == "vectors" else "flow_picture")
@@ -62,23 +60,18 @@ def describe_need(split: Split, data: Data, *, is_required: bool = False) -> Nee
 
 
 def open_dataset(
-    source: Source,
-    split: Split,
-    need: Need,
-    cache: Path | None = None,
-    cache_bytes: int = CACHE_BYTES,
+    source: Source, split: Split, need: Need, open_url: Callable[[str], Store] = Store
 ) -> Choice:
     """Return the first store that has the frames of `split` as they are now, and all of `need`.
 
-    `cache` and `cache_bytes` are as in `Store`. Raises DataError if the store that the manifest
-    lists has changed.
+    Raises DataError if the store that the manifest lists has changed.
     """
     source = source.of(split)
     is_part = store_names.is_part(source, split)
 
     def inspect(url: str) -> Candidate:
         try:
-            store = Store(url, cache, cache_bytes)
+            store = open_url(url)
             inputs = source_files.read_inputs(store, source, split)
         except DataError as error:
             return Candidate(url, None, [Difference(Kind.UNREADABLE, (str(error),))])
@@ -86,7 +79,7 @@ def open_dataset(
 
     def list_candidates() -> Iterator[Candidate]:
         if source.store is not None:  # it is the dataset, so it can only lack what is needed
-            root = stores.open_unchanged(*source.store, source.local_file, cache, cache_bytes)
+            root = stores.open_unchanged(*source.store, source.local_file, open_url)
             yield Candidate(root.url, root, list(compare_arrays(root, need)))
         yield from map(inspect, _list_places(source, split, is_part, need))
 

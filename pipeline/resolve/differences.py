@@ -152,10 +152,7 @@ def compare_arrays(store: Store, need: Need) -> Iterator[Difference]:
             yield Difference(Kind.CONVERTED, (name,))
     if need.size is not None and any(group.size != need.size for group in store.groups):
         yield Difference(Kind.OTHER_SIZE, ("x".join(map(str, need.size)),))
-    sizes = (
-        (store.stored_size(int(row)), store.size(v)) for v, row in enumerate(store.offsets[:-1])
-    )
-    if size := next((stored for stored, native in sizes if stored != native), None):
+    if size := store.find_resized_size():
         yield Difference(Kind.RESIZED, ("x".join(map(str, size)),))
     if store.attributes["compression"] not in ("raw", "lossless"):
         yield Difference(Kind.LOSSY, (store.attributes["compression"],))

@@ -14,8 +14,6 @@ from vsodpipe.datasets import catalogue, folders
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Source, Split
 
-Size = tuple[int, int]
-
 SIZED_STORE = re.compile(r"(?P<family>(?P<name>.+)\.(\d+)x(\d+))(\.(?P<number>\d+))?\.zarr")
 """The name of a store for the size of a stage."""
 
@@ -51,7 +49,7 @@ def locate_stem(source: Source, split: Split) -> str:
     return f"{locate_stores(source)}/{name_store(source, split)}"
 
 
-def name_sized_store(stem: str, size: Size, mark: object = None) -> str:
+def name_sized_store(stem: str, size: tuple[int, int], mark: object = None) -> str:
     """Return the place of a store for a stage; a `mark` tells it from others of its size."""
     return f"{stem}.{size[0]}x{size[1]}{f'.{mark}' if mark else ''}.zarr"
 
@@ -61,7 +59,7 @@ def is_sized(url: str) -> bool:
     return SIZED_STORE.fullmatch(os.path.basename(url)) is not None
 
 
-def list_sized_stores(stem: str, size: Size | None) -> list[str]:
+def list_sized_stores(stem: str, size: tuple[int, int] | None) -> list[str]:
     """Return the local stores of `size`; for None all, the largest first."""
     folder, _, name = stem.rpartition("/")
     found = []

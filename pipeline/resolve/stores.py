@@ -4,7 +4,7 @@ import hashlib
 import logging
 import os
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from itertools import pairwise
 from pathlib import Path
 
@@ -19,7 +19,7 @@ from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import inheritance, schema
 from vsodpipe.manifest.schema import Manifest, Source, Split, Video
 from vsodpipe.store import filesystem, view
-from vsodpipe.store.reader import CACHE_BYTES, Store
+from vsodpipe.store.reader import Store
 from vsodpipe.store.spare_metadata import DamagedMetadataError
 from vsodpipe.store.stored_frames import StoredFrames
 from vsodpipe.store.zarr_format import UnfinishedUpdateError
@@ -165,28 +165,21 @@ def describe_videos(store: Store) -> Iterator[Video]:
         )
 
 
-def open_store(
-    source: Source, split: Split, cache: Path | None = None, cache_bytes: int = CACHE_BYTES
-) -> Store | None:
+def open_store(source: Source, split: Split) -> Store | None:
     """Return the videos of `split` in the store that holds them; None if they are files.
 
-    `cache` and `cache_bytes` are as in `Store`. Raises DataError if the store has changed since
-    the manifest was written.
+    Raises DataError if the store has changed since the manifest was written.
     """
     if (place := source.of(split).store) is None:
         return None
-    return view.select_frames(open_unchanged(*place, source.local_file, cache, cache_bytes), split)
+    return view.select_frames(open_unchanged(*place, source.local_file), split)
 
 
 def open_unchanged(
-    url: str,
-    fingerprint: str,
-    manifest: Path | None,
-    cache: Path | None = None,
-    cache_bytes: int = CACHE_BYTES,
+    url: str, fingerprint: str, manifest: Path | None, open_url: Callable[[str], Store] = Store
 ) -> Store:
     """Open a store of a `manifest`, which is None unless it is a local file; see `open_store`."""
-    store = Store(url, cache, cache_bytes)
+    store = open_url(url)
     if store.fingerprint != fingerprint and manifest is not None:
         if command := manifest_commands.format_rewrite(manifest):
             raise DataError(f"{url}: has changed since {manifest} was written. Run: {command}")

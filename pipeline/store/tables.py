@@ -93,6 +93,11 @@ class StoreTables:
         """Return the stored (height, width) of frame `index`."""
         return self.groups[self._group[index]].size
 
+    def find_resized_size(self) -> tuple[int, int] | None:
+        """Return the stored size of the first video that packing has resized, if there is one."""
+        sizes = map(self.stored_size, self.offsets[:-1].tolist())
+        return next((size for video, size in enumerate(sizes) if size != self.size(video)), None)
+
     def frames(self, video: int) -> list[str]:
         """Return the names of a video's frames."""
         return list(self.slice_names(video))

@@ -5,10 +5,9 @@ Flow vectors are only in stores, so for them any store of these frames serves.
 """
 
 import logging
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from functools import cache
-from pathlib import Path
 
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import shorten_location
@@ -18,7 +17,7 @@ from vsodpipe.pack import remedies
 from vsodpipe.resolve.choice import WITH_OWN_FLOW, Candidate, Choice, describe_need, open_dataset
 from vsodpipe.resolve.differences import INEXACT, OUTDATED, Kind, Need
 from vsodpipe.store import view
-from vsodpipe.store.reader import CACHE_BYTES, Store
+from vsodpipe.store.reader import Store
 from vsodpipe.stream.readers import FileReader, Reader
 from vsodpipe.stream.store_reader import StoreReader
 
@@ -85,31 +84,26 @@ def find_vectors(source: Source, split: Split, data: Data) -> Store | None:
 
 
 def open_both_directions(
-    source: Source, split: Split, cache: Path | None = None, cache_bytes: int = CACHE_BYTES
+    source: Source, split: Split, open_url: Callable[[str], Store] = Store
 ) -> Store:
     """Return the store with the backward flow of a dataset. Raises DataError if there is none."""
-    store = _open_with_flow(source, split, "flow_backward", cache, cache_bytes).store
+    store = _open_with_flow(source, split, "flow_backward", open_url).store
     if store is None:
-        remedy = remedies.propose_backward_flow(source, split)
-        raise DataError(f"{split.dataset}: has no backward flow. {remedy}")
+        raise DataError(remedies.explain_missing_backward_flow(source, split))
     return store
 
 
 def _open_with_flow(
-    source: Source,
-    split: Split,
-    array: str,
-    cache: Path | None = None,
-    cache_bytes: int = CACHE_BYTES,
+    source: Source, split: Split, array: str, open_url: Callable[[str], Store] = Store
 ) -> Choice:
     """Choose a store with a kind of flow. Raises DataError if that one is damaged or outdated."""
-    choice = open_dataset(source, split, Need([array], accepts=WITH_OWN_FLOW), cache, cache_bytes)
+    choice = open_dataset(source, split, Need([array], accepts=WITH_OWN_FLOW), open_url)
     for refused in choice.refused:
         if Kind.LACKS not in refused.kinds:
             raise DataError(remedies.explain_refusal(refused, source, split))
-    for change in (own for own in choice.accepted if own.kind is Kind.OTHER_VECTORS):
-        assert choice.store is not None
-        outdated = Candidate(choice.store.url, choice.store, [change])
+    changes = [own for own in choice.accepted if own.kind is Kind.OTHER_VECTORS]
+    if choice.store is not None and changes:
+        outdated = Candidate(choice.store.url, choice.store, changes)
         _say_once(remedies.explain_refusal(outdated, source, split))
     return choice
 

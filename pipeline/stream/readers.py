@@ -352,8 +352,7 @@ class FileReader(Reader):
 def require_backward_flow(reader: Reader) -> None:
     """Raise DataError unless a dataset has backward flow."""
     if not reader.holds("flow_backward"):
-        remedy = remedies.propose_backward_flow(*reader.describe_source())
-        raise DataError(f"{reader.dataset}: has no backward flow. {remedy}")
+        raise DataError(remedies.explain_missing_backward_flow(*reader.describe_source()))
 
 
 def find_sparse_maps(

@@ -11,7 +11,6 @@ from numpy.typing import NDArray
 
 from vsodpipe.arrays import Array, is_sparse_key
 from vsodpipe.datasets import mask_survey
-from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError, RemoteError, UsageError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.record import FlowAtCuts
@@ -221,7 +220,7 @@ class StoreReader(Reader):
         videos = np.searchsorted(store.offsets, chosen, "right") - 1
         places = zip(videos.tolist(), (chosen - store.offsets[videos]).tolist(), strict=True)
         shares = [float(np.mean(store.read(*place, "gt"))) for place in places]
-        reading = MaskEncoding.parse(split.masks) if split.masks else WHITE_ON_BLACK
+        reading = split.stated_encoding
         exact = len(chosen) == len(annotated)
         survey = mask_survey.Survey(reading, float(np.mean(shares)), len(chosen), exact)
         mask_survey.report_surveys(split.dataset, [survey], reporter, is_known=is_known)

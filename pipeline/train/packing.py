@@ -20,6 +20,7 @@ from vsodpipe.models.recipe import Data
 from vsodpipe.pack import destination, for_stage, journal, ledger
 from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.estimate import estimate_pack
+from vsodpipe.pack.features.feature_index import has_features
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.settings import PackSettings, format_size
 from vsodpipe.pack.sources.copied import open_listed_source
@@ -62,7 +63,7 @@ class StageStore:
     def find(self, *, is_required: bool = False) -> Choice:
         """Look for a store that serves the stage; one that `is_required` may have any size."""
         need = describe_need(self.split, self.data, is_required=is_required)
-        choice = open_dataset(self.source, self.split, need, self.job.cache, self.job.cache_bytes)
+        choice = open_dataset(self.source, self.split, need, self.job.open_store)
         url = choice.store.url if choice.store else ""
         is_repairable = store_names.is_sized(url) and Path(url, journal.DAMAGED).exists()
         return Choice(None, [], []) if is_repairable else choice
@@ -70,12 +71,10 @@ class StageStore:
     def provide(self, found: Store | None) -> Store:
         """Return the store that was `found`, or else pack one. No other training will change it."""
         if found is not None and not store_names.is_sized(found.url):
-            if self.source.store or not (self.data.features or _has_features(found.url)):
+            if self.source.store or not (self.data.features or has_features(found.url)):
                 return found  # `train` updates a store of the user only to keep its features
-        if "://" in self.stem:
-            return found or self._pack(store_names.name_sized_store(self.stem, self.data.size))
         entries = ledger.Ledger(os.path.dirname(self.stem), self.split.original_name)
-        if not entries.is_writable:
+        if "://" in self.stem or not entries.is_writable:
             return found or self._pack(self._choose_place())
         with entries.hold(self.reporter.say):
             if found is None or _read_fingerprint(found.url) != found.fingerprint:
@@ -89,11 +88,11 @@ class StageStore:
         return found
 
     def _choose_place(self) -> str:
-        """Return an earlier local store that may be updated, or else a new place."""
+        """Return an earlier local store that may be updated, or else the next free name."""
         earlier = store_names.list_sized_stores(self.stem, self.data.size)
         if self.data.features:  # an update of NAME.zarr keeps the features that it has
             usual = for_stage.choose_target(self.source, self.split, self.data, self._settings)
-            earlier = [usual] * _has_features(usual) + earlier
+            earlier = [usual] * has_features(usual) + earlier
         numbers = chain([None], count(2))
         places = (store_names.name_sized_store(self.stem, self.data.size, n) for n in numbers)
         return next(chain(filter(self._may_update, earlier), filterfalse(os.path.exists, places)))
@@ -120,7 +119,7 @@ class StageStore:
         arguments = (self.split, self.source.root, url, self._settings, self.reporter)
         with use_cores(count_cores()):  # the other ranks of this machine wait for the store
             pack_job.pack(*arguments, where=self.job.compute.cluster, force=force)
-        return Store(url, self.job.cache, self.job.cache_bytes)
+        return self.job.open_store(url)
 
     def format_command(self, **options: Any) -> str:
         """Return the command that packs just these frames; empty if nothing names them."""
@@ -133,10 +132,6 @@ class StageStore:
         flow = "vectors" if self._settings.has_vectors else None
         size = format_size(self.data.size)
         return PackOptions(name, size=size, flow=flow, **options).format_command()
-
-
-def _has_features(url: str) -> bool:
-    return any(Path(url).glob("features_*"))
 
 
 def _is_damaged(url: str) -> bool:

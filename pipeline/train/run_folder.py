@@ -32,7 +32,7 @@ from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.redaction import redact
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.reader import CACHE_BYTES
+from vsodpipe.store.reader import CACHE_BYTES, Store
 from vsodpipe.stream.loader import Clips
 from vsodpipe.train import data_hashes
 from vsodpipe.train.distributed import Distributed
@@ -94,6 +94,10 @@ class Job:
     def events(self) -> Path:
         """The event log; only rank 0 writes it."""
         return self.run / "events.jsonl" if self.ranks.is_main else Path(os.devnull)
+
+    def open_store(self, url: str) -> Store:
+        """Open a store; a remote one is read through the cache of the run."""
+        return Store(url, self.cache, self.cache_bytes)
 
 
 def check_new(run: Path) -> None:

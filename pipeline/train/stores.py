@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from torch import nn
 
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.errors import UsageError
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import remedies
@@ -95,11 +95,9 @@ def provide_vectors(job: Job, data: Data, split: Split, reporter: Reporter) -> N
 def _require_store(wanted: StageStore) -> Store:
     """Return the store that was packed for this stage, or else the dataset's, of any size."""
     choice = wanted.find(is_required=True)
-    if choice.store is not None:
-        return wanted.provide(choice.store)
     if wanted.source.store and choice.refused and (root := choice.refused[0].store):
         return root  # its reader says what it lacks
-    raise DataError(remedies.explain_absence(choice, wanted.source, wanted.split))
+    return wanted.provide(remedies.require_store(choice, wanted.source, wanted.split))
 
 
 def _open_both_directions(wanted: StageStore) -> Store:
@@ -109,8 +107,7 @@ def _open_both_directions(wanted: StageStore) -> Store:
     if is_zero_flow("flow_backward", wanted.split, wanted.data):
         images = replace(wanted, data=replace(wanted.data, inputs=("img",)))
         return images.provide(images.find().store)
-    job = wanted.job
-    return packed.open_both_directions(wanted.source, wanted.split, job.cache, job.cache_bytes)
+    return packed.open_both_directions(wanted.source, wanted.split, wanted.job.open_store)
 
 
 def _warn_of_lost_detail(store: Store, data: Data, reporter: Reporter) -> None:

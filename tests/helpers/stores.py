@@ -3,6 +3,7 @@
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
@@ -18,8 +19,10 @@ from vsodpipe.pack import remedies
 from vsodpipe.pack.job import pack
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.write import PackResult
+from vsodpipe.resolve.choice import open_dataset
+from vsodpipe.resolve.differences import Need
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store import reader
+from vsodpipe.store import reader, view
 from vsodpipe.store import schema as store_schema
 
 SIZE = (32, 40)
@@ -55,7 +58,8 @@ def open_reader(source: Source, dataset: str, kind: str, **cache: Any) -> Any:
 
     split = source.split(dataset)
     if kind == "store":
-        return StoreReader(remedies.require_store(source, split, **cache))
+        choice = open_dataset(source, split, Need(is_required=True), partial(reader.Store, **cache))
+        return StoreReader(view.select_frames(remedies.require_store(choice, source, split), split))
     return FileReader(source, split)
 
 

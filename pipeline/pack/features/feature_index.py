@@ -3,6 +3,7 @@
 import hashlib
 import json
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -34,6 +35,11 @@ def list_arrays(store: OutputFolder) -> dict[str, dict[str, Any]]:
         }
     except (DataError, RefusedError, OSError, ValueError, KeyError, TypeError, AttributeError):
         return {}
+
+
+def has_features(url: str) -> bool:
+    """Return whether a local store has a feature array, also an unfinished or outgrown one."""
+    return any(Path(url).glob(f"{PREFIX}*"))
 
 
 def register_array(store: OutputFolder, name: str, metadata: bytes) -> None:

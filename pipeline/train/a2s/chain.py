@@ -35,11 +35,14 @@ from vsodpipe.pack import job as pack_job
 from vsodpipe.pack import remedies
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.predict import job as predict_job
+from vsodpipe.resolve.choice import open_dataset
+from vsodpipe.resolve.differences import Need
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import evaluate, match_maps, protocols
+from vsodpipe.store import view
 from vsodpipe.train import continuing, run_folder
 from vsodpipe.train.a2s import pseudo_labels
 from vsodpipe.train.one_network import train_network
@@ -361,11 +364,11 @@ def _pack_pseudo_dataset(
     source: Source, trained: str, labelled: Source, name: str, store: Path, reporter: Reporter
 ) -> None:
     """Pack a training set with pseudo labels like the store of the original."""
-    opened = remedies.require_store(source, source.split(trained))
-    videos = range(len(opened.videos))
-    sizes = {opened.stored_size(int(opened.offsets[video])) for video in videos}
-    own = all(opened.stored_size(int(opened.offsets[v])) == opened.size(v) for v in videos)
-    size = None if own or len(sizes) > 1 else sizes.pop()
+    split = source.split(trained)
+    choice = open_dataset(source, split, Need(is_required=True))
+    opened = view.select_frames(remedies.require_store(choice, source, split), split)
+    sizes = set(map(opened.stored_size, opened.offsets[:-1].tolist()))
+    size = opened.find_resized_size() if len(sizes) == 1 else None
     options = PackSettings(size, opened.attributes["compression"])
     pack_job.pack(labelled.split(name), labelled.root, store, options, reporter)
 
