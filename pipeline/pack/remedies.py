@@ -16,7 +16,7 @@ from vsodpipe.pack.sources.settings import has_computed_flow
 from vsodpipe.resolve import store_names
 from vsodpipe.resolve.choice import Candidate, Choice
 from vsodpipe.resolve.differences import Difference, Kind, is_decoded
-from vsodpipe.resolve.store_inputs import has_vector_files
+from vsodpipe.resolve.store_inputs import has_vector_files, list_removed_videos
 from vsodpipe.store.reader import Store
 
 
@@ -58,6 +58,8 @@ def explain_refusal(refused: Candidate, source: Source, split: Split) -> str:
     store = refused.store
     if store is None:
         return str(first)
+    stem = Path(store.url).stem
+    is_of_folder = stem == split.original_name and catalogue.is_dataset(Path(source.root, stem))
     has_own_content = is_decoded(store) and (
         first.kind in (Kind.DECODED, Kind.OTHER_MASKS) or inheritance.ATTRIBUTE in store.attributes
     )
@@ -67,22 +69,17 @@ def explain_refusal(refused: Candidate, source: Source, split: Split) -> str:
         remedy = propose_vectors(source, split)
     elif has_own_content and first.kind is not Kind.CHANGED_FILES:
         remedy = f"To read it, name it in place of {split.dataset}."
+    # a manifest may set how masks are read, which packing by name would detect anew
+    elif is_of_folder and Kind.OTHER_READING not in refused.kinds:
+        # whatever `split` has of it, the store gets the whole folder
+        bad: dict[str, str] = {}
+        videos = catalogue.find(stem, Path(source.root), faults=bad).videos
+        gone = list_removed_videos(store, {*bad, *(video.name for video in videos)})
+        others = (own for own in refused.differences if own.kind is not Kind.MORE_FRAMES)
+        differences = [*others, Difference(Kind.MORE_FRAMES, gone)]
+        remedy = f"Run: {format_update(store, differences, stem, source.root, stem)}"
     else:
-        # a manifest may set how masks are read, which packing by name would detect anew
-        is_of_folder = Path(store.url).stem == split.original_name and (
-            catalogue.is_dataset(Path(source.root, split.original_name))
-            and Kind.OTHER_READING not in refused.kinds
-        )
-        name = split.original_name if is_of_folder else source.file
-        usual = Path(store.url).stem
-        differences = refused.differences
-        if is_of_folder:  # whatever `split` has of it, the store gets the whole folder
-            bad: dict[str, str] = {}
-            videos = catalogue.find(split.original_name, Path(source.root), faults=bad).videos
-            gone = tuple(sorted(set(store.videos) - {video.name for video in videos} - set(bad)))
-            others = (own for own in differences if own.kind is not Kind.MORE_FRAMES)
-            differences = [*others, Difference(Kind.MORE_FRAMES, gone)]
-        remedy = f"Run: {format_update(store, differences, name, source.root, usual)}"
+        remedy = f"Run: {format_update(store, refused.differences, source.file, source.root, stem)}"
     return f"{shorten_location(store.url)}: {first}. {remedy}"
 
 

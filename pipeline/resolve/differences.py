@@ -10,7 +10,7 @@ import numpy as np
 from vsodpipe.errors import DataError, few
 from vsodpipe.io import derived
 from vsodpipe.manifest.schema import Split
-from vsodpipe.resolve.store_inputs import FLOW_KIND, MASK_READING, name_input
+from vsodpipe.resolve.store_inputs import FLOW_KIND, MASK_READING, list_removed_videos, name_input
 from vsodpipe.store import schema, view
 from vsodpipe.store.reader import Store
 
@@ -120,7 +120,7 @@ def _compare_frames(store: Store, split: Split, is_part: bool, need: Need) -> It
     may_share = is_part and not (need.features and len(rows) < MIN_FEATURE_SHARE * len(store))
     if not may_share and not np.array_equal(rows, np.arange(len(store))):
         listed = {video.name for video in split.videos}
-        yield Difference(Kind.MORE_FRAMES, tuple(v for v in store.videos if v not in listed))
+        yield Difference(Kind.MORE_FRAMES, list_removed_videos(store, listed))
     if view.lacks_cuts(store, split):
         yield Difference(Kind.FEWER_CUTS)
 

@@ -1,7 +1,7 @@
 """What a store calls the files that it was packed from, and where their flow vectors lie."""
 
 import os
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -17,6 +17,7 @@ from vsodpipe.flows.formats import FLOW_FORMATS
 from vsodpipe.manifest.schema import REWRITE, Split
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
+from vsodpipe.store.reader import Store
 
 VECTOR_FORMATS = ("raw", "flo", "kitti")
 """The file formats that the vectors of a store are read from, in order of preference."""
@@ -28,6 +29,15 @@ def name_input(name: str) -> str:
     """Return what the record of a store calls the files of an array, after the name of a video."""
     array = get_array(name)
     return array.title if array.is_vectors else array.kind
+
+
+def list_removed_videos(store: Store, present: Container[str]) -> tuple[str, ...]:
+    """Return the videos that a store has of a dataset, which now has only those that are `present`.
+
+    A video file that the user has added to the store was never in the dataset, so it is left out.
+    """
+    recorded = store.attributes.get("packed_from", {}).get("inputs", ())
+    return tuple(v for v in store.videos if v not in present and f"{v}/img" in recorded)
 
 
 @dataclass(frozen=True)

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 import vsodpipe as vp
+from helpers.videos import render_shot, write_file
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.images import encode_png, read_image
 from vsodpipe.models.recipe import Data, Stage
@@ -259,3 +260,12 @@ def test_a_store_of_vectors_is_read_with_the_weight_and_cuts_of_the_manifest(nam
     content["datasets"][0]["videos"][0]["cuts"] = [2]
     file.write_text(json.dumps(content))
     assert open_reader(file).store.cuts(0) == [2]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("situation", ["decoded"])
+def test_a_remedy_keeps_a_video_file_that_was_added_to_the_store(name):
+    vp.commands.pack(write_file("extra.mp4", render_shot(0, 4)), out=f"{FOLDER}.zarr", quiet=True)
+    correct_mask()
+    with pytest.raises(VsodpipeError, match=f"ball/gt. Run: vsodpipe pack {NAME}$"):
+        load(name, flow="vectors")

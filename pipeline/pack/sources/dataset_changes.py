@@ -14,6 +14,7 @@ from vsodpipe.pack import remedies
 from vsodpipe.pack.sources.copied import is_copy
 from vsodpipe.resolve import source_files
 from vsodpipe.resolve.differences import Difference, Inputs, Kind, compare_inputs, is_decoded
+from vsodpipe.resolve.store_inputs import list_removed_videos
 from vsodpipe.store.reader import Store
 
 
@@ -103,8 +104,7 @@ def _compare_frames(
         for name, frames in files.items()
     )
     found = [Difference(Kind.FEWER_FRAMES)] if is_grown else []
-    recorded = store.attributes["packed_from"]["inputs"]
-    if gone := tuple(v for v in store.videos if v not in files and f"{v}/img" in recorded):
+    if gone := list_removed_videos(store, files):
         found.append(Difference(Kind.MORE_FRAMES, gone))
     return found
 
