@@ -18,7 +18,8 @@ from sequences.shell import succeed
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.errors import DataError
 from vsodpipe.io import fingerprints
-from vsodpipe.pack.sources import changes, scan, source_list
+from vsodpipe.pack.sources import changes, scan, source_list, video_changes
+from vsodpipe.pack.sources.video_sources import VideoSources
 from vsodpipe.pack.stored import SOURCES
 from vsodpipe.runtime import time_limit
 from vsodpipe.store.reader import Store
@@ -92,6 +93,17 @@ def test_a_touched_video_file_is_read_once(monkeypatch):
     assert check() == (None, [])
     monkeypatch.setattr(scan, "hash_file", None)
     assert check() == (None, [])
+
+
+def test_pack_spares_the_next_command_its_first_comparison(monkeypatch):
+    monkeypatch.setattr(video_changes, "ITEMS_PER_STEP", 2)
+    monkeypatch.setattr(video_changes, "FILL_SHARE", 10**6)
+    pack_videos()
+    with monkeypatch.context() as patch:
+        patch.setattr(VideoSources, "compare", None)
+        assert changes.compare_store(Store("s.zarr")) is None
+    write_mask("c", rows=12)
+    assert "masks/c/00000.png" in list_faults()[0]
 
 
 def test_the_first_masks_of_a_video_are_noticed():
