@@ -21,13 +21,16 @@ class TimeLimit:
         self.left_out: Counter[str] = Counter()
         """How many items were not done, by their noun."""
 
-    def split(self, items: Sequence[T], noun: str) -> Iterator[Sequence[T]]:
-        """Yield `items` in parts while there is time, and the first part in any case."""
-        for start in range(0, len(items), ITEMS_PER_STEP):
+    def split(
+        self, items: Sequence[T], noun: str, step: int | None = None
+    ) -> Iterator[Sequence[T]]:
+        """Yield `items` in parts of `step` while there is time, and the first part in any case."""
+        step = step or ITEMS_PER_STEP
+        for start in range(0, len(items), step):
             if start and time.monotonic() > self._end:
                 self.left_out[noun] += len(items) - start
                 return
-            yield items[start : start + ITEMS_PER_STEP]
+            yield items[start : start + step]
 
 
 NO_LIMIT = TimeLimit()

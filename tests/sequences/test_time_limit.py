@@ -84,6 +84,17 @@ def test_a_changed_video_file_comes_before_all_masks():
     assert check()[0].commands == ["vsodpipe pack clips/a.avi --out s.zarr --masks masks"]
 
 
+def test_video_files_keep_to_the_time_limit_too(monkeypatch):
+    for recording, name in enumerate("abc"):
+        write_video(name, recording)
+    succeed("pack clips --size 16 --out s.zarr")
+    write_video("c", recording=5)
+    monkeypatch.setattr(video_changes, "STAMPS_PER_STEP", 2)
+    change, (warning,) = check()
+    assert change is None and "1 video files were not checked" in warning
+    assert "clips/c.avi" in list_faults()[0]
+
+
 def test_a_touched_video_file_is_read_once(monkeypatch):
     for recording, name in enumerate("abc"):
         write_video(name, recording)

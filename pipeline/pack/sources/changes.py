@@ -32,8 +32,8 @@ from vsodpipe.resolve import source_files
 from vsodpipe.runtime.time_limit import NO_LIMIT, TimeLimit
 from vsodpipe.store.reader import Store
 
-CHECK_SECONDS = 4.0
-"""The time limit for the sources of one store or dataset."""
+CHECK_SECONDS = 4.2
+"""The time limit for the sources of one store or dataset. The check ends within five seconds."""
 MAX_MAP_FILES = 50_000
 """Files of `--map` that can be compared in about that time."""
 MAX_NAMED_VIDEOS = 20

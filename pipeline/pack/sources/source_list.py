@@ -59,7 +59,7 @@ class SourceList:
     def list_with_files(self) -> list[int]:
         """Return the numbers of the videos that have image files: frames, masks or maps."""
         places = [match.start() for match in _SOME_FILES.finditer(self._data)]
-        return (np.unique(np.searchsorted(self._starts, places)) - 1).tolist()
+        return [*dict.fromkeys((np.searchsorted(self._starts, places) - 1).tolist())]
 
     def get_entry(self, number: int) -> bytes:
         """Return the JSON of a video, which changes whenever `pack` reads other files for it."""

@@ -5,14 +5,15 @@ compared by content once. The user's cache then keeps a hash of their sizes and 
 checks take one `stat` for each file.
 
 Millions of masks take minutes even so. A check with a time limit therefore begins with the videos
-that are suspect or new, and goes on with those that have waited longest.
+that are suspect or new, and goes on with the others where the last check has stopped.
 """
 
 import hashlib
 import json
 import os
 import time
-from collections.abc import Iterable, Sequence
+from bisect import bisect_right
+from collections.abc import Sequence
 from contextlib import suppress
 from itertools import chain, islice
 from pathlib import Path
@@ -31,6 +32,8 @@ from vsodpipe.store.reader import Store
 
 FILL_SHARE = 0.05
 """Share of its own time that `pack` may spend on the first comparison."""
+STAMPS_PER_STEP = 10_000
+"""Video files that get their `stat` between two looks at the clock."""
 
 
 class VideoComparison(NamedTuple):
@@ -48,7 +51,7 @@ class VideoComparison(NamedTuple):
 def compare_videos(store: Store, limit: TimeLimit) -> VideoComparison:
     """Compare the videos of a local store with their sources. Raises DataError if it is corrupt.
 
-    Each video file gets a `stat`. All other work keeps to the `limit`.
+    Within the `limit`, each video file first gets a `stat`, and then masks are compared.
     """
     if not Path(store.url, SOURCES).is_file():
         return VideoComparison()
@@ -78,8 +81,9 @@ class _Check:
         )
         self._relocator.probe(map(self._list.load_video, dict.fromkeys(probed)))
         self._urls = self._relocator.translate_paths(self._list.urls)
-        self._cache = _Cache(store.url)
+        self._cache = _Cache(store)
         self._changed: dict[int, ChangedVideo] = {}
+        self._compared = 0
         self._with_masks: set[int] = set()
         self._mask_roots: dict[str, None] = {}
         self._exports = label_exports.ExportChanges()
@@ -87,42 +91,52 @@ class _Check:
     def run(self) -> VideoComparison:
         """Return the result."""
         added = named_places.find_added_videos(self._store.url, self._store.attributes, self._urls)
-        versions = self._list_pending()
-        for number in chain.from_iterable(self._limit.split(list(versions), "of its videos")):
-            self._compare_video(number, versions.pop(number))
-        if not versions:
+        touched = self._find_touched()
+        pending = self._list_pending(touched)
+        for number in chain.from_iterable(self._limit.split(pending, "of its videos")):
+            self._compare_video(number, touched.get(number, ""))
+        if self._compared == len(pending):
             self._find_first_masks()
-        self._cache.save(self._store.videos)
+        self._cache.save()
         changed = [self._changed[number] for number in sorted(self._changed)]
         updates = self._exports.propose_updates(Path(self._store.url))
         roots = list(self._mask_roots)
         return VideoComparison(roots, changed, added, updates)
 
-    def _list_pending(self) -> dict[int, str]:
-        """Return the videos that need more than a `stat`, the most urgent first.
+    def _find_touched(self) -> dict[int, str]:
+        """Return the videos whose file has another stamp than the recorded one, with both."""
+        touched = {}
+        recorded = self._list.stamps
+        parts = self._limit.split(range(len(recorded)), "video files", STAMPS_PER_STEP)
+        for number in chain.from_iterable(parts):
+            stamp = fingerprints.read_time_stamp(self._urls[number])
+            if stamp is not None and stamp != recorded[number]:
+                touched[number] = f"{recorded[number]} {stamp}"
+        return touched
 
-        Each has a version: empty, or the recorded and the present stamp of a file that was touched.
-        """
+    def _list_pending(self, touched: dict[int, str]) -> list[int]:
+        """Return the videos that need more than a `stat`, the most urgent first."""
         names = self._store.videos
         verified = self._cache.verified
-        suspects = {}
-        others = dict.fromkeys(self._with_files, "")
-        for number, (url, recorded) in enumerate(zip(self._urls, self._list.stamps, strict=True)):
-            if (stamp := fingerprints.read_time_stamp(url)) not in (None, recorded):
-                version = f"{recorded} {stamp}"
-                if not verified.get(names[number], "").startswith(f"{version}/"):
-                    suspects[number] = version
-                elif number in others:
-                    others[number] = version
-        numbers = {names[number]: number for number in others if number not in suspects}
-        known = [numbers.pop(name) for name in verified if name in numbers]
-        return suspects | {number: others[number] for number in (*numbers.values(), *known)}
+        suspects = {
+            number: None
+            for number, version in touched.items()
+            if not verified.get(names[number], "").startswith(f"{version}/")
+        }
+        start = bisect_right(self._with_files, self._cache.last)
+        new: list[int] = []
+        known: list[int] = []
+        for number in self._with_files[start:] + self._with_files[:start]:
+            if number not in suspects:
+                (known if names[number] in verified else new).append(number)
+        return [*suspects, *new, *known]
 
     def _load_video(self, number: int) -> VideoSources:
         (video,) = self._relocator.translate_videos([self._list.load_video(number)])
         return VideoSources(video)
 
     def _compare_video(self, number: int, version: str) -> None:
+        self._compared += 1
         video = self._load_video(number)
         if video.has_masks:
             self._with_masks.add(number)
@@ -136,6 +150,8 @@ class _Check:
         entry = f"{version}/{hashlib.sha256(state).hexdigest()[:16]}"
         name = self._store.videos[number]
         is_known = self._cache.verified.pop(name, None) == entry
+        if is_known:
+            self._cache.last = number
         if not is_known and (change := video.compare(self._store, number)):
             self._changed[number] = change
         elif max(stamps[1::2]) < self._settled_ns:  # else another change may keep these stamps
@@ -161,26 +177,34 @@ class _Check:
 
 
 class _Cache:
-    """The states in which the videos of the store at `url` were found unchanged."""
+    """The states in which the videos of a store were found unchanged."""
 
-    def __init__(self, url: str) -> None:
-        place = hashlib.sha256(os.fsencode(os.path.abspath(url))).hexdigest()[:32]
+    def __init__(self, store: Store) -> None:
+        place = hashlib.sha256(os.fsencode(os.path.abspath(store.url))).hexdigest()[:32]
         self._file = fingerprints.locate_cache() / "sources" / f"{place}.json"
+        self._names = store.videos
         self.verified: dict[str, str] = {}
-        """By the name of the video, in the order of their last comparison."""
-        with suppress(DataError, KeyError, TypeError, AttributeError):
-            entries = read_json(self._file)["verified"].items()
-            self.verified = {name: entry for name, entry in entries if isinstance(entry, str)}
-        self._loaded = list(self.verified.items())
+        """By the name of the video."""
+        self.last = -1
+        """The number of the video whose state was last confirmed."""
+        with suppress(DataError, KeyError, TypeError, ValueError):
+            content = read_json(self._file)
+            self.last = int(content["last"])
+            self.verified = dict(zip(content["names"], map(str, content["states"]), strict=True))
+        self._loaded = self.last, self.verified.copy()
 
-    def save(self, names: Iterable[str]) -> None:
-        """Write the entries of the videos with these `names`, if that is possible and needed."""
-        if list(self.verified.items()) != self._loaded:
-            stored = set(names)
-            entries = {name: entry for name, entry in self.verified.items() if name in stored}
-            with suppress(OSError, VsodpipeError):  # it is only a cache
-                self._file.parent.mkdir(parents=True, exist_ok=True)
-                write_bytes(self._file, json.dumps({"verified": entries}).encode())
+    def save(self) -> None:
+        """Write the states, if that is possible and needed."""
+        states = self.verified
+        if (self.last, states) == self._loaded:
+            return
+        if len(states) > len(self._names):  # videos were removed
+            states = {name: states[name] for name in self._names if name in states}
+        # two lists take a fraction of the time of one object
+        content = {"last": self.last, "names": [*states], "states": [*states.values()]}
+        with suppress(OSError, VsodpipeError):  # it is only a cache
+            self._file.parent.mkdir(parents=True, exist_ok=True)
+            write_bytes(self._file, json.dumps(content).encode())
 
 
 def _read_stamps(paths: Sequence[str]) -> list[int]:
