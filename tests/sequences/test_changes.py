@@ -262,6 +262,22 @@ def test_corrected_maps_have_a_remedy_with_and_without_the_frames(name, is_gone)
 
 
 @pytest.mark.slow
+def test_the_map_of_a_longer_video_does_not_stop_the_removal_of_another():
+    for name, recording in (("cat", 0), ("dog", 1)):
+        files.save_video_file(Path(f"clips/{name}.avi"), replace(SHORT, recording=recording))
+        files.save_image(Path(f"edges/{name}/00000.png"), footage.render_depth(SHORT, 0))
+    succeed("pack clips --size native --map edge=edges --out datasets/toy_test.zarr")
+    frames = len(SHORT.frames) + 2
+    files.save_image(Path(f"edges/cat/{frames - 1:05d}.png"), footage.render_depth(SHORT, 0))
+    remove = "pack datasets/toy_test.zarr --remove dog"
+    assert "match no frame" in refuse(remove).text
+    files.save_video_file(Path("clips/cat.avi"), replace(SHORT, frames=tuple(range(frames))))
+    assert "cat has changed since packing" in succeed(remove).text
+    assert follow_status() == ["vsodpipe pack clips/cat.avi --out datasets/toy_test.zarr"]
+    assert vp.VideoDataset("toy_test", keys=["edge"])[frames - 1]["edge"].any()
+
+
+@pytest.mark.slow
 def test_a_correction_outlasts_the_packing_of_another_video(monkeypatch):
     write_clip(video=replace(SHORT, empty_masks=(2,)))
     succeed(PACK)

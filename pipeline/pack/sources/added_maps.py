@@ -33,6 +33,8 @@ from vsodpipe.pack.source import (
 )
 from vsodpipe.pack.sources.file_rows import plan_file_rows
 from vsodpipe.pack.sources.relocation import Relocator
+from vsodpipe.pack.sources.scanned import ScannedVideo
+from vsodpipe.pack.sources.video_sources import VideoSources
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
@@ -259,7 +261,8 @@ class MappedSource:
             files = next((f.files[video.name] for f in folders if video.name in f.files), None)
             old = stored.get(video.name)
             if files is not None:
-                found.append(self._match_files(name.key, video, files))
+                kept = old.maps.get(array.name) if old and array else None
+                found.append(self._match_or_keep(name.key, video, files, kept))
             elif array and may_keep and old and self._has_same_frames(old, video):
                 found.append(old.maps.get(array.name))
             else:
@@ -273,6 +276,22 @@ class MappedSource:
     def _has_same_frames(self, old: PackVideo, new: PackVideo) -> bool:
         hashes = {video.hash_arrays(self.context.settings)["img"] for video in (old, new)}
         return len(hashes) == 1 and old.list_names() == new.list_names()
+
+    def _match_or_keep(
+        self, key: str, video: PackVideo, files: Sequence[Path], stored: _VideoMap | None
+    ) -> _VideoMap | None:
+        """Return the map of `files`; the `stored` one if they are of a newer version of `video`."""
+        try:
+            return self._match_files(key, video, files)
+        except DataError:
+            is_outdated = isinstance(video, ScannedVideo) and VideoSources(video).has_other_frames()
+            if stored is None or not is_outdated:
+                raise
+        self._reporter.say(
+            f"note: {video.name} has changed since packing, so its {key} stays as it is stored "
+            "until you pack that video again."
+        )
+        return stored
 
     def _match_files(self, key: str, video: PackVideo, files: Sequence[Path]) -> _VideoMap | None:
         """Match the `files` of a map to the frames of a video, as masks are."""

@@ -62,7 +62,7 @@ class VideoSources:
 
     def compare(self, store: Store, number: int) -> ChangedVideo | None:
         """Return how it differs from the video `number` of `store`, if at all."""
-        frames = [self.url] if self._has_other_frames() else []
+        frames = [self.url] if self.has_other_frames() else []
         present = list(map(os.path.isfile, self._masks))
         lost = self._mask_folders[:1] if any(present) and not all(present) else []
         added = self.find_added_masks(self._mask_folders) if self.mask_root else []
@@ -74,7 +74,8 @@ class VideoSources:
             masks = self._mask_folders[-1]
         return ChangedVideo(self.video.name, self.url, files, masks)
 
-    def _has_other_frames(self) -> bool:
+    def has_other_frames(self) -> bool:
+        """Return whether its video file or its image files have changed."""
         frames = self.video.frames
         if not self._frames:
             is_touched = (
