@@ -31,6 +31,7 @@ from vsodpipe.runtime import devices, hints
 from vsodpipe.runtime.devices import ACCELERATORS, count_devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema as store_schema
+from vsodpipe.stream import video_loader
 
 # The same examples in every run, without a time limit.
 # `--hypothesis-profile default` looks for new ones.
@@ -44,6 +45,12 @@ def one_thread() -> None:
     torch.set_num_threads(1)
     devices._THREADS = 1  # the number that training and prediction use for larger steps
     os.environ["OMP_NUM_THREADS"] = "1"  # for child processes of tests
+
+
+@pytest.fixture(scope="session", autouse=True)
+def no_hint_at_workers() -> None:
+    """Whether a loader warns of a slow transform would depend on the speed of the machine."""
+    video_loader.HINT_SECONDS = float("inf")
 
 
 HAS_GPU = any(map(count_devices, ACCELERATORS))

@@ -257,6 +257,7 @@ def test_shared_memory_is_reused_and_bounded():
 @pytest.mark.parametrize("step_seconds, hints", [(0.1, 1), (9, 0)])
 def test_a_slow_transform_gets_one_hint(source, monkeypatch, caplog, step_seconds, hints):
     seconds = []
+    monkeypatch.setattr(video_loader, "HINT_SECONDS", 1.0)
     monkeypatch.setattr(video_loader, "time", SimpleNamespace(perf_counter=lambda: sum(seconds)))
     batches = load(train(source, transform=lambda sample: seconds.append(0.3) or sample), 0)
     for _ in itertools.chain(batches, batches):
