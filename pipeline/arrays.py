@@ -130,6 +130,8 @@ VECTOR_ARRAYS = tuple(name for name, array in TABLE.items() if array.is_vectors)
 """The arrays of flow vectors, which are also the keys of flow in a sample."""
 USUAL_MAPS = tuple(kind for kind in MAP_KINDS if not FILE_KINDS[kind].is_sparse)
 """The maps that samples have by default."""
+SOFT_MASKS = "gt.soft"
+"""The array with the grey levels of `gt`, for the frames whose mask is not binary."""
 OWN_ROLES = ("image", "mask", "labels", "scalar", "float")
 """The roles that a user's own map can have."""
 

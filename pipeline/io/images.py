@@ -95,6 +95,18 @@ def jpeg_size(data: bytes) -> tuple[int, int] | None:
     return (height, width) if colorspace in ("RGB", "YCbCr") else None
 
 
+def check_jpeg(path: str | Path, data: bytes) -> None:
+    """Raise DataError if the RGB JPEG `data`, the content of `path`, does not decode.
+
+    Decoding its brightness at the smallest scale reads all of the data in a fraction of the time.
+    """
+    try:
+        check_pixels(path, *simplejpeg.decode_jpeg_header(data)[:2])
+        simplejpeg.decode_jpeg(data, "GRAY", min_height=1, min_width=1, min_factor=8)
+    except ValueError as error:
+        raise _make_damage_error(path, error) from error
+
+
 def decode_image(path: str | Path, data: bytes, luma: bool = False) -> NDArray[np.uint8]:
     """Decode `data`, the content of `path`, as `read_image` does.
 

@@ -13,10 +13,10 @@ from typing import Any
 
 import numpy as np
 
-from vsodpipe.arrays import find_array
+from vsodpipe.arrays import SOFT_MASKS, find_array
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.files import is_leftover, move_into_place
-from vsodpipe.pack import metadata
+from vsodpipe.pack import metadata, soft_masks
 from vsodpipe.pack.features import outgrown_features
 from vsodpipe.pack.journal import Note, PackJournal
 from vsodpipe.pack.layout import Shard, ShardLayout
@@ -59,6 +59,8 @@ def commit_store(commit: Commit) -> None:
     stored_rows = {} if old is None else _slice_unchanged(old, stored.layout, layout)
     attributes, tables = metadata.describe_store(layout, commit.provenance, notes, stored_rows)
     if layout.settings.container == "hdf5":
+        for name, data in soft_masks.build_empty_files(attributes, layout.shards):
+            output.write(name, data)
         folder = Path(output.url)
         hdf5_format.assemble(folder / HDF5_FILE, attributes, tables, folder)
         move_into_place(folder / HDF5_FILE, Path(stored.url))
@@ -75,14 +77,18 @@ def commit_store(commit: Commit) -> None:
     files |= commit.provenance.files
     files[spare_metadata.FILE] = spare_metadata.encode_files(files)
     files |= markers
+    has_soft_files = old is not None and SOFT_MASKS in old.arrays
+    complete = stored.shards if has_soft_files else {}
+    incomplete = (shard for shard in layout.shards if shard.key not in complete)
+    files.update(soft_masks.build_empty_files(attributes, incomplete))
     for name, data in files.items():
         journal.staging.write(name, data)
     staged = list(files)  # only these: an earlier plan may have staged other shards
     kept.update(files)
     for shard in layout.shards:
-        kept.update(shard.name_files(layout.arrays))
+        kept.update(shard.name_files(attributes["arrays"]))
         if shard.key not in stored.shards and stored.is_occupied(shard):
-            staged += shard.name_files(layout.arrays)
+            staged += shard.name_files(attributes["arrays"])
     obsolete = [name for name in existing if name not in kept and _is_own_file(name)]
     output.write(COMMIT, json.dumps({"keep": staged, "delete": obsolete}).encode())
     finish_commit(journal)
@@ -181,6 +187,7 @@ def _restore_note(store: Store, layout: ShardLayout[Any], shard: Shard) -> Note:
     rows = np.concatenate([np.arange(first + s.start, first + s.stop) for first, s in starts])
     (group,) = (group for group in store.groups if group.path == shard.group.path)
     note: dict[str, Any] = {"bytes": {}, "stored": {}, "source": {}}
+    note[soft_masks.SOFT_ROWS] = np.flatnonzero(store.has(SOFT_MASKS)[rows]).tolist()
     for column, array in enumerate(store.arrays):
         note["bytes"][array] = group.bytes[array][shard.number]
         note["stored"][array] = store.checksums(array)[rows]

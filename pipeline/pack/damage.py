@@ -8,9 +8,11 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from vsodpipe.arrays import SOFT_MASKS
 from vsodpipe.errors import DataError, few
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.layout import Shard, ShardLayout
+from vsodpipe.pack.rows import list_copied_arrays
 from vsodpipe.store import spare_metadata, zarr_format
 from vsodpipe.store.reader import Store
 
@@ -50,8 +52,11 @@ def find_misfits(
 ) -> set[str]:
     """Return the shard files that are missing from the `sizes` of all files, or differ there."""
     misfits = set()
+    arrays = layout.arrays
+    if SOFT_MASKS in attributes.get("arrays", ()):
+        arrays = (*arrays, SOFT_MASKS)
     for shard in layout.shards:
-        for array, file in zip(layout.arrays, shard.name_files(layout.arrays), strict=True):
+        for array, file in zip(arrays, shard.name_files(arrays), strict=True):
             try:
                 (group,) = (g for g in attributes["groups"] if g["path"] == shard.group.path)
                 if sizes[file] not in (None, group["bytes"][array][shard.number]):
@@ -74,15 +79,16 @@ def verify_shards(
     keys = set()
     frames: dict[str, set[int]] = {}
     videos: dict[str, None] = {}
+    arrays = list_copied_arrays(store, layout.arrays)
     for shard in layout.shards:
-        for array, file in zip(layout.arrays, shard.name_files(layout.arrays), strict=True):
+        for array, file in zip(arrays, shard.name_files(arrays), strict=True):
             if file in misfits:
                 keys.add(shard.key)
             elif file not in suspects:
                 continue
             for video, indices in _find_unreadable(store, layout, shard, array):
                 keys.add(shard.key)
-                frames.setdefault(array, set()).update(indices)
+                frames.setdefault("gt" if array == SOFT_MASKS else array, set()).update(indices)
                 videos[video] = None
     return Damage(keys, frames, list(videos))
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from vsodpipe.pack import encode, layout
 from vsodpipe.pack.settings import Size
+from vsodpipe.pack.soft_masks import add_soft_array
 from vsodpipe.pack.source import PackSource, SourceSample
 from vsodpipe.store import h264, schema, shards
 
@@ -44,7 +45,8 @@ def estimate_pack(source: PackSource[Any]) -> PackEstimate:
     seconds_per_pixel = (time.perf_counter() - started) / len(rows) / math.prod(sample.size)
     if source.context.get_engine is None:  # so few frames leave further threads idle
         seconds_per_pixel *= min(1, len(rows) / encoder.threads)
-    columns = ([row[array].data for row in rows if array in row] for array in sample.arrays)
+    arrays = add_soft_array(sample.arrays)
+    columns = ([row[array].data for row in rows if array in row] for array in arrays)
     frame_bytes = sum(map(_count_shard_bytes, columns)) / len(rows)
     groups: dict[Size, float] = defaultdict(float)
     for native, frames in sample.frames.items():

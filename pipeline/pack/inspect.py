@@ -7,9 +7,9 @@ from typing import Any
 
 import numpy as np
 
-from vsodpipe.arrays import sort_names
+from vsodpipe.arrays import SOFT_MASKS, sort_names
 from vsodpipe.datasets import array_files
-from vsodpipe.errors import DataError, counted
+from vsodpipe.errors import DataError, counted, few
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images
@@ -19,6 +19,7 @@ from vsodpipe.pack.features import feature_index
 from vsodpipe.pack.sources.scanned import VIDEOS
 from vsodpipe.pack.stored import SOURCES
 from vsodpipe.redaction import has_secrets
+from vsodpipe.resolve import differences
 from vsodpipe.store import schema
 from vsodpipe.store.fetch import Files
 from vsodpipe.store.reader import Store
@@ -26,6 +27,8 @@ from vsodpipe.store.zip_files import ZipFiles
 
 SUFFIXES = (".jpg", ".jpeg", ".png")
 """File types of a preview."""
+LISTED_SIZES = 6
+"""The most frequent frame sizes that a description names."""
 PREVIEW_ROWS = 24
 """Frames on a contact sheet."""
 
@@ -37,6 +40,8 @@ def describe(store: Store) -> dict[str, Any]:
         "store": store.url,
         "dataset": store.dataset,
         "compression": store.attributes["compression"],
+        "exact": store.is_exact,
+        "changes": [str(change) for change in differences.list_pixel_changes(store)],
         "videos": len(store.videos),
         "frames": len(store),
         "sizes": {"x".join(map(str, g.size)): g.frames for g in store.groups},
@@ -59,7 +64,8 @@ def describe(store: Store) -> dict[str, Any]:
 
 def format_description(description: dict[str, Any]) -> list[str]:
     """Return the result of `describe` as lines of text."""
-    sizes = ", ".join(f"{count} of {size}" for size, count in description["sizes"].items())
+    counts = sorted(description["sizes"].items(), key=lambda entry: -entry[1])
+    sizes = few([f"{count} of {size}" for size, count in counts], LISTED_SIZES)
     text = [
         f"{description['store']}: {description['dataset']}, "
         f"{counted(description['videos'], 'video')}, compression {description['compression']}",
@@ -68,7 +74,13 @@ def format_description(description: dict[str, Any]) -> list[str]:
     for name, array in description["arrays"].items():
         missing = description["frames"] - array["frames"]
         gaps = f", missing in {missing} frames" if missing else ""
+        if name == SOFT_MASKS:
+            gaps = f", the grey levels of {counted(array['frames'], 'mask')}"
         text.append(f"  {name}: {array['codec']}{gaps}")
+    if description["exact"]:
+        text.append("exact: its images and masks have the pixels of their source")
+    else:
+        text.append(f"not exact: {'; '.join(description['changes'])}")
     if (bound := description["flow_error"]) is not None:
         text.append(f"flow vectors are at most {bound:g} px from the computed ones")
     if description["renders_flow_images"]:

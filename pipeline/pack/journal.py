@@ -30,7 +30,8 @@ _EARLIER_JOURNAL = (".plan", ".done/")
 
 Note = dict[str, Any]
 """The summary of a finished shard, from which the store's metadata is made. For each array, `bytes`
-is its size; `stored` and `source` list the CRC-32C of each frame and of its source file."""
+is its size; `stored` and `source` list the CRC-32C of each frame and of its source file.
+The module `soft_masks` explains `soft_rows`."""
 
 
 @dataclass(frozen=True)

@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.arrays import find_array, get_array
+from vsodpipe.arrays import SOFT_MASKS, find_array, get_array
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.removal import Removal as Removal
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
@@ -85,10 +85,10 @@ def check_arrays(store: str, stored: ShardLayout[Any], layout: ShardLayout[Any])
 def _list_lost(names: Iterable[str], layout: ShardLayout[Any]) -> list[str]:
     """Return the arrays that `layout` lacks; it may have a map with another role.
 
-    Masks that now have one object, or no void, do not lose these.
+    Masks that now have one object, no void or no grey levels do not lose these.
     """
     kept = {array.key if array.is_map else array.name for array in map(get_array, layout.arrays)}
-    arrays = (a for a in map(get_array, names) if a.origin != "objects")
+    arrays = (a for a in map(get_array, names) if a.origin != "objects" and a.name != SOFT_MASKS)
     return [name for a in arrays if (name := a.key if a.is_map else a.name) not in kept]
 
 

@@ -2,8 +2,9 @@
 
 import hashlib
 import json
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from itertools import pairwise
 from typing import Any
 
@@ -11,9 +12,11 @@ import cv2
 import numpy as np
 
 from vsodpipe import __version__
+from vsodpipe.arrays import SOFT_MASKS
 from vsodpipe.datasets import frame_names
 from vsodpipe.flows import raw as flow_raw
 from vsodpipe.manifest import inheritance
+from vsodpipe.pack import soft_masks
 from vsodpipe.pack.journal import Note
 from vsodpipe.pack.layout import ShardLayout
 from vsodpipe.pack.source import PackVideo, Provenance
@@ -34,31 +37,48 @@ def describe_store(
     `stored_rows` has the result of `Store.slice_tables` for the videos that stay as they are.
     """
     tables = _tabulate_videos(layout, stored_rows)
-    groups = []
     remaining = iter(notes)
     offsets = layout.offsets
-    stored = np.zeros((offsets[-1], len(layout.arrays)), np.uint32)
+    arrays = soft_masks.add_soft_array(layout.arrays)
+    stored = np.zeros((offsets[-1], len(arrays)), np.uint32)
     source = stored.copy()
+    is_soft = np.zeros(offsets[-1], bool)
+    sizes: dict[tuple[str, str], list[int]] = defaultdict(list)  # by group and array
     for group, videos in layout.groups:
         ranges = [np.arange(offsets[n], offsets[n + 1], dtype=np.int64) for n in videos]
         order = np.concatenate(ranges)
-        sizes: dict[str, list[int]] = {array: [] for array in layout.arrays}
         for start in range(0, group.frames, group.shard):
             note = next(remaining)
             rows = order[start : start + group.shard]
-            for column, array in enumerate(layout.arrays):
+            if soft_masks.SOFT_ROWS in note:
+                is_soft[rows[note[soft_masks.SOFT_ROWS]]] = True
+            else:  # an earlier version has begun this job
+                provenance = replace(provenance, keeps_soft_masks=False)
+            note = soft_masks.complete_note(note, group.shard)
+            for column, array in enumerate(arrays):
                 stored[rows, column] = note["stored"][array]
                 source[rows, column] = note["source"][array]
-                sizes[array].append(note["bytes"][array])
-        groups.append(group.model_copy(update={"bytes": {a: (*n,) for a, n in sizes.items()}}))
+                sizes[group.path, array].append(note["bytes"][array])
         if group.path:
             tables[group.named("order")] = order
+    if is_soft.any():
+        tables[f"has_{SOFT_MASKS}"] = is_soft
+    else:
+        columns = [arrays.index(array) for array in layout.arrays]
+        stored = stored.take(columns, axis=1)
+        source = source.take(columns, axis=1)
+        arrays = layout.arrays
     tables |= {"stored_crc32c": stored, "source_crc32c": source}
-    return _list_attributes(layout, provenance, groups, tables), tables
+    groups = []
+    for group, _ in layout.groups:
+        shard_sizes = {array: tuple(sizes[group.path, array]) for array in arrays}
+        groups.append(group.model_copy(update={"bytes": shard_sizes}))
+    return _list_attributes(layout, arrays, provenance, groups, tables), tables
 
 
 def _list_attributes(
     layout: ShardLayout[Any],
+    arrays: Sequence[str],
     provenance: Provenance,
     groups: list[schema.SizeGroup],
     tables: schema.Tables,
@@ -70,12 +90,12 @@ def _list_attributes(
     attributes: dict[str, Any] = {
         "schema": {
             "name": schema.SCHEMA,
-            "version": schema.choose_version(compression, layout.arrays),
+            "version": schema.choose_version(compression, arrays),
         },
         "dataset": provenance.dataset,
         "split": provenance.split,
         "compression": compression,
-        "arrays": list(layout.arrays),
+        "arrays": list(arrays),
         "color": "RGB",
         "resize": {
             "pictures": "area, linear where enlarged",
@@ -99,6 +119,10 @@ def _list_attributes(
         "created_with": f"vsodpipe {__version__}",
     }
     attributes["fingerprint"] = _hash_content(attributes, tables)
+    if provenance.keeps_soft_masks:
+        attributes["keeps_soft_masks"] = True
+    if provenance.has_lossy_source:
+        attributes["has_lossy_source"] = True
     if provenance.skipped is not None:
         attributes["skipped"] = [video.as_record() for video in provenance.skipped]
     return attributes

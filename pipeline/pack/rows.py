@@ -1,6 +1,6 @@
 """Rows: the arrays of one frame at the stored size, on their way into a shard."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -9,6 +9,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.arrays import SOFT_MASKS
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Engine, Flow, Image
 from vsodpipe.pack.settings import PackSettings, Size
@@ -76,6 +77,12 @@ class FetchedRows(RowReader):
         return (row.copy for row in self.rows)
 
 
+def list_copied_arrays(store: Store, arrays: Collection[str]) -> tuple[str, ...]:
+    """Return what to read of `store` for a copy of `arrays`: masks come with their soft masks."""
+    has_soft_masks = "gt" in arrays and SOFT_MASKS in store.arrays
+    return (*arrays, SOFT_MASKS) if has_soft_masks else tuple(arrays)
+
+
 def fetch_stored_rows(parts: Sequence[StoredRows]) -> dict[StoredRows, FetchedRows]:
     """Read `parts` of one store together, which takes few requests however short they are."""
     if not parts:
@@ -83,14 +90,14 @@ def fetch_stored_rows(parts: Sequence[StoredRows]) -> dict[StoredRows, FetchedRo
     store = _open_store(parts[0].url, parts[0].fingerprint)
     wanted: dict[str, set[int]] = {}
     for part in parts:
-        for array in part.arrays:
+        for array in list_copied_arrays(store, part.arrays):
             wanted.setdefault(array, set()).update(part.indices)
     chunks = store.read_chunks({array: sorted(indices) for array, indices in wanted.items()})
 
     def copy_row(index: int, arrays: Sequence[str]) -> Row:
         return {
             array: Cell(chunk, int(store.source_crc32c[index, store.arrays.index(array)]))
-            for array in arrays
+            for array in list_copied_arrays(store, arrays)
             if (chunk := chunks.get((array, index))) is not None
         }
 

@@ -6,10 +6,12 @@ from contextvars import copy_context
 from dataclasses import dataclass
 from functools import partial
 
+from vsodpipe.arrays import SOFT_MASKS
 from vsodpipe.pack import encode
 from vsodpipe.pack.encode import EncodedRow, PendingRows
 from vsodpipe.pack.journal import Note, PackJournal
 from vsodpipe.pack.rows import ReadContext
+from vsodpipe.pack.soft_masks import SOFT_ROWS, add_soft_array
 from vsodpipe.pack.tasks import ShardTask
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.store import shards, zarr_format
@@ -54,7 +56,8 @@ class ShardWriter:
         """Write the shard of each array; return their note."""
         output = self.journal.staging if task.is_staged else self.journal.output
         note: Note = {"bytes": {}, "stored": {}, "source": {}}
-        for array in self.arrays:
+        note[SOFT_ROWS] = [number for number, row in enumerate(rows) if SOFT_MASKS in row]
+        for array in add_soft_array(self.arrays) if note[SOFT_ROWS] else self.arrays:
             chunks = [row.get(array) for row in rows]
             frames = [None if chunk is None else chunk.data for chunk in chunks]
             parts = shards.list_shard_parts(frames, task.group.shard)

@@ -106,6 +106,10 @@ class Provenance:
     """None if the store gets no such attribute."""
     files: Mapping[str, bytes] = field(default_factory=dict)
     """Further files of the store, for `PackSource.load_stored`."""
+    keeps_soft_masks: bool = True
+    """False if masks are copied from a store that may have lost their grey levels."""
+    has_lossy_source: bool = False
+    """Whether frames are copied from a store whose compression had changed them."""
 
 
 @dataclass(frozen=True)

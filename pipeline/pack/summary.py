@@ -48,7 +48,7 @@ def summarize_result(result: PackResult, manifest: Path | None, reporter: Report
         f"{counted(len(layout.videos), 'video')}"
         + (" (already up to date); " if result.kept else f", {result.computed} of them new; ")
         + (f"{counted(cuts, 'cut')}; " if has_cuts else "")
-        + f"{result.bytes / 1e6:.0f} MB of {', '.join(layout.arrays)}"
+        + f"{result.bytes / 1e6:.0f} MB of {', '.join(result.attributes['arrays'])}"
     ]
     lines += _describe_stretch(layout)
     if layout.settings.compression == "raw" and result.bytes >= LARGE_STORE_BYTES:

@@ -292,6 +292,8 @@ class _StoreUpdate(Generic[V]):
         """Write the missing shards and commit them; return the new attributes."""
         output = self._place.output
         provenance = self._source.describe(listing)
+        if "gt" in stored.layout.arrays and not self._attributes.get("keeps_soft_masks"):
+            provenance = replace(provenance, keeps_soft_masks=False)  # these masks are copied
         if stored.layout.videos:
             inputs = self._attributes["packed_from"]["inputs"]
             if changed := derived.list_changed_keys(inputs, provenance.record.inputs):

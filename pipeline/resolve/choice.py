@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from typing import NamedTuple
 
 from vsodpipe.errors import DataError
@@ -46,6 +47,12 @@ class Choice(NamedTuple):
     """If none serves: the user's stores, with the differences that rule them out."""
 
 
+def needs_exact_store(data: Data) -> bool:
+    """Return whether a stage resizes frames or masks in a way that packing does not."""
+    has_soft_masks = data.labels and data.masks == "soft"
+    return not data.features and (has_soft_masks or data.resize != "bilinear")
+
+
 def describe_need(split: Split, data: Data, *, is_required: bool = False) -> Need:
     """Return what a stage reads of a dataset. If a store `is_required`, any size will do."""
     inputs = {*data.inputs, *data.aux_inputs}
@@ -55,8 +62,17 @@ def describe_need(split: Split, data: Data, *, is_required: bool = False) -> Nee
         arrays.append("flow" if data.flow == "vectors" else "flow_picture")
     if data.takes_backward_flow:
         arrays.append("flow_backward")
-    accepts = INEXACT | {Kind.OTHER_SIZE} if is_required else INEXACT
-    return Need(arrays, (data.size[0], data.size[1]), accepts, data.features, is_required)
+    need = Need(
+        arrays,
+        size=(data.size[0], data.size[1]),
+        features=data.features,
+        is_required=is_required,
+        prefers_exact=needs_exact_store(data),
+        soft_masks=data.labels and data.masks == "soft",
+    )
+    if is_required:
+        return replace(need, accepts=INEXACT | {Kind.OTHER_SIZE})
+    return replace(need, size=None, accepts=frozenset()) if need.prefers_exact else need
 
 
 def open_dataset(
@@ -127,13 +143,18 @@ def _list_places(source: Source, split: Split, is_part: bool, need: Need) -> lis
     names = part if is_part else [split.dataset]
     suffixes = (".zarr",) if need.features or is_remote else (".zarr", ".h5")
     places = []
-    for name in dict.fromkeys(names if need.size or need.is_required else reversed(names)):
+    is_stage = need.size is not None or need.prefers_exact
+    for name in dict.fromkeys(names if is_stage or need.is_required else reversed(names)):
         if not is_remote and need.accepts:
             places += store_names.list_sized_stores(f"{folder}/{name}", need.size)
+        elif not is_remote and need.prefers_exact:
+            places += store_names.list_sized_stores(f"{folder}/{name}", "exact")
         elif need.features and need.size:
             places.append(store_names.name_sized_store(f"{folder}/{name}", need.size))
         urls = (f"{folder}/{name}{suffix}" for suffix in suffixes if source.store is None)
         places += (url for url in urls if is_remote or os.path.exists(url))
-    if need.size is None:
+        if not is_remote and need.prefers_exact and need.size:  # the user asks for any store
+            places += store_names.list_sized_stores(f"{folder}/{name}", "exact")
+    if not is_stage:
         places.sort(key=store_names.is_sized)
     return places

@@ -38,14 +38,18 @@ class Kind(Enum):
     OTHER_SIZE = "has another size than {}"
     RESIZED = "pack has resized its frames to {}"
     LOSSY = "its compression {} is lossy"
+    LOSSY_SOURCE = "it is a copy of a lossy store"
     CONVERTED = "its {} is not a copy of the files"
+    BINARY_MASKS = "an earlier version has packed its masks, without any grey levels"
 
 
 OUTDATED = frozenset(
     {Kind.UNREADABLE, Kind.FEWER_FRAMES, Kind.CHANGED_FILES, Kind.OTHER_READING, Kind.OTHER_MASKS}
 )
 """A store with one of these differences would give wrong samples to every caller."""
-INEXACT = frozenset({Kind.RESIZED, Kind.LOSSY, Kind.CONVERTED})
+INEXACT = frozenset(
+    {Kind.RESIZED, Kind.LOSSY, Kind.LOSSY_SOURCE, Kind.CONVERTED, Kind.BINARY_MASKS}
+)
 """What packing does to the pixels."""
 _SHARED_INPUTS = {MASK_READING: Kind.OTHER_READING, FLOW_KIND: Kind.OTHER_FLOW}
 
@@ -73,6 +77,10 @@ class Need:
     """Whether cached features will be added to the store."""
     is_required: bool = False
     """Whether the user has asked for a store, so that one at a URL is worth looking for."""
+    prefers_exact: bool = False
+    """Whether the caller is a stage for which `train` packs an exact store."""
+    soft_masks: bool = False
+    """Whether the grey levels of masks are read."""
 
 
 class Inputs(NamedTuple):
@@ -148,14 +156,29 @@ def compare_arrays(store: Store, need: Need) -> Iterator[Difference]:
             yield Difference(Kind.LACKS, (name,))
         elif array is None and name not in store.arrays:
             yield Difference(Kind.CONVERTED, ("flow",))
-        elif array is not None and (array.name in added or array.channels > array.role.channels):
-            yield Difference(Kind.CONVERTED, (name,))
+        elif array is not None:
+            # `pack` warns in the one case where this loses anything: colours among grey images
+            is_made_grey = array.channels > array.role.channels and not need.prefers_exact
+            if array.name in added or is_made_grey:
+                yield Difference(Kind.CONVERTED, (name,))
     if need.size is not None and any(group.size != need.size for group in store.groups):
         yield Difference(Kind.OTHER_SIZE, ("x".join(map(str, need.size)),))
+    names = [store.maps[key].name if key in store.maps else key for key in ("img", *need.arrays)]
+    for change in list_pixel_changes(store, names):
+        if need.soft_masks or change.kind is not Kind.BINARY_MASKS:
+            yield change
+
+
+def list_pixel_changes(store: Store, names: Collection[str] | None = None) -> Iterator[Difference]:
+    """Yield why a store is not exact. Compression counts only in the arrays `names`, if given."""
     if size := store.find_resized_size():
         yield Difference(Kind.RESIZED, ("x".join(map(str, size)),))
-    if store.attributes["compression"] not in ("raw", "lossless"):
+    if store.attributes["has_lossy_source"]:
+        yield Difference(Kind.LOSSY_SOURCE)
+    elif store.is_lossy(names):
         yield Difference(Kind.LOSSY, (store.attributes["compression"],))
+    if store.may_lack_soft_masks:
+        yield Difference(Kind.BINARY_MASKS)
 
 
 def _has_other_flow_images(store: Store, split: Split) -> bool:

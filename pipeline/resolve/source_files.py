@@ -1,6 +1,5 @@
 """The fingerprints of what a store was packed from: as its record has them, and as they are now."""
 
-import hashlib
 from collections.abc import Container, Iterator, Mapping
 from contextlib import suppress
 from itertools import pairwise
@@ -8,6 +7,7 @@ from pathlib import Path
 
 import numpy as np
 
+from vsodpipe.arrays import SOFT_MASKS
 from vsodpipe.datasets import array_files, catalogue, manifest_commands
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError
@@ -122,10 +122,9 @@ def _read_copied_inputs(store: Store, root: Store, split: Split) -> Inputs:
     rows = np.split(view.locate_frames(root, split), ends[:-1])
     latest = {}
     for array in (array for array in store.arrays if root.name_source(array) in root.arrays):
-        checksums = root.checksums(root.name_source(array))
         for video, own in zip(split.videos, rows, strict=True):
-            if root.has(array)[own].any():
-                digest = hashlib.sha256(checksums[own].tobytes()).hexdigest()[:16]
+            if array != SOFT_MASKS and root.has(array)[own].any():
+                digest = store_inputs.hash_stored_frames(root, array, own)
                 latest[f"{video.name}/{name_input(array)}"] = digest
     return Inputs(_select_videos(_read_record(store), {v.name for v in split.videos}), latest)
 

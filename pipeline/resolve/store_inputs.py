@@ -1,12 +1,16 @@
 """What a store calls the files that it was packed from, and where their flow vectors lie."""
 
+import hashlib
 import os
 from collections.abc import Container, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.arrays import get_array
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.arrays import SOFT_MASKS, get_array
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.lists.rows import Row as ListRow
 from vsodpipe.datasets.lists.videos import group_rows
@@ -29,6 +33,14 @@ def name_input(name: str) -> str:
     """Return what the record of a store calls the files of an array, after the name of a video."""
     array = get_array(name)
     return array.title if array.is_vectors else array.kind
+
+
+def hash_stored_frames(store: Store, array: str, rows: NDArray[np.int64]) -> str:
+    """Return the fingerprint that a copy of `store` records for some frames of an array."""
+    digest = hashlib.sha256(store.checksums(store.name_source(array))[rows].tobytes())
+    if array == "gt" and store.has(SOFT_MASKS)[rows].any():
+        digest.update(store.checksums(SOFT_MASKS)[rows].tobytes())
+    return digest.hexdigest()[:16]
 
 
 def list_removed_videos(store: Store, present: Container[str]) -> tuple[str, ...]:

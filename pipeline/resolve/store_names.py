@@ -1,20 +1,26 @@
 """Where the stores of a dataset lie.
 
-`pack` writes `NAME.zarr` or `NAME.h5`. `train` packs `NAME.HEIGHTxWIDTH.zarr`, and while another
-run needs that, `NAME.HEIGHTxWIDTH.2.zarr` and so on. For a part of a dataset, such as a selection
-or one side of a split, NAME is `DATASET.MANIFEST`.
+`pack` writes `NAME.zarr` or `NAME.h5`. `train` packs `NAME.HEIGHTxWIDTH.zarr`, or `NAME.exact.zarr`
+at the native size. While another run needs that store, it packs `NAME.HEIGHTxWIDTH.2.zarr` and so
+on. For a part of a dataset, such as a selection or one side of a split, NAME is `DATASET.MANIFEST`.
 """
 
+import math
 import os
 import re
 from contextlib import suppress
 from pathlib import Path
+from typing import Literal
 
 from vsodpipe.datasets import catalogue, folders
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Source, Split
 
-SIZED_STORE = re.compile(r"(?P<family>(?P<name>.+)\.(\d+)x(\d+))(\.(?P<number>\d+))?\.zarr")
+StageSize = tuple[int, int] | Literal["exact"]
+"""The (height, width) of a stage's store, or "exact" if the store has the pixels of the files."""
+SIZED_STORE = re.compile(
+    r"(?P<family>(?P<name>.+)\.(?:(\d+)x(\d+)|exact))(\.(?P<number>\d+))?\.zarr"
+)
 """The name of a store for the size of a stage."""
 
 
@@ -49,9 +55,10 @@ def locate_stem(source: Source, split: Split) -> str:
     return f"{locate_stores(source)}/{name_store(source, split)}"
 
 
-def name_sized_store(stem: str, size: tuple[int, int], mark: object = None) -> str:
+def name_sized_store(stem: str, size: StageSize, mark: object = None) -> str:
     """Return the place of a store for a stage; a `mark` tells it from others of its size."""
-    return f"{stem}.{size[0]}x{size[1]}{f'.{mark}' if mark else ''}.zarr"
+    label = size if size == "exact" else f"{size[0]}x{size[1]}"
+    return f"{stem}.{label}{f'.{mark}' if mark else ''}.zarr"
 
 
 def is_sized(url: str) -> bool:
@@ -59,13 +66,14 @@ def is_sized(url: str) -> bool:
     return SIZED_STORE.fullmatch(os.path.basename(url)) is not None
 
 
-def list_sized_stores(stem: str, size: tuple[int, int] | None) -> list[str]:
+def list_sized_stores(stem: str, size: StageSize | None) -> list[str]:
     """Return the local stores of `size`; for None all, the largest first."""
     folder, _, name = stem.rpartition("/")
     found = []
     for path in folders.list_entries(Path(folder)):
         if (match := SIZED_STORE.fullmatch(path.name)) and match["name"] == name:
-            height, width = int(match[3]), int(match[4])
-            if size in (None, (height, width)):
-                found.append((-height * width, int(match["number"] or 1), f"{folder}/{path.name}"))
+            stored_size = (int(match[3]), int(match[4])) if match[3] else None
+            if size in (None, stored_size or "exact"):
+                pixels = math.prod(stored_size) if stored_size else math.inf
+                found.append((-pixels, int(match["number"] or 1), f"{folder}/{path.name}"))
     return [url for *_, url in sorted(found)]

@@ -18,6 +18,7 @@ from vsodpipe.io import images
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import inheritance, schema
 from vsodpipe.manifest.schema import Manifest, Source, Split, Video
+from vsodpipe.resolve import store_names
 from vsodpipe.store import filesystem, view
 from vsodpipe.store.reader import Store
 from vsodpipe.store.spare_metadata import DamagedMetadataError
@@ -72,8 +73,10 @@ def _open_dataset(name: str, path: Path) -> Store | None:
         raise
     except DataError:  # commands that name its path report this
         return None
-    is_part = inheritance.ATTRIBUTE in store.attributes and name.startswith(f"{store.dataset}.")
-    if is_part or catalogue.is_dataset(path.with_name(store.dataset)):
+    is_derived = inheritance.ATTRIBUTE in store.attributes or store_names.is_sized(store.url)
+    if is_derived and name.startswith(f"{store.dataset}."):
+        return None
+    if catalogue.is_dataset(path.with_name(store.dataset)):
         return None
     store.dataset = name
     return store

@@ -116,6 +116,10 @@ class Attributes(_ExtensibleModel):
     flow_vectors: Vectors
     has_cuts: bool = False
     """Whether shot boundaries were detected, and are in the table `cut`."""
+    keeps_soft_masks: bool = False
+    """Whether every mask with grey levels is in `gt.soft`. Up to version 0.4, none was kept."""
+    has_lossy_source: bool = False
+    """Whether it is a copy of a store whose compression had changed pixels."""
 
     @property
     def frames(self) -> int:

@@ -32,6 +32,7 @@ BLOSC_SETTINGS: dict[Codec, tuple[Literal["lz4hc", "zstd"], int, bool]] = {
 """Compressor, level, and whether the two bytes of int16 are shuffled, of the blosc codecs."""
 JPEG_SETTINGS: dict[Codec, tuple[int, str]] = {"jpeg": (95, "444"), "jpeg-small": (90, "420")}
 """Quality and chroma subsampling of the JPEG codecs."""
+LOSSY_CODECS = (*JPEG_SETTINGS, "h264", "bounded-flow")
 Data = bytes | memoryview
 ABSENT = 2**64 - 1
 """Offset and length of a frame that a shard does not have."""

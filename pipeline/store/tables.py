@@ -3,13 +3,13 @@
 A store may have millions of frames, so whatever is kept for each of them is in an array.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import get_array
-from vsodpipe.store import schema
+from vsodpipe.store import schema, shards
 from vsodpipe.store.frame_names import FrameNames
 
 
@@ -97,6 +97,30 @@ class StoreTables:
         """Return the stored size of the first video that packing has resized, if there is one."""
         sizes = map(self.stored_size, self.offsets[:-1].tolist())
         return next((size for video, size in enumerate(sizes) if size != self.size(video)), None)
+
+    def is_lossy(self, names: Iterable[str] | None = None) -> bool:
+        """Return whether compression has changed a frame of the arrays `names`, by default any.
+
+        JPEG changes nothing where a chunk is its source file, which equal checksums show.
+        """
+        if self.attributes["has_lossy_source"]:
+            return True
+        for name in self.arrays if names is None else set(names).intersection(self.arrays):
+            if get_array(name).codecs[self.attributes["compression"]] in shards.LOSSY_CODECS:
+                source_checksums = self.source_crc32c[:, self.arrays.index(name)]
+                if not np.array_equal(self.checksums(name), source_checksums):
+                    return True
+        return False
+
+    @property
+    def may_lack_soft_masks(self) -> bool:
+        """Whether some masks were packed by a version that made all masks binary."""
+        return "gt" in self.arrays and not self.attributes["keeps_soft_masks"]
+
+    @property
+    def is_exact(self) -> bool:
+        """Whether all images and masks are known to have the pixels of their source."""
+        return not (self.find_resized_size() or self.is_lossy() or self.may_lack_soft_masks)
 
     def frames(self, video: int) -> list[str]:
         """Return the names of a video's frames."""

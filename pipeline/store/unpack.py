@@ -5,7 +5,7 @@ from pathlib import Path
 
 import numpy as np
 
-from vsodpipe.arrays import TABLE, VECTOR_ARRAYS, get_array, sort_names
+from vsodpipe.arrays import SOFT_MASKS, TABLE, VECTOR_ARRAYS, get_array, sort_names
 from vsodpipe.datasets import array_files, catalogue, folders
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.files import STEPS, write_flo
@@ -60,7 +60,7 @@ def unpack(
         with reporter.task(f"unpack {store.dataset}", len(store), "frame") as counter:
             for video, name in enumerate(store.videos):
                 own_cuts = FlowAtCuts(at_cuts.stops, (name,) if name in with_cuts else ())
-                for key in sort_names((*store.arrays, *rendered)):
+                for key in sort_names({*store.arrays, *rendered} - {SOFT_MASKS}):
                     inner = get_array(key).folder
                     place = folder / name / inner
                     if stills:  # all images in one folder, but a flow folder for each
@@ -108,12 +108,14 @@ def _write_frames(store: Store, video: int, key: str, folder: Path, at_cuts: Flo
         if is_jpeg:
             Path(f"{file}.jpg").write_bytes(store.chunk(start + frame, key) or b"")
             return
-        array = store.read(video, frame, key)
+        is_soft = key == "gt" and store.has(SOFT_MASKS)[start + frame]
+        name = SOFT_MASKS if is_soft else key
+        array = store.read(video, frame, name)
         if key in VECTOR_ARRAYS:
             flow = array.transpose(1, 2, 0) / np.float32(STEPS)
             write_flo(Path(f"{file}.flo"), flow.astype(np.float32))
         else:
-            suffix, data = array_files.encode_array(get_array(key), array)
+            suffix, data = array_files.encode_array(get_array(name), array)
             Path(f"{file}{suffix}").write_bytes(data)
 
     threads = choose_threads(THREAD_BYTES_PER_PIXEL * math.prod(store.stored_size(start)))

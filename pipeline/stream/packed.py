@@ -76,7 +76,7 @@ def find_vectors(source: Source, split: Split, data: Data) -> Store | None:
     need = describe_need(whole, replace(data, aux_inputs=(), features=False))
     # any size will do, so a store that the manifest lists needs no copy
     size = None if source.store else need.size
-    need = replace(need, size=size, accepts=need.accepts | {Kind.OTHER_SIZE})
+    need = replace(need, size=size, accepts=INEXACT | {Kind.OTHER_SIZE})
     store, _, refused = open_dataset(source, whole, need)
     for damaged in (candidate for candidate in refused if candidate.store is None):
         raise DataError(str(damaged.differences[0]))

@@ -206,6 +206,13 @@ class Reader(ClipReader, Protocol):
         """Download the shards of a frame to the cache, if any; errors wait until it is read."""
         return None
 
+    def needs_shard_window(self, data: Data) -> bool:
+        """Return whether a stage shuffles only a few shards at a time, unless its recipe decides.
+
+        A remote store does, except where an exact store has to give the batches of its files.
+        """
+        return False
+
     def warn_of_small_cache(self, window: int) -> None:
         """Warn if shards will be downloaded several times with this shuffle `window`."""
         return None

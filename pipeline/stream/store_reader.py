@@ -9,17 +9,18 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.arrays import Array, is_sparse_key
+from vsodpipe.arrays import SOFT_MASKS, Array, is_sparse_key
 from vsodpipe.datasets import mask_survey
 from vsodpipe.errors import DataError, RemoteError, UsageError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.record import FlowAtCuts
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source, Split
-from vsodpipe.models.recipe import FLOW_KEYS
+from vsodpipe.models.recipe import FLOW_KEYS, Data
 from vsodpipe.pack.sources import flow_at_cuts
 from vsodpipe.redaction import redact
 from vsodpipe.resolve import stores
+from vsodpipe.resolve.choice import needs_exact_store
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import readers as stats_readers
 from vsodpipe.store.reader import Store
@@ -110,6 +111,8 @@ class StoreReader(Reader):
         return self.store.stored_size(int(self.store.offsets[video]))
 
     def read(self, video: int, frame: int, key: str, *, soft: bool = False) -> NDArray[Any]:
+        if soft and key == "gt" and self.store.has(SOFT_MASKS)[self.store.rows(video, [frame])[0]]:
+            return self.store.read(video, frame, SOFT_MASKS)
         image = self.store.read(video, frame, self._name_array(key, "picture"))
         return image * WHITE if soft and key == "gt" else image
 
@@ -136,11 +139,16 @@ class StoreReader(Reader):
             shape = (len(rows), *shape)
             is_as_stored = array.dtype == dtype and array.size == math.prod(shape)
             into[name] = array.reshape(shape) if is_as_stored else take(shape, dtype)
+        is_soft = store.has(SOFT_MASKS)[rows]
+        if soft and "gt" in into and is_soft.any():
+            into[SOFT_MASKS] = np.empty_like(into["gt"])
         store.read_arrays(rows, into)
         for key, array in out.items():
             stored = into.get(self._name_array(key, flow), array)
             if key == "gt" and soft:
                 np.multiply(array, WHITE, out=array)
+                if SOFT_MASKS in into:
+                    array[is_soft] = into[SOFT_MASKS].reshape(array.shape)[is_soft]
             elif stored.dtype == np.int16:
                 np.multiply(stored, np.float32(1 / STEPS), out=array)
             elif stored.size < array.size:  # one channel in the store
@@ -179,11 +187,21 @@ class StoreReader(Reader):
 
     def download(self, video: int, frame: int, keys: Collection[str], flow: str) -> None:
         store = self.store
-        arrays = {store.name_source(self._name_array(key, flow)) for key in keys} & set(
-            store.arrays
-        )
+        arrays = {store.name_source(self._name_array(key, flow)) for key in keys}
+        if "gt" in keys:
+            arrays.add(SOFT_MASKS)
+        arrays &= set(store.arrays)
         with suppress(DataError, RemoteError):
             store.prefetch([int(store.offsets[video]) + frame], sorted(arrays))
+
+    def needs_shard_window(self, data: Data) -> bool:
+        store = self.store
+        if not self.is_remote:
+            return False
+        fits_cache = store.cache_bytes is None or store.nbytes <= store.cache_bytes
+        # runs on the stores of earlier versions have begun with a window
+        replaces_files = needs_exact_store(data) and store.attributes["keeps_soft_masks"]
+        return not (replaces_files and fits_cache and store.is_exact)
 
     def warn_of_small_cache(self, window: int) -> None:
         store = self.store

@@ -15,18 +15,20 @@ from rich import filesize
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import shorten_location
+from vsodpipe.io.images import JPEG_SUFFIXES
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.pack import destination, for_stage, journal, ledger
 from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.estimate import estimate_pack
+from vsodpipe.pack.exact import make_settings_exact
 from vsodpipe.pack.features.feature_index import has_features
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.settings import PackSettings, format_size
 from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.sources.settings import parse_settings
 from vsodpipe.resolve import store_names
-from vsodpipe.resolve.choice import Choice, describe_need, open_dataset
+from vsodpipe.resolve.choice import Choice, describe_need, needs_exact_store, open_dataset
 from vsodpipe.runtime.cores import count_cores, use_cores
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
@@ -52,8 +54,17 @@ class StageStore:
         return store_names.locate_stem(self.source, self.split)
 
     @property
+    def size(self) -> store_names.StageSize:
+        """The size in its name."""
+        is_exact = needs_exact_store(self.data) and self.source.store is None
+        return "exact" if is_exact else self.data.size
+
+    @cached_property
     def _settings(self) -> PackSettings:
-        return for_stage.choose_options(self.data)
+        settings = for_stage.choose_options(self.data)
+        if self.size == "exact":
+            return make_settings_exact(settings, self.split, self.source.root)
+        return settings
 
     @cached_property
     def bytes(self) -> int:
@@ -89,12 +100,12 @@ class StageStore:
 
     def _choose_place(self) -> str:
         """Return an earlier local store that may be updated, or else the next free name."""
-        earlier = store_names.list_sized_stores(self.stem, self.data.size)
+        earlier = store_names.list_sized_stores(self.stem, self.size)
         if self.data.features:  # an update of NAME.zarr keeps the features that it has
             usual = for_stage.choose_target(self.source, self.split, self.data, self._settings)
             earlier = [usual] * has_features(usual) + earlier
         numbers = chain([None], count(2))
-        places = (store_names.name_sized_store(self.stem, self.data.size, n) for n in numbers)
+        places = (store_names.name_sized_store(self.stem, self.size, n) for n in numbers)
         return next(chain(filter(self._may_update, earlier), filterfalse(os.path.exists, places)))
 
     def _may_update(self, url: str) -> bool:
@@ -110,7 +121,7 @@ class StageStore:
     def _pack(self, url: str) -> Store:
         force = self._has_other_settings(url)
         if force or _is_damaged(url):  # or absent; an update says itself what has changed
-            size = format_size(self.data.size)
+            size = "its native size" if self.size == "exact" else format_size(self.data.size)
             times = "again" if os.path.exists(url) else "once"
             self.reporter.say(
                 f"{shorten_location(url)}: packing {self.split.dataset} at {size}, {times} "
@@ -129,8 +140,14 @@ class StageStore:
             name = shorten_location(str(folder))
         elif len(self.source.names()) > 1:
             return ""
-        flow = "vectors" if self._settings.has_vectors else None
+        flow = "vectors" if self.data.needs_vectors else None
         size = format_size(self.data.size)
+        if self.size == "exact":  # by names alone, as the files may be remote
+            size = "native"
+            first = self.split.videos[0].frames[0]
+            files = filter(None, (first.img, first.flow))
+            are_jpegs = all(file.lower().endswith(JPEG_SUFFIXES) for file in files)
+            options["compression"] = "jpeg" if are_jpegs else "lossless"
         return PackOptions(name, size=size, flow=flow, **options).format_command()
 
 
@@ -162,6 +179,8 @@ def find_obstacle(missing: Sequence[StageStore]) -> str | None:
             f"a store would take {filesize.decimal(needed)}, more than {MAX_DISK_SHARE:.0%} of the "
             f"free {filesize.decimal(free)}."
         )
+        if missing[0].size == "exact":  # a smaller store would change the samples
+            return cause
         purpose = "For a smaller one"
         commands = []
         for store in missing:

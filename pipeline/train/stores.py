@@ -5,7 +5,11 @@ from dataclasses import replace
 
 from torch import nn
 
+from vsodpipe.arrays import SOFT_MASKS
+from vsodpipe.datasets import masks
 from vsodpipe.errors import UsageError
+from vsodpipe.io.files import shorten_location
+from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import remedies
@@ -39,16 +43,21 @@ def open_stores(
     if data.features:
         assert encoder is not None
         return [_open_with_features(own, encoder) for own in wanted]
+    reads_soft_masks = data.labels and data.masks == "soft"
     if data.takes_backward_flow:
         stores = list(map(_open_both_directions, wanted))
     elif data.source == "store" or (source.store and data.source == "auto"):
         stores = list(map(_require_store, wanted))
     elif data.source == "files":
+        if reads_soft_masks and source.store:
+            _warn_of_unread_soft_masks(job.open_store(source.store[0]), reporter)
         return []
     else:
         return _provide_stores(job, stage, wanted, from_files, reporter)
-    for store in stores:
-        _warn_of_lost_detail(store, data, reporter)
+    for stage_store, store in zip(wanted, stores, strict=True):
+        if reads_soft_masks and store.may_lack_soft_masks:
+            _report_binary_masks(stage_store, store)
+        _warn_of_small_frames(store, data, reporter)
     return stores
 
 
@@ -62,10 +71,6 @@ def _provide_stores(
         reporter.say(f"stage {stage.name}: reads image files, because {reason}")
         return []
 
-    if stage.data.labels and stage.data.masks == "soft":
-        return read_files("the recipe has data.masks=soft, and a store has binary masks.")
-    if (resize := stage.data.resize) != "bilinear":
-        return read_files(f"the recipe has data.resize={resize}, unlike a store.")
     if any(own.split.dataset in from_files for own in wanted):
         return read_files("the run began with them.")
     choices = [(own, own.find()) for own in wanted]
@@ -110,15 +115,38 @@ def _open_both_directions(wanted: StageStore) -> Store:
     return packed.open_both_directions(wanted.source, wanted.split, wanted.job.open_store)
 
 
-def _warn_of_lost_detail(store: Store, data: Data, reporter: Reporter) -> None:
-    """Warn if a store has less than the stage asks for: binary masks, or smaller frames."""
-    height, width = data.size
-    if data.labels and data.masks == "soft":
-        reporter.warn(
-            f"{store.url} only has binary masks, but the recipe has "
-            "data.masks=soft. For soft masks, use --set data.source=files."
+def _report_binary_masks(wanted: StageStore, store: Store) -> None:
+    """Tell a stage with soft masks what the `store` of an earlier version has lost, or may have."""
+    source = wanted.source
+    if "://" in source.root or not current.has_local_files(source, wanted.split):
+        wanted.reporter.say(
+            f"note: an earlier version has packed {store.url}. If its mask files have grey levels, "
+            "pack them again with --force to train on those."
         )
-    if store.stored[0] < height or store.stored[1] < width:
+        return
+    encoding = mask_reading.get_mask_reading(wanted.split, source.root)
+    for file in mask_reading.list_masks(wanted.split.videos, source.root):
+        levels = masks.read_soft_mask(file, encoding)
+        if ((levels > 0) & (levels < 255)).any():
+            wanted.reporter.warn(
+                f"{store.url} only has binary masks, but the recipe has data.masks=soft, and "
+                f"{shorten_location(file)} is soft. Pack the store again with --force."
+            )
+            return
+
+
+def _warn_of_unread_soft_masks(store: Store, reporter: Reporter) -> None:
+    if SOFT_MASKS in store.arrays:
+        reporter.warn(
+            f"with data.source=files, {store.url} only gives binary masks, but the recipe has "
+            "data.masks=soft. Use --set data.source=store."
+        )
+
+
+def _warn_of_small_frames(store: Store, data: Data, reporter: Reporter) -> None:
+    """Warn if packing has resized frames to less than the stage takes."""
+    height, width = data.size
+    if store.find_resized_size() and (store.stored[0] < height or store.stored[1] < width):
         reporter.warn(
             f"{store.url} has {store.stored[1]}x{store.stored[0]} px, enlarged to "
             f"{width}x{height}. Pack its source again with --size {height}x{width} --force."

@@ -88,7 +88,10 @@ def test_an_hdf5_store_grows(pack):
     shutil.copytree("later", ".", dirs_exist_ok=True)
     assert pack(*FILES, "--format", "hdf5")["computed"] == 1
     pack(*FILES, "--format", "hdf5", "--out", "fresh.h5")
-    assert Path("fresh.h5").read_bytes() == Path("datasets/OLD_train.h5").read_bytes()
+    fresh, grown = Store("fresh.h5"), Store("datasets/OLD_train.h5")
+    assert grown.attributes == {**fresh.attributes, "keeps_soft_masks": False}
+    everything = dict.fromkeys(fresh.arrays, range(len(fresh)))
+    assert grown.read_chunks(everything) == fresh.read_chunks(everything)
 
 
 @pytest.mark.slow

@@ -60,13 +60,6 @@ def test_the_store_of_the_user_is_read_but_never_changed(train, vsodpipe):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("change", ["data.masks=soft", "data.resize=bicubic"])
-def test_what_a_store_would_change_comes_from_files(train, change):
-    assert f"reads image files, because the recipe has {change}" in train("--set", change)
-    assert not STORE.exists()
-
-
-@pytest.mark.slow
 def test_a_store_takes_a_quarter_of_the_free_space_at_most(train, vsodpipe, source, monkeypatch):
     data = loop.recipe.Data(size=(32, 32))
     needed = packing.StageStore(None, source, source.split("TINY_train"), data, None).bytes
@@ -90,15 +83,19 @@ def test_a_read_only_root_gets_a_store_elsewhere(train, vsodpipe, source, monkey
 
 
 @pytest.mark.slow
-def test_a_run_that_began_on_files_resumes_on_files(train, monkeypatch):
+@pytest.mark.parametrize("masks", ["binary", "soft"])
+def test_a_run_that_began_on_files_resumes_on_files(train, monkeypatch, masks):
+    words = ("--run", "run", "--set", f"data.masks={masks}")
+
     def interrupt(*_):
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch:
         set_free_bytes(patch, 1)
         patch.setattr(loop, "train_step", interrupt)
-        train("--run", "run", code=130)
-    assert "because the run began with them" in train("--run", "run") and not STORE.exists()
+        train(*words, code=130)
+    assert "because the run began with them" in train(*words)
+    assert not list(STORE.parent.glob("*.zarr"))
 
 
 @pytest.mark.slow

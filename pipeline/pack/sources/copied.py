@@ -4,7 +4,6 @@ The copy has the record of a store of files. Frames that keep their size and cod
 they are, so that lossy ones do not get worse.
 """
 
-import hashlib
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -14,19 +13,28 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.arrays import VECTOR_ARRAYS, get_array, sort_names
+from vsodpipe.arrays import SOFT_MASKS, VECTOR_ARRAYS, get_array, sort_names
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.record import FlowAtCuts
 from vsodpipe.manifest.schema import Split, parse_store_root
-from vsodpipe.pack.rows import Cell, LazyRow, ReadContext, Row, RowReader, resize_frame, scale_flow
+from vsodpipe.pack.rows import (
+    Cell,
+    LazyRow,
+    ReadContext,
+    Row,
+    RowReader,
+    list_copied_arrays,
+    resize_frame,
+    scale_flow,
+)
 from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.pack.source import BadVideo, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources import flow_at_cuts
 from vsodpipe.pack.sources.files import FileSource, FileVideo, is_colored_first
 from vsodpipe.pack.sources.settings import COPY_OF, parse_settings
-from vsodpipe.resolve.store_inputs import name_input
+from vsodpipe.resolve.store_inputs import hash_stored_frames, name_input
 from vsodpipe.store import filesystem, view
 from vsodpipe.store.reader import Store
 
@@ -76,7 +84,7 @@ class CopiedSource(FileSource):
                 "--engine, or use --flow images."
             )
         unwanted = {"picture": VECTOR_ARRAYS, "raw": ("flow_picture",), "both": ()}
-        names = sort_names((*store.arrays, "flow_picture"))
+        names = sort_names({*store.arrays, "flow_picture"} - {SOFT_MASKS})
         wanted = (array for array in names if array not in unwanted[self.settings.flow])
         return [array for array in wanted if store.name_source(array) in store.arrays]
 
@@ -85,15 +93,13 @@ class CopiedSource(FileSource):
         """The videos, with fingerprints of their stored frames."""
         store = self._store
         numbers = {name: number for number, name in enumerate(store.videos)}
-        checksums = {array: store.checksums(store.name_source(array)) for array in self._arrays}
         videos = []
         for video in self.split.videos:
             rows = self._indices[video.name]
             present = {array: store.has(array)[rows].tolist() for array in self._arrays}
             present = {array: flags for array, flags in present.items() if any(flags)}
             inputs = {
-                name_input(array): hashlib.sha256(checksums[array][rows].tobytes()).hexdigest()[:16]
-                for array in present
+                name_input(array): hash_stored_frames(store, array, rows) for array in present
             }
             # frames are never enlarged to a native size that they no longer have
             size = video.size if self.settings.size is None else store.size(numbers[video.name])
@@ -121,6 +127,7 @@ class CopiedSource(FileSource):
     ) -> list[RowReader]:
         """See `PackSource`."""
         store = self._store
+        arrays = list_copied_arrays(store, arrays)
         is_same_size = self.settings.choose_size(video.size) == self._by_name[video.name].size
         unchanged = tuple(
             array
@@ -157,6 +164,8 @@ class CopiedSource(FileSource):
             flow_error=error,
             is_colored_first=is_colored_first(store),
             record=replace(provenance.record, made=made),
+            keeps_soft_masks=not store.may_lack_soft_masks,
+            has_lossy_source=store.is_lossy(map(store.name_source, self._arrays)),
         )
 
     def take_sample(self, frames: int) -> SourceSample:
@@ -189,11 +198,15 @@ class CopiedRows(RowReader):
 
     def _read_row(self, store: Store, index: int, size: Size) -> Row:
         arrays = (array for array in self.arrays if store.has(array)[index])
-        return {array: Cell(self._read_value(store, index, array, size)) for array in arrays}
+        return {array: self._read_cell(store, index, array, size) for array in arrays}
 
-    def _read_value(self, store: Store, index: int, array: str, size: Size) -> NDArray[Any] | bytes:
+    def _read_cell(self, store: Store, index: int, array: str, size: Size) -> Cell:
         if array in self.unchanged and (chunk := store.chunk(index, array)) is not None:
-            return chunk
+            # the checksum of the original file shows that a JPEG is still exact
+            return Cell(chunk, int(store.source_crc32c[index, store.arrays.index(array)]))
+        return Cell(self._read_pixels(store, index, array, size))
+
+    def _read_pixels(self, store: Store, index: int, array: str, size: Size) -> NDArray[Any]:
         shape, dtype = store.frame_shape(array, index)
         pixels = np.empty((1, *shape), dtype)
         store.read_into([index], array, pixels)

@@ -2,15 +2,15 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property, partial
+from functools import cached_property, partial, reduce
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.arrays import get_array
-from vsodpipe.datasets import array_files, objects
+from vsodpipe.arrays import SOFT_MASKS, get_array
+from vsodpipe.datasets import array_files, masks, objects
 from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
@@ -19,6 +19,7 @@ from vsodpipe.flows.files import STEPS, read_flo, read_kitti
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.manifest.schema import REWRITE
+from vsodpipe.pack.exact import is_copyable_jpeg
 from vsodpipe.pack.rows import Cell, LazyRow, ReadContext, Row, RowReader, resize_frame, scale_flow
 from vsodpipe.pack.settings import Size
 from vsodpipe.pack.sources.scanned import compress, decompress
@@ -67,31 +68,48 @@ class FileRows(RowReader):
                 remedy = "Run vsodpipe flow with --force."
                 images.check_size(file, flow.shape[:2], self.native, "flow like its frame", remedy)
                 row[array] = Cell(scale_flow(resize_frame(flow, size), self.native), crc)
+            elif array == "gt":
+                row |= self._read_mask(file, size)
             elif isinstance(file, str):
                 may_copy = context.settings.choose_codec(array) == "jpeg"
                 row[array] = self._read_image(file, array, size, may_copy)
-            elif isinstance(file, Mapping):
+            else:
                 joined = joined or objects.join_objects(file, self.reading)
                 values = resize_frame(getattr(joined, array), size, is_discrete=True)
                 row[array] = Cell(values, compute_source_crc(array, list(file), name, vectors))
-            else:
-                cells = [self._read_image(part, array, size, False) for part in file]
-                union = np.max([np.asarray(cell.value) for cell in cells], axis=0)
-                row[array] = Cell(
-                    union, shards.crc32c(np.array([c.source_crc for c in cells], "<u4"))
-                )
+        return row
+
+    def _read_mask(self, files: str | Sequence[str], size: Size) -> Row:
+        """Return the cell `gt` of a frame, and its soft mask if the `files` have grey levels."""
+        parts = []
+        crcs = []
+        for file in [files] if isinstance(files, str) else files:
+            data = read_bytes(file)
+            part = masks.pixels_to_levels(masks.decode_pixels(file, data), self.reading)
+            self._check_size(file, part)
+            parts.append(resize_frame(part, size, is_discrete=True))
+            crcs.append(shards.crc32c(data))
+        levels = reduce(np.maximum, parts)
+        mask = (levels > masks.THRESHOLD).view(np.uint8)
+        crc = crcs[0] if isinstance(files, str) else shards.crc32c(np.array(crcs, "<u4"))
+        row = {"gt": Cell(mask, crc)}
+        if not np.array_equal(levels, mask * np.uint8(255)):
+            row[SOFT_MASKS] = Cell(levels)
         return row
 
     def _read_image(self, file: str, array: str, size: Size, may_copy: bool) -> Cell:
         data = read_bytes(file)
         crc = shards.crc32c(data)
-        if may_copy and size == self.native == images.jpeg_size(data):
-            images.decode_image(file, data)  # raises DataError for a damaged file
+        if may_copy and size == self.native and is_copyable_jpeg(data, size):
+            images.check_jpeg(file, data)
             return Cell(data, crc)
         image = array_files.decode_array(get_array(array), file, data, self.reading)
+        self._check_size(file, image)
+        return Cell(resize_frame(image, size, get_array(array).role.is_discrete), crc)
+
+    def _check_size(self, file: str, image: NDArray[Any]) -> None:
         remedy = f"Give all files of the video one size. {REWRITE}"
         images.check_size(file, image.shape[:2], self.native, "as in the manifest", remedy)
-        return Cell(resize_frame(image, size, get_array(array).role.is_discrete), crc)
 
 
 def plan_file_rows(

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from vsodpipe.arrays import Array, get_array, get_file_array, sort_names
+from vsodpipe.arrays import SOFT_MASKS, Array, get_array, get_file_array, sort_names
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError
@@ -373,8 +373,8 @@ def load_file_videos(store: Store) -> list[FileVideo]:
     """Return the videos of a store that was packed from files. Raises DataError."""
     record = derived.parse_record(store.attributes.get("packed_from"), store.url, schema.REPACK)
     shared = {key: record.inputs.get(key, "") for key in (MASK_READING, FLOW_KIND)}
-    tables = {array: store.has(array) for array in store.arrays}
-    input_keys = [name_input(array) for array in store.arrays]
+    tables = {array: store.has(array) for array in store.arrays if array != SOFT_MASKS}
+    input_keys = [name_input(array) for array in tables]
     videos = []
     for number, name in enumerate(store.videos):
         rows = slice(store.offsets[number], store.offsets[number + 1])

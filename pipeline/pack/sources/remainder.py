@@ -70,6 +70,7 @@ class RemainderSource:
             part=part.model_copy(update={"ends": ends}).as_attribute(),
             record=replace(record, inputs=files.list_inputs(listing.videos)),
             skipped=listing.skipped or None,
+            has_lossy_source=attributes["has_lossy_source"],
         )
 
     def report_videos(self, videos: Sequence[FileVideo], reporter: Reporter) -> None:
