@@ -39,29 +39,11 @@ class ShotPart:
 
 
 @dataclass(frozen=True, slots=True)
-class DecodedRows(RowReader):
-    """Decodes frames of a video file or a folder of frames, and computes their flow."""
+class ComputedRows(RowReader):
+    """Computes the flow of the frames that a subclass yields from `decode_frames`."""
 
-    url: str
-    stamp: str
     arrays: tuple[str, ...]
     parts: tuple[ShotPart, ...]
-    frames: str
-    """The numbers of the frames to decode, or the files of a folder of frames, compressed."""
-    seek_point: SeekPoint | None
-
-    def decode_frames(self) -> Iterator[Image]:
-        """See `RowReader`."""
-        numbers = decompress(self.frames)
-        if isinstance(numbers[0], str):
-            threads = choose_threads(DECODER_THREAD_BYTES)
-            with map_in_threads(images.read_image, numbers, threads) as frames:
-                yield from frames
-            return
-        if "://" not in self.url and listing.read_stamp(self.url) != self.stamp:
-            raise DataError(f"{self.url}: has changed while it was packed. Run again.")
-        location = listing.locate_file(self.url, self.stamp)
-        yield from video_index.read_frames(location, numbers, self.seek_point)
 
     def read_rows(
         self, context: ReadContext, size: Size, decoded: Iterator[Image]
@@ -104,6 +86,30 @@ class DecodedRows(RowReader):
         return row
 
 
+@dataclass(frozen=True, slots=True)
+class DecodedRows(ComputedRows):
+    """Decodes frames of a video file or a folder of frames, and computes their flow."""
+
+    url: str
+    stamp: str
+    frames: str
+    """The numbers of the frames to decode, or the files of a folder of frames, compressed."""
+    seek_point: SeekPoint | None
+
+    def decode_frames(self) -> Iterator[Image]:
+        """See `RowReader`."""
+        numbers = decompress(self.frames)
+        if isinstance(numbers[0], str):
+            threads = choose_threads(DECODER_THREAD_BYTES)
+            with map_in_threads(images.read_image, numbers, threads) as frames:
+                yield from frames
+            return
+        if "://" not in self.url and listing.read_stamp(self.url) != self.stamp:
+            raise DataError(f"{self.url}: has changed while it was packed. Run again.")
+        location = listing.locate_file(self.url, self.stamp)
+        yield from video_index.read_frames(location, numbers, self.seek_point)
+
+
 def _restore_size(flow: Flow, native: Size, stored: Size) -> Flow:
     """Return flow that was computed small at its `native` size, unless it is `stored` smaller."""
     is_shrunk = stored[0] < native[0] or stored[1] < native[1]
@@ -115,9 +121,7 @@ def plan_decoding(
 ) -> DecodedRows:
     """Return the reader of computed `arrays` of the stored frames `start` to `stop` - 1."""
     frames = video.frames
-    parts: tuple[ShotPart, ...] = (ShotPart(stop - start, False, False),)
-    if set(arrays) != {"img"}:
-        parts = _split_at_cuts(frames, start, stop, "flow_backward" in arrays)
+    parts = plan_shots(frames.cuts, frames.count, start, stop, arrays)
     to_decode = _list_frames(frames)[start - parts[0].has_previous : stop + parts[-1].has_next]
     earlier_points = 0
     if frames.seek_points:
@@ -126,15 +130,18 @@ def plan_decoding(
         )
     seek_point = frames.seek_points[earlier_points - 1] if earlier_points else None
     return DecodedRows(
-        video.url, video.stamp, tuple(arrays), parts, compress(to_decode), seek_point
+        tuple(arrays), parts, video.url, video.stamp, compress(to_decode), seek_point
     )
 
 
-def _split_at_cuts(
-    frames: Frames, start: int, stop: int, with_backward: bool
+def plan_shots(
+    cuts: Sequence[int], count: int, start: int, stop: int, arrays: Collection[str]
 ) -> tuple[ShotPart, ...]:
-    """Return a part for each shot among these frames, so that no flow crosses a shot boundary."""
-    edges = (0, *frames.cuts, frames.count)
+    """Split the frames `start` to `stop` - 1 of `count`, so that no flow crosses the `cuts`."""
+    if set(arrays) == {"img"}:
+        return (ShotPart(stop - start, has_previous=False, has_next=False),)
+    with_backward = "flow_backward" in arrays
+    edges = (0, *cuts, count)
     parts = []
     for shot in range(bisect_right(edges, start) - 1, bisect_left(edges, stop)):
         first = max(edges[shot], start)

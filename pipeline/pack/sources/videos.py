@@ -290,7 +290,7 @@ class DecodedSource:
         first = [str(video.frames[n].img) for n in numbers] if video.frames else list(numbers)
         part = decode.ShotPart(len(first), has_previous=False, has_next=False)
         arrays = settings.computed_arrays
-        reader = decode.DecodedRows(video.url, stamp, arrays, (part,), compress(first), None)
+        reader = decode.DecodedRows(arrays, (part,), video.url, stamp, compress(first), None)
         return length / step, size, reader
 
 
