@@ -1,17 +1,22 @@
-"""Packing from video files: against a bare loop, on two workers, and with many tiny videos.
+"""Packing: against a bare loop, on two workers, with many tiny videos, and from arrays.
 
     python benchmarks/pack.py speed 'clips/*.mp4' [--engine raft_small --weights FILE]
     python benchmarks/pack.py workers 'clips/*.mp4'
     python benchmarks/pack.py videos 2000 20000
     python benchmarks/pack.py requests 200
     python benchmarks/pack.py against OTHER/bin/python 'clips/*.mp4' datasets/DAVIS_test 1000
+    python benchmarks/pack.py arrays DAVIS/JPEGImages/480p/b*
 
 Each variant is a whole process, its start included. `against` compares this installation with
 another, on video files, on a dataset's files and on so many tiny videos. `requests` needs moto, and
 talks to its own S3 server on loopback.
+
+`arrays` needs mosaicml-streaming. It times `write_store` and `MDSWriter` within this process, from
+frames and masks in memory until all files are synced to the disk.
 """
 
 import argparse
+import io
 import logging
 import os
 import re
@@ -22,10 +27,16 @@ import sys
 import tempfile
 import time
 from collections import Counter
+from contextlib import chdir
+from functools import partial
 from pathlib import Path
 
 import av
 import numpy as np
+from PIL import Image
+
+import vsodpipe as vp
+from vsodpipe.io.sync import sync_tree
 
 BARE_LOOP = """
 import glob, sys, av, cv2
@@ -172,16 +183,82 @@ def count_requests(count: int) -> None:
     print(f"{count} videos: {dict(requests)}, {requests.total() / count:.2f} a video")
 
 
+Videos = dict[str, dict[str, np.ndarray]]
+
+
+def read_davis_arrays(folders: list[str]) -> Videos:
+    """Return the frames and masks of some folders of frames of DAVIS-2016."""
+    videos = {}
+    for folder in map(Path, folders):
+        masks = Path(str(folder.absolute()).replace("JPEGImages", "Annotations"))
+        videos[folder.name] = {
+            "img": np.stack([Image.open(file) for file in sorted(folder.glob("*.jpg"))]),
+            "gt": np.stack([Image.open(f).convert("L") for f in sorted(masks.glob("*.png"))]) > 0,
+        }
+    return videos
+
+
+def write_mosaic(out: str, videos: Videos, *, as_jpeg: bool, as_png: bool) -> None:
+    """Write with MosaicML. Its JPEG is encoded by Pillow, here with the settings of our stores."""
+    from streaming import MDSWriter
+
+    columns = {"img": "bytes" if as_jpeg else "ndarray", "gt": "png" if as_png else "ndarray"}
+    with MDSWriter(out=out, columns=columns) as writer:
+        for video in videos.values():
+            for image, mask in zip(video["img"], video["gt"].view(np.uint8), strict=True):
+                if as_jpeg:
+                    buffer = io.BytesIO()
+                    Image.fromarray(image).save(buffer, "JPEG", quality=95, subsampling="4:4:4")
+                    image = buffer.getvalue()
+                writer.write({"img": image, "gt": Image.fromarray(mask) if as_png else mask})
+    sync_tree(Path(out))
+
+
+def compare_writers(folders: list[str], rounds: int) -> None:
+    """Print the median speed of each writer. They take turns, after one round for the imports."""
+    videos = read_davis_arrays(folders)
+    frames = sum(len(video["img"]) for video in videos.values())
+    write_store = partial(vp.write_store, size="native", quiet=True)
+    writers = {
+        "MDSWriter, raw": partial(write_mosaic, as_jpeg=False, as_png=False),
+        "write_store, raw": partial(write_store, compression="raw"),
+        "MDSWriter, JPEG, raw masks": partial(write_mosaic, as_jpeg=True, as_png=False),
+        "MDSWriter, JPEG, PNG masks": partial(write_mosaic, as_jpeg=True, as_png=True),
+        "write_store, JPEG": partial(write_store, compression="jpeg"),
+    }
+    figures: dict[str, list[tuple[float, float, int]]] = {name: [] for name in writers}
+    for _ in range(1 + rounds):
+        for name, write in writers.items():
+            with tempfile.TemporaryDirectory() as folder, chdir(folder):
+                os.sync()  # the files that the previous writer has left to delete
+                started, cpu_started = time.perf_counter(), time.process_time()
+                write("out.zarr", videos)
+                times = time.perf_counter() - started, time.process_time() - cpu_started
+                size = sum(file.stat().st_size for file in Path("out.zarr").rglob("*"))
+                figures[name].append((*times, size))
+    print(f"{frames} frames")
+    for name, values in figures.items():
+        seconds, cpu_seconds, size = np.median(values[1:], axis=0) / frames
+        print(
+            f"{name:28} {1 / seconds:5.0f} frames/s, {1e3 * cpu_seconds:.1f} CPU ms and "
+            f"{size / 1e3:.0f} kB a frame"
+        )
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
-    parser.add_argument("what", choices=("speed", "workers", "videos", "requests", "against"))
-    parser.add_argument("values", nargs="+", help="a quoted glob of videos, or numbers of videos")
+    parser.add_argument(
+        "what", choices=("speed", "workers", "videos", "requests", "against", "arrays")
+    )
+    parser.add_argument("values", nargs="+", help="a quoted glob, numbers of videos, or folders")
     parser.add_argument("--engine", default="dis")
     parser.add_argument("--weights")
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
+    if options.what == "arrays":
+        return compare_writers(options.values, options.rounds)
     if options.what == "videos":
         return measure_videos(list(map(int, options.values)))
     if options.what == "against":

@@ -159,7 +159,10 @@ def format_remedy(
     """
     if str(root).startswith(f"{STORE_SCHEME}://"):
         engine = hints.suggest_options("flow") or ("--engine", "raft_large")
-        return f"It is a store: pack its videos again with {shell(*engine)}."
+        return (
+            f"It is a store: pack its videos again with {shell(*engine)}. If write_store has made "
+            "it, call that again with flow or an engine, and force=True."
+        )
     default_root = data_root(None)
     # the root that has the files first, as the default one may have another dataset of this name
     roots = [default_root] if "://" in str(root) else [Path(root), default_root]

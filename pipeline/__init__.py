@@ -14,6 +14,7 @@ if TYPE_CHECKING:  # for editors and type checkers; keep it in step with _MODULE
 
     __version__: str
     from vsodpipe import commands as commands
+    from vsodpipe.cli.write_store import write_store as write_store
     from vsodpipe.datasets.video_frames import read_frames as read_frames
     from vsodpipe.errors import VsodpipeError as VsodpipeError
     from vsodpipe.flows.optical_flow import optical_flow as optical_flow
@@ -35,6 +36,7 @@ os.environ.setdefault("PYTORCH_ENABLE_MPS_FALLBACK", "1")
 _MODULES = {
     "VideoDataset": "vsodpipe.stream.dataset",
     "VideoLoader": "vsodpipe.stream.video_loader",
+    "write_store": "vsodpipe.cli.write_store",
     "Flow": "vsodpipe.stream.transforms.tensor_types",
     "warp": "vsodpipe.stream.warping",
     "fit": "vsodpipe.train.own",

@@ -43,22 +43,22 @@ def build_functions() -> dict[str, Callable[..., Any]]:
     return {to_identifier(name): _build_function(name) for name in names}
 
 
-def _build_function(command: str) -> Callable[..., Any]:
-    declared = {
+def _list_keywords(command: str) -> dict[str, Parameter]:
+    """Return the parameters of a command by their Python names."""
+    return {
         to_identifier(json_name): parameter
         for json_name, parameter in parameters.list_parameters(command).items()
         if parameter.name not in _OUTPUT_PARAMETERS
     }
 
+
+def _build_function(command: str) -> Callable[..., Any]:
+    declared = _list_keywords(command)
+
     def run_command(*arguments: Any, **options: Any) -> Any:
-        try:
+        with _explain_parser_errors(command, declared):
             values = _bind_values(declared, arguments, options)
             return _run(parameters.format_command_line(command, {**values, "json": True}))
-        except main.ParserError as error:
-            reason = error.format_message().replace("Value error, ", "")  # type: ignore[attr-defined]
-            reason = _spell_as_keywords(reason, declared).rstrip(".")
-            manual = f"help(vsodpipe.commands.{run_command.__name__})"
-            raise UsageError(f"{reason}. See: {manual}") from None
 
     run_command.__name__ = run_command.__qualname__ = to_identifier(command)
     run_command.__module__ = "vsodpipe.commands"
@@ -68,6 +68,35 @@ def _build_function(command: str) -> Callable[..., Any]:
 
 
 # calling
+
+
+def parse_call(
+    command: str, arguments: Iterable[Any], options: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Check a call of a command without running it; return the value of each of its parameters."""
+    declared = _list_keywords(command)
+    with _explain_parser_errors(command, declared):
+        values = _bind_values(declared, arguments, options)
+        _, *words = parameters.format_command_line(command, values)
+        with parameters.load_program().commands[command].make_context(command, words) as context:
+            return dict(context.params)
+
+
+def call_job(job: Callable[[Reporter], Outcome], reporter: Reporter) -> Any:
+    """Run a job in this process, with the output, result and errors of a command's function."""
+    with _translate_job_errors(), _hide_main_script(), keep_global_state():
+        return _report_outcome(job(reporter), reporter)
+
+
+@contextmanager
+def _explain_parser_errors(command: str, declared: Mapping[str, Parameter]) -> Iterator[None]:
+    try:
+        yield
+    except main.ParserError as error:
+        reason = error.format_message().replace("Value error, ", "")  # type: ignore[attr-defined]
+        reason = _spell_as_keywords(reason, declared).rstrip(".")
+        manual = f"help(vsodpipe.commands.{to_identifier(command)})"
+        raise UsageError(f"{reason}. See: {manual}") from None
 
 
 def _bind_values(
@@ -105,15 +134,12 @@ def _run(words: list[str]) -> Any:
     results: list[Any] = []
 
     def receive(outcome: Outcome, reporter: Reporter) -> None:
-        value = json.loads(format_json(outcome.value))
-        results.append(Result(value, outcome.shown) if isinstance(value, dict) else value)
-        *lines, next_step = map(python_calls.translate_step, (*outcome.lines, outcome.next))
-        replace(outcome, lines=tuple(lines), next=next_step).print_summary(reporter)
-        outcome.raise_fault()
+        results.append(_report_outcome(outcome, reporter))
 
     token = outcome_receiver.set(receive)
     try:
         with (
+            _translate_job_errors(),
             _hide_main_script(),
             nullcontext() if words[0] == "doctor" else keep_global_state(),  # OpenCV may be broken
             program.make_context("vsodpipe", words) as context,
@@ -121,15 +147,30 @@ def _run(words: list[str]) -> Any:
             program.invoke(context)
     except typer.Exit:  # an exit code that repeats the result, such as weights that do not load
         pass
+    finally:
+        outcome_receiver.reset(token)
+    return results[-1] if results else None
+
+
+def _report_outcome(outcome: Outcome, reporter: Reporter) -> Any:
+    """Print the summary of a job, with its commands as Python calls, and return its result."""
+    value = json.loads(format_json(outcome.value))
+    *lines, next_step = map(python_calls.translate_step, (*outcome.lines, outcome.next))
+    replace(outcome, lines=tuple(lines), next=next_step).print_summary(reporter)
+    outcome.raise_fault()
+    return Result(value, outcome.shown) if isinstance(value, dict) else value
+
+
+@contextmanager
+def _translate_job_errors() -> Iterator[None]:
+    try:
+        yield
     except Interrupted as error:  # so that `except VsodpipeError` does not swallow Ctrl-C
         Reporter().say(str(error))
         raise KeyboardInterrupt from error
     except OSError as error:
         error_class = type(unwritable("", error))
         raise error_class(f"{error.filename or 'a file'}: {error.strerror or error}.") from error
-    finally:
-        outcome_receiver.reset(token)
-    return results[-1] if results else None
 
 
 @contextmanager

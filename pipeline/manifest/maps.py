@@ -41,6 +41,10 @@ def read_map(frame: Frame, array: Array, root: str, encoding: MaskEncoding) -> N
 
 def propose_map(key: str) -> str:
     """Return a sentence on how a dataset gets the map `key`."""
+    return f"{_propose_map_files(key)} For a store of write_store, pass it as a key of the videos."
+
+
+def _propose_map_files(key: str) -> str:
     if key == "object_ids":
         return (
             "It comes from masks that tell objects apart: by palette, number, colour, or a file "

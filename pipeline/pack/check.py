@@ -46,7 +46,7 @@ def check_store(store: Store, root: Path, reporter: Reporter) -> tuple[CheckResu
     are noted in the store, for the next `pack`.
     """
     result = CheckResult()
-    originals = Originals(store, root, reporter)
+    originals = None if store.is_from_arrays else Originals(store, root, reporter)
     damaged: set[str] = set()
     pixels = max(math.prod(store.size(number)) for number in range(len(store.videos)))
     threads = choose_threads(THREAD_BYTES_PER_PIXEL * pixels)
@@ -64,10 +64,11 @@ def check_store(store: Store, root: Path, reporter: Reporter) -> tuple[CheckResu
     return result, _prepare_repair(store, damaged, reporter) if result.faults else ""
 
 
-def _list_tasks(store: Store, originals: Originals) -> Iterator[Callable[[], _CheckedPart]]:
+def _list_tasks(store: Store, originals: Originals | None) -> Iterator[Callable[[], _CheckedPart]]:
     """Yield the comparison of each video with its sources, and the checks of its frames."""
     for number in range(len(store.videos)):
-        yield partial(_compare_video, originals, number)
+        if originals is not None:
+            yield partial(_compare_video, originals, number)
         indices = range(store.offsets[number], store.offsets[number + 1])
         for start in range(0, len(indices), FRAMES_PER_TASK):
             yield partial(_check_frames, store, indices[start : start + FRAMES_PER_TASK])
@@ -98,10 +99,11 @@ def _prepare_repair(store: Store, damaged: set[str], reporter: Reporter) -> str:
     if store.container == "zarr" and not remote.is_web_url(store.url):
         try:
             PackJournal(OutputFolder(store.url)).save_damaged(damaged)
-            return (
-                "Run its vsodpipe pack command again: it rebuilds the damaged shards. So does "
-                "train, for a store of its own."
+            return store.choose_remedy(
+                "Run its vsodpipe pack command again: it rebuilds the damaged shards. If train has "
+                "packed the store, the next training does that.",
+                "the same videos: it rebuilds the damaged shards",
             )
         except VsodpipeError as error:
             reporter.warn(f"the damaged shards are not noted for pack: {error}")
-    return "Copy it again, or re-pack it with --force."
+    return store.choose_remedy("Copy it again, or re-pack it with --force.", "force=True")

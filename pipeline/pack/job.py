@@ -1,7 +1,7 @@
 """`vsodpipe pack`: from its options to the stores that it writes, and the command that follows."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from dataclasses import asdict, replace
 from functools import partial
@@ -23,10 +23,13 @@ from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner import workload
 from vsodpipe.pack.planner.choose import plan_packs
+from vsodpipe.pack.planner.context import PlanContext
+from vsodpipe.pack.planner.memory import plan_arrays
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.sources import pixels, video_changes
 from vsodpipe.pack.sources.copied import open_listed_source
+from vsodpipe.pack.sources.memory.columns import Videos
 from vsodpipe.pack.tasks import ShardTask
 from vsodpipe.pack.write import PackRequest, PackResult, pack_store
 from vsodpipe.runtime.cluster import Cluster, check_cluster, parse_local_workers
@@ -46,16 +49,27 @@ class _Packed(NamedTuple):
 def run(options: PackOptions, reporter: Reporter) -> Outcome:
     """Pack a dataset, all of a manifest, or videos; or estimate it. Errors as in `pack_store`."""
     with archive.unpack_temporarily() if options.dry_run else nullcontext():
-        return _pack_stores(options, reporter)
+        return _pack_stores(options, lambda stage: plan_packs(options, stage, reporter), reporter)
 
 
-def _pack_stores(options: PackOptions, reporter: Reporter) -> Outcome:
+def write_arrays(options: PackOptions, videos: Videos, reporter: Reporter) -> Outcome:
+    """Do the same as `run` for the arrays of `vsodpipe.write_store`."""
+
+    def plan_stores(stage: Stage | None) -> list[PackPlan]:
+        return [plan_arrays(PlanContext(options, stage, reporter), videos)]
+
+    return _pack_stores(options, plan_stores, reporter)
+
+
+def _pack_stores(
+    options: PackOptions, plan_stores: Callable[[Stage | None], list[PackPlan]], reporter: Reporter
+) -> Outcome:
     check_cluster(options.cluster)
     maps = own_maps.parse_options(options.maps)
     stage = _choose_stage(options)
     if stage is not None:
         reporter.say(f"packing for stage {stage.name} of {options.network}")
-    make_plans = partial(plan_packs, options, stage, reporter)
+    make_plans = partial(plan_stores, stage)
     plans = make_plans() if options.dry_run else open_after_finishing(make_plans, reporter.say)
     if maps:  # only the store has them, and no manifest of files
         plans = [replace(plan, manifest=plan.manifest and plan.url) for plan in plans]

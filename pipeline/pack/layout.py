@@ -9,8 +9,7 @@ from itertools import accumulate
 from typing import Generic, NamedTuple
 
 from vsodpipe.arrays import sort_names
-from vsodpipe.errors import UsageError
-from vsodpipe.pack.settings import MAX_STORE_FRAMES, PackSettings, Size
+from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.pack.source import V
 from vsodpipe.store import h264, schema, zarr_format
 
@@ -95,14 +94,6 @@ class ShardLayout(Generic[V]):
             for group, videos in self.groups
             for number, spans in enumerate(self._fill_shards(videos, group.shard))
         ]
-
-    def check_size(self) -> None:
-        """Raise UsageError for more frames than a store may hold."""
-        if self.offsets[-1] > MAX_STORE_FRAMES:
-            raise UsageError(
-                f"{self.offsets[-1]} frames: a store holds {MAX_STORE_FRAMES} at most. Pack the "
-                "videos into several stores, or use --stride or --fps."
-            )
 
     def _describe_group(self, size: Size, videos: list[int], is_alone: bool) -> schema.SizeGroup:
         return schema.SizeGroup(

@@ -17,6 +17,7 @@ from vsodpipe.resolve import store_names
 from vsodpipe.resolve.choice import Candidate, Choice
 from vsodpipe.resolve.differences import Difference, Kind, is_decoded
 from vsodpipe.resolve.store_inputs import has_vector_files, list_removed_videos
+from vsodpipe.store import filesystem, schema
 from vsodpipe.store.reader import Store
 
 
@@ -104,7 +105,11 @@ def propose_vectors(source: Source, split: Split, record: Mapping[str, Any] | No
     root = Path(source.root)
     name = split.original_name
     if "://" in source.root or not (root / name).is_dir():
-        return "For vectors, pack its videos with --engine, such as dis or raft_large."
+        remedy = "For vectors, pack its videos with --engine, such as dis or raft_large."
+        if source.store:
+            arguments = schema.WITH_VECTORS if split.flow else schema.WITH_FLOW
+            return filesystem.open_store(*source.store).choose_remedy(remedy, arguments)
+        return remedy
     options = _make_options(name, root, flow="both")
     if (root / f"{name}.zarr").exists():
         options = replace(options, force=True)
@@ -123,6 +128,9 @@ def propose_vectors(source: Source, split: Split, record: Mapping[str, Any] | No
 def explain_missing_backward_flow(source: Source, split: Split) -> str:
     """Return that a dataset has no backward flow, and how it gets a store with that."""
     source = source.of(split)
+    if source.store and (store := filesystem.open_store(*source.store)).is_from_arrays:
+        remedy = store.choose_remedy("", schema.WITH_BACKWARD_FLOW)
+        return f"{split.dataset}: has no backward flow. {remedy}"
     name = split.original_name
     url = source.store[0] if source.store else f"{source.root}/{name}.zarr"
     path = Path(f"{name}.zarr" if "://" in url else url)

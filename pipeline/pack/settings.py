@@ -107,6 +107,15 @@ def format_size(size: Size | int | None) -> str:
     return f"{size[0]}x{size[1]}" if size else "native"
 
 
+def check_frame_count(frames: int) -> None:
+    """Raise UsageError for more frames than a store may hold."""
+    if frames > MAX_STORE_FRAMES:
+        raise UsageError(
+            f"{frames} frames: a store holds {MAX_STORE_FRAMES} at most. Pack the videos into "
+            "several stores, or use --stride or --fps."
+        )
+
+
 def check_video_count(videos: int) -> None:
     """Raise UsageError for more videos than a store may hold."""
     if videos > MAX_VIDEOS:

@@ -18,7 +18,7 @@ from vsodpipe.pack.destination import Destination
 from vsodpipe.pack.features import feature_index
 from vsodpipe.pack.journal import PackJournal
 from vsodpipe.pack.layout import ShardLayout
-from vsodpipe.pack.settings import format_size
+from vsodpipe.pack.settings import check_frame_count, format_size
 from vsodpipe.pack.shard_writer import ShardWriter
 from vsodpipe.pack.source import ListContext, Listing, PackSource, V
 from vsodpipe.pack.sources.added_maps import add_maps
@@ -249,7 +249,7 @@ class _StoreUpdate(Generic[V]):
                 raise DataError(f"none of {count} can be packed: {listing.skipped[0].reason}")
             raise UsageError(f"{name}: would have no videos left. Delete the store instead.")
         layout = ShardLayout(listing.videos, self._settings, stored.layout.capacities)
-        layout.check_size()
+        check_frame_count(layout.offsets[-1])
         return layout
 
     def _check_losses(

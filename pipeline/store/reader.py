@@ -209,7 +209,8 @@ class Store(StoreTables):
             index = int(indices[int(np.argmin(has))])
             video = self.videos[self._find_video(index)]
             name = f"{self.dataset}/{video}/{self._names[index]}"
-            raise DataError(f"{self.url}: {name} has no {key}. Add it to the data and re-pack it.")
+            remedy = self.choose_remedy("Add it to the data and re-pack it.", f"its {key}")
+            raise DataError(f"{self.url}: {name} has no {key}. {remedy}")
 
     def read_into(self, indices: Indices, key: str, out: NDArray[Any]) -> None:
         """Read frame `indices[i]` into the C-contiguous `out[i]`; frames without `key` are 0.
@@ -442,10 +443,12 @@ class Store(StoreTables):
             if find_array(key) is None:
                 raise unknown(f"array of {self.url}:", key, self.arrays)
             remedy = "Re-pack it with flow." if "flow" in key else "Re-pack it."
+            remedy = self.choose_remedy(remedy, schema.WITH_FLOW if "flow" in key else key)
             if key == "flow" and "flow_picture" in self.arrays:
-                remedy = "Re-pack it with --flow both."
+                remedy = self.choose_remedy("Re-pack it with --flow both.", schema.WITH_VECTORS)
             elif key == "flow_backward":
                 remedy = "Re-pack its videos with --direction both."
+                remedy = self.choose_remedy(remedy, schema.WITH_BACKWARD_FLOW)
             elif key == "flow_picture" and "flow" in self.arrays:
                 remedy = (
                     "Its vectors are of another engine or gap than the flow images of its dataset, "

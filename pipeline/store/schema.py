@@ -27,7 +27,13 @@ SHARD_BYTES = 64 * 2**20
 """Target size of a shard of the largest array, before compression."""
 COMPRESSIONS = ("raw", "lossless", "jpeg", "small", "video")
 """The values of `--compression`."""
-REPACK = "Re-pack it with vsodpipe pack --force."
+WRITE_STORE = "vsodpipe.write_store"
+"""What has made a store of Python arrays, in its record. No command can read its source."""
+WITH_FLOW = "force=True, and the key flow or an engine"
+WITH_VECTORS = "flow='both' and force=True"
+WITH_BACKWARD_FLOW = "an engine, direction='both' and force=True"
+"""The arguments of `write_store` that add flow to a store, for remedies."""
+REPACK = "Re-pack it with vsodpipe pack --force, or with force=True if write_store has made it."
 """The remedy in errors about a damaged store."""
 
 

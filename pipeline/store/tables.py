@@ -113,6 +113,18 @@ class StoreTables:
         return False
 
     @property
+    def is_from_arrays(self) -> bool:
+        """Whether `write_store` has made it, so that no command can pack its source again."""
+        record = self.attributes.get("packed_from")
+        return isinstance(record, dict) and record.get("made_by") == schema.WRITE_STORE
+
+    def choose_remedy(self, for_pack: str, arguments: str) -> str:
+        """Return the advice `for_pack`, or else the advice to write the arrays with `arguments`."""
+        if self.is_from_arrays:
+            return f"Call {schema.WRITE_STORE} again with {arguments}."
+        return for_pack
+
+    @property
     def may_lack_soft_masks(self) -> bool:
         """Whether some masks were packed by a version that made all masks binary."""
         return "gt" in self.arrays and not self.attributes["keeps_soft_masks"]

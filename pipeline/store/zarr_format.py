@@ -38,7 +38,7 @@ class UnfinishedUpdateError(DataError):
 
     def __init__(self, url: str) -> None:
         finish = f", or only finish the update: {shell('vsodpipe', 'store', url, '--check')}"
-        remedy = "Run that vsodpipe pack command again" + (
+        remedy = "Run that vsodpipe pack command again (or that call of write_store)" + (
             "." if remote.is_web_url(url) else finish
         )
         super().__init__(

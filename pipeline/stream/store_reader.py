@@ -24,6 +24,7 @@ from vsodpipe.resolve.choice import needs_exact_store
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import readers as stats_readers
 from vsodpipe.store.reader import Store
+from vsodpipe.store.schema import WITH_VECTORS
 from vsodpipe.store.view import StoreView
 from vsodpipe.stream.clip_frames import find_shot
 from vsodpipe.stream.readers import Allocator, Clip, Packing, Reader, Rows, get_weight
@@ -222,10 +223,9 @@ class StoreReader(Reader):
         store = self.store
         if store.name_source(self._name_array("flow", flow)) not in store.arrays:
             missing, stored = ("vectors", "images") if flow == "vectors" else ("images", "vectors")
-            raise UsageError(
-                f"{store.url} has no flow {missing}, only {stored}. Use flow={stored!r}, or pack "
-                "it again with --flow both."
-            )
+            remedy = f"Use flow={stored!r}, or pack it again with --flow both."
+            remedy = store.choose_remedy(remedy, WITH_VECTORS)
+            raise UsageError(f"{store.url} has no flow {missing}, only {stored}. {remedy}")
 
     def describe_source(self) -> tuple[Source, Split]:
         source = stores.describe_store(self._whole)

@@ -147,9 +147,13 @@ def _warn_of_small_frames(store: Store, data: Data, reporter: Reporter) -> None:
     """Warn if packing has resized frames to less than the stage takes."""
     height, width = data.size
     if store.find_resized_size() and (store.stored[0] < height or store.stored[1] < width):
+        remedy = store.choose_remedy(
+            f"Pack its source again with --size {height}x{width} --force.",
+            f"size=({height}, {width}) and force=True",
+        )
         reporter.warn(
             f"{store.url} has {store.stored[1]}x{store.stored[0]} px, enlarged to "
-            f"{width}x{height}. Pack its source again with --size {height}x{width} --force."
+            f"{width}x{height}. {remedy}"
         )
 
 

@@ -22,7 +22,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import video, video_index
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack import commit, layout, settings
+from vsodpipe.pack import commit, settings
 from vsodpipe.pack.features import encoder_worker
 from vsodpipe.pack.sources import decode, scan
 from vsodpipe.pack.sources import settings as decode_settings
@@ -468,7 +468,7 @@ def test_limits_are_refused_before_any_work(pack, monkeypatch, computed):
     with monkeypatch.context() as patch:
         patch.setattr(scan, "MAX_VIDEO_FRAMES", 11)
         assert "b.mp4: has more than 11 frames" in pack(code=2)
-    monkeypatch.setattr(layout, "MAX_STORE_FRAMES", 22)
+    monkeypatch.setattr("vsodpipe.pack.settings.MAX_STORE_FRAMES", 22)
     assert "a store holds 22 at most" in pack(code=2) and not computed
 
 

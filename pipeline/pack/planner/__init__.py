@@ -4,6 +4,7 @@ Besides the sources themselves, only this package knows their kinds.
 
     choose             which kind of source serves the command
     listed, decoded    the plan for what a manifest lists, and for videos that are decoded
+    memory             the plan for the arrays of `write_store`
     inherit, engine    the settings and the flow engine that are not given
     workload           the flow to compute, for the advice on speed
 """

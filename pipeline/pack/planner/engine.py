@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from vsodpipe.datasets import flow_hints
 from vsodpipe.errors import UsageError, few, shell
@@ -12,9 +12,12 @@ from vsodpipe.flows.engine_options import DEFAULT_ENGINE
 from vsodpipe.pack import plan
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.planner.context import PlanContext
+from vsodpipe.pack.sources.memory.source import MemorySource
 from vsodpipe.pack.sources.settings import DecodeSettings
 from vsodpipe.pack.sources.videos import DecodedSource
 from vsodpipe.runtime.progress import Reporter
+
+S = TypeVar("S", DecodedSource, MemorySource)
 
 _ADD_ENGINE = "Add --engine, such as dis or raft_large."
 
@@ -103,7 +106,7 @@ def warn_of_engine(
     return warnings
 
 
-def attach_engine(source: DecodedSource, options: PackOptions, reporter: Reporter) -> DecodedSource:
+def attach_engine(source: S, options: PackOptions, reporter: Reporter) -> S:
     """Return `source` with the engine's fingerprint, and a way for each worker to get it."""
     engine, spec = options.create_engine(reporter)
     fingerprint = dict(engine.fingerprint)

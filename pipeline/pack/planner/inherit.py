@@ -51,6 +51,20 @@ def choose_copy_settings(context: PlanContext, place: Place, store: Store) -> di
     return settings
 
 
+def choose_decode_settings(
+    context: PlanContext, place: Place, has_flow: bool
+) -> dict[str, Setting]:
+    """Return the settings for videos whose flow, if they have any, comes as vectors."""
+    inherited = {} if place.settings is None else plan.list_stored(place.settings)
+    if has_flow and not place.has_flow:
+        inherited.pop("flow", None)
+    if isinstance(place.settings, DecodeSettings):
+        inherited |= plan.list_stored(place.settings, DECODE_KEYS)
+    defaults = plan.list_stored(PackSettings(flow="both" if has_flow else "picture"))
+    settings = choose_settings(context, place, defaults, {}, inherited, lambda: has_flow)
+    return choose_direction(context, settings)
+
+
 def choose_settings(
     context: PlanContext,
     place: Place,

@@ -12,7 +12,8 @@ from vsodpipe.io.images import spaced
 from vsodpipe.pack.layout import ShardLayout
 from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.pack.source import PackSource
-from vsodpipe.pack.sources.decode import DecodedRows
+from vsodpipe.pack.sources.decode import ComputedRows
+from vsodpipe.pack.sources.memory.source import MemorySource
 from vsodpipe.pack.sources.videos import DecodedSource
 from vsodpipe.pack.tasks import ShardTask
 
@@ -22,14 +23,14 @@ SAMPLED_FRAMES = 64
 
 def get_raft(source: PackSource[Any]) -> Engine | None:
     """Return the engine of `source` in this process, if it is RAFT."""
-    engine = source.engine if isinstance(source, DecodedSource) else None
+    engine = source.engine if isinstance(source, (DecodedSource, MemorySource)) else None
     return engine if engine is not None and advice.is_raft(engine) else None
 
 
 def describe_source(source: PackSource[Any]) -> Workload:
     """Return the flow of all of `source`, from the headers of a few videos. Raises DataError."""
     sample = source.take_sample(SAMPLED_FRAMES)
-    shots = [reader.decode_frames for reader in sample.readers]
+    shots = [reader.decode_frames for reader in sample.readers if isinstance(reader, ComputedRows)]
     return _make_workload(source.context.settings, sample.frames, {}, sample.size, shots)
 
 
@@ -40,7 +41,7 @@ def describe_tasks(tasks: Sequence[ShardTask], layout: ShardLayout[Any]) -> Work
         for task in tasks
         for segment in task.segments
         for reader in segment.readers
-        if isinstance(reader, DecodedRows) and reader.arrays != ("img",)
+        if isinstance(reader, ComputedRows) and reader.arrays != ("img",)
     ]
     if not readers:
         return None
@@ -56,7 +57,7 @@ def describe_tasks(tasks: Sequence[ShardTask], layout: ShardLayout[Any]) -> Work
     return _make_workload(layout.settings, missing, total - missing, usual_size, shots)
 
 
-def _read_longest_shot(reader: DecodedRows) -> Iterator[Image]:
+def _read_longest_shot(reader: ComputedRows) -> Iterator[Image]:
     lengths = [part.has_previous + part.count + part.has_next for part in reader.parts]
     start = sum(lengths[: lengths.index(max(lengths))])
     return islice(reader.decode_frames(), start, start + max(lengths))

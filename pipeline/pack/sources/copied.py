@@ -35,7 +35,7 @@ from vsodpipe.pack.sources import flow_at_cuts
 from vsodpipe.pack.sources.files import FileSource, FileVideo, is_colored_first
 from vsodpipe.pack.sources.settings import COPY_OF, parse_settings
 from vsodpipe.resolve.store_inputs import hash_stored_frames, name_input
-from vsodpipe.store import filesystem, view
+from vsodpipe.store import filesystem, schema, view
 from vsodpipe.store.reader import Store
 
 
@@ -79,10 +79,10 @@ class CopiedSource(FileSource):
     def _arrays(self) -> list[str]:
         store = self._store
         if self.settings.has_vectors and "flow" not in store.arrays:
-            raise DataError(
-                f"{store.url}: has no flow vectors to copy. Pack its videos or its dataset with "
-                "--engine, or use --flow images."
-            )
+            remedy = "Pack its videos or its dataset with --engine, or use --flow images."
+            arguments = schema.WITH_VECTORS if store.holds("flow") else schema.WITH_FLOW
+            remedy = store.choose_remedy(remedy, arguments)
+            raise DataError(f"{store.url}: has no flow vectors to copy. {remedy}")
         unwanted = {"picture": VECTOR_ARRAYS, "raw": ("flow_picture",), "both": ()}
         names = sort_names({*store.arrays, "flow_picture"} - {SOFT_MASKS})
         wanted = (array for array in names if array not in unwanted[self.settings.flow])

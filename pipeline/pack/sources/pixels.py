@@ -9,6 +9,7 @@ from vsodpipe.manifest.schema import Split
 from vsodpipe.pack import manifest
 from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.sources.files import FileSource
+from vsodpipe.pack.sources.memory.source import MemorySource
 from vsodpipe.pack.write import PackResult
 from vsodpipe.resolve.stores import describe_store
 from vsodpipe.runtime.progress import Reporter
@@ -17,6 +18,8 @@ from vsodpipe.store.reader import Store
 
 def warn_of_pixels(source: PackSource[Any], result: PackResult, reporter: Reporter) -> None:
     """Warn if a sample of a dataset's files, or else of its local store, shows a fault of names."""
+    if isinstance(source, MemorySource):  # no name has been interpreted
+        return
     if isinstance(source, FileSource):
         manifest_pixels.warn_of_files(source.split, source.root, reporter)
     elif "://" not in result.path and result.frames <= manifest.MAX_FRAMES:

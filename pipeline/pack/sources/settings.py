@@ -7,6 +7,7 @@ from typing import Any, Literal
 
 from pydantic import TypeAdapter, ValidationError
 
+from vsodpipe.arrays import sort_names
 from vsodpipe.errors import DataError
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.formats import FLOW_FORMATS
@@ -34,15 +35,20 @@ class DecodeSettings(PackSettings):
     fps: float | None = None
 
     @property
+    def flow_arrays(self) -> tuple[str, ...]:
+        """The arrays that hold the forward flow, if the store has any."""
+        vectors = ("flow",) if self.flow != "picture" else ()
+        images = ("flow_picture",) if self.flow != "raw" else ()
+        return (*vectors, *images)
+
+    @property
     def computed_arrays(self) -> tuple[str, ...]:
         """The arrays that come from decoding a video."""
         if self.engine is None:
             return ("img",)
-        vectors = ("flow",) if self.flow != "picture" else ()
-        images = ("flow_picture",) if self.flow != "raw" else ()
         backward = ("flow_backward",) if self.direction else ()
         occlusion = ("occlusion",) if self.occlusion else ()
-        return ("img", *vectors, *backward, *images, *occlusion)
+        return sort_names(("img", *self.flow_arrays, *backward, *occlusion))
 
     @property
     def has_vectors(self) -> bool:
@@ -68,11 +74,38 @@ class DecodeSettings(PackSettings):
         return flow_record.add_fingerprint({**settings, "format": FLOW_FORMATS[form].words})
 
 
+@dataclass(frozen=True, kw_only=True)
+class MemorySettings(DecodeSettings):
+    """The settings of a store that `write_store` makes of Python arrays."""
+
+    has_given_flow: bool = False
+    """Whether the user passes the flow, in place of an engine."""
+
+    @property
+    def has_vectors(self) -> bool:
+        """Whether the store gets flow vectors."""
+        return "flow" in (self.flow_arrays if self.has_given_flow else self.computed_arrays)
+
+    def as_record(self) -> dict[str, Any]:
+        """Return the settings as the store's metadata has them."""
+        return super().as_record() | {"has_given_flow": self.has_given_flow}
+
+    def describe_flow(self, form: str) -> dict[str, Any] | None:
+        """Return the metadata of the flow in this format; given flow is that of another program."""
+        if not self.has_given_flow:
+            return super().describe_flow(form)
+        colors = {"colour": "frame"} if FLOW_FORMATS[form].is_flow_image else {}
+        settings = {"engine": {"engine": "unknown"}, "direction": "forward", "gap": 1, **colors}
+        return flow_record.add_fingerprint({**settings, "format": FLOW_FORMATS[form].words})
+
+
+_MEMORY_SETTINGS = TypeAdapter(MemorySettings)
 _FILE_SETTINGS = TypeAdapter(PackSettings)
 _DECODE_SETTINGS = TypeAdapter(DecodeSettings)
 _ORIGINS = {
     PackSettings: "the files of a dataset",
     DecodeSettings: "videos that were decoded for it",
+    MemorySettings: "the arrays of vsodpipe.write_store",
 }
 
 
@@ -80,6 +113,8 @@ def parse_settings(attributes: Mapping[str, Any], url: str) -> PackSettings:
     """Return the settings of the store at `url`, from its attributes. Raises DataError."""
     try:
         values = attributes["packed_from"]["settings"]
+        if "has_given_flow" in values:
+            return _MEMORY_SETTINGS.validate_python(values)
         if "engine" in values:
             return _DECODE_SETTINGS.validate_python(values)
         return _FILE_SETTINGS.validate_python(values)

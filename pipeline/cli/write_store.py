@@ -1,0 +1,82 @@
+"""`vsodpipe.write_store`: the command `pack`, with Python arrays in place of files."""
+
+import os
+from collections.abc import Mapping
+from dataclasses import fields
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.cli import functions
+from vsodpipe.errors import UsageError, unknown
+from vsodpipe.flows.engine_options import EngineOptions
+from vsodpipe.pack import job
+from vsodpipe.pack.options import PackOptions
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store import hdf5_format
+
+_KEYWORDS = (
+    *("format", "size", "compression", "flow", "flow_error", "for_", "stage", "remove"),
+    *(option.name for option in fields(EngineOptions)),
+    *("direction", "occlusion", "stride", "skip_bad", "dry_run"),
+    *("cluster", "device", "data", "force", "quiet"),
+)
+"""The options of `pack` that are not about files."""
+
+
+def write_store(
+    out: str | os.PathLike[str], videos: Mapping[str, Mapping[str, Any]], **options: Any
+) -> dict[str, Any]:
+    """Write arrays to a store, or add and update videos in a store that this function wrote.
+
+    All frames are checked before anything is written. They are read one at a time, never by two
+    threads at once, and a second time if the store lacks them. An interrupted call resumes.
+
+    Args:
+        out: The path or URL of a `.zarr` store, or the path of an `.h5` file.
+        videos: A mapping, such as a dict or an open HDF5 file, from the name of each video to a
+            mapping with `img` and any of the other keys below. A value is anything with a length
+            and an index. For masks and maps, it can be a dict from frame number to array.
+
+            - `img`: uint8 RGB (H, W, 3).
+            - `gt`, `ignore`: bool, or 0 and 1, (H, W). By default, `gt` is `object_ids > 0`.
+            - `object_ids`: integers (H, W), with 0 as the background.
+            - `flow`: (u, v) to the next frame in pixels, (H, W, 2), for every frame.
+            - `depth`: uint8 (H, W). `thermal`: uint8 (H, W, 3).
+            - `KEY:ROLE`, such as `edge:mask`: a map of your own. The role `image` is like `img`,
+              `mask` like `gt`, `labels` like `object_ids`, `scalar` like `depth`, and `float`
+              takes real numbers (H, W).
+        **options: The options of `vsodpipe.commands.pack` that are not about files, such as
+            `size` (default: 384), `compression`, `engine`, `remove` and `force`. `cluster` needs
+            values that can be pickled.
+
+    Returns:
+        The result of `vsodpipe.commands.pack`.
+
+    Raises:
+        VsodpipeError: If a value has another type, shape or range, or if `flow` is given together
+            with an engine. The store then stays as it was.
+
+    Examples:
+        >>> import numpy as np
+        >>> import vsodpipe as vp
+        >>> frames = np.zeros((5, 48, 64, 3), np.uint8)
+        >>> videos = {"cat": {"img": frames, "gt": {0: np.eye(48, 64)}}}
+        >>> vp.write_store("lab_train.zarr", videos, engine="dis", size="native")["frames"]
+        5
+    """
+    if not isinstance(out, (str, os.PathLike)) or not os.fspath(out):
+        raise UsageError("out: expected the path or URL of a store, such as lab_train.zarr.")
+    for keyword in sorted(options.keys() - set(_KEYWORDS)):
+        raise unknown("keyword", keyword, _KEYWORDS)
+    if os.fspath(out).endswith(hdf5_format.SUFFIXES):
+        options.setdefault("format", "hdf5")
+    # the source is a name that no dataset has
+    values = functions.parse_call("pack", ["<arrays>"], {**options, "out": out})
+    if values.get("data") is not None:
+        values["data"] = Path(values["data"])
+    names = (option.name for option in fields(PackOptions))
+    chosen = PackOptions(**{name: values[name] for name in names if values.get(name) is not None})
+    reporter = Reporter(values["quiet"])
+    result: dict[str, Any] = functions.call_job(partial(job.write_arrays, chosen, videos), reporter)
+    return result

@@ -1,0 +1,195 @@
+"""Reading and checking the user's values. A column is what one video has under one key."""
+
+import pickle
+import threading
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from numbers import Integral
+from typing import Any, Self
+
+import cloudpickle
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe import arrays
+from vsodpipe.arrays import Array
+from vsodpipe.datasets.objects import MAX_ID
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.io.files import summarise_error
+from vsodpipe.pack.settings import Size
+
+Videos = Mapping[str, Mapping[str, Any]]
+"""The argument of `write_store`: video -> key -> frames."""
+
+BUILT_IN_KEYS = ("img", "gt", "flow", *arrays.MAP_KINDS)
+_EXPECTED = {
+    "image": "uint8 RGB",
+    "mask": "bool, or 0 and 1,",
+    "labels": f"integers from 0 to {MAX_ID}",
+    "scalar": "uint8",
+    "float": "real numbers",
+    "vectors": "finite (u, v) in pixels",
+}
+"""The values that each role accepts, for error messages."""
+_reading = threading.RLock()
+"""Held while the user's objects run. There is one lock for all, since they may share a file."""
+
+
+def is_mapping(value: object) -> bool:
+    """Return whether `value` has keys. A zarr group has them, but is no `Mapping`."""
+    return callable(getattr(value, "keys", None))
+
+
+def parse_key(video: str, key: object) -> Array:
+    """Return the array for a key of a video, such as `gt` or `edge:mask`. Raises UsageError."""
+    if key in BUILT_IN_KEYS:
+        return arrays.get_array(str(key))
+    name, _, role = str(key).partition(":")
+    if not arrays.is_own_key(name) or role not in arrays.OWN_ROLES:
+        raise UsageError(
+            f"video {video}, key {key!r}: expected one of {', '.join(BUILT_IN_KEYS)}, or a map of "
+            f"your own as in 'edge:mask', with one of the roles {', '.join(arrays.OWN_ROLES)}."
+        )
+    return arrays.get_array(arrays.name_own_map(name, role))
+
+
+@dataclass(frozen=True)
+class Column:
+    """The frames `videos[video][key]`, which fill `array`.
+
+    The value is looked up for each pass, so a mapping that loads or opens its videos on access
+    never has to hold all of them.
+    """
+
+    videos: Videos
+    video: str
+    key: str
+    array: Array
+
+    def describe(self, frame: int | None = None) -> str:
+        """Return the start of an error message about the column, or about one of its frames."""
+        suffix = "" if frame is None else f", frame {frame}"
+        return f"video {self.video}, key {self.key}{suffix}"
+
+    def list_frames(self, length: int | None = None) -> Sequence[int]:
+        """Return the frames that the column has, in a video of this `length`. Raises DataError."""
+        value = self._look_up()
+        may_be_sparse = self.key not in ("img", "flow")
+        if is_mapping(value) and may_be_sparse and length is not None:
+            numbers = sorted(self._index_sparse_frames(value))
+            for number in numbers:
+                if not 0 <= number < length:
+                    raise DataError(f"{self.describe(number)}: expected a frame 0 to {length - 1}.")
+            return numbers
+        count = self._count_frames(value)
+        if length is not None and count != length:
+            remedy = "For some of the frames, pass a dict from frame number to array."
+            if not may_be_sparse:
+                remedy = "The last frame needs flow too, such as its flow to the previous frame."
+            raise DataError(
+                f"{self.describe()}: expected {length} frames like img, got {count}. {remedy}"
+            )
+        return range(count)
+
+    def read_frames(self, numbers: Iterable[int], size: Size | None) -> Iterator[NDArray[Any]]:
+        """Yield frames in the type of the store, but flow as float32 (H, W, 2).
+
+        Raises:
+            DataError: If a frame does not fit the role, or the `size`, which is by default the
+                size of the first frame.
+        """
+        value = self._look_up()
+        indices = self._index_sparse_frames(value) if is_mapping(value) else {}
+        # a lazy reader may return the same buffer for every frame
+        copy = None if _is_in_memory(value) else True
+        for number in numbers:
+            try:
+                with _reading:
+                    frame = np.asarray(value[indices.get(number, number)])
+                    frame = np.array(frame, order="C", copy=copy)
+            except Exception as error:  # the user's reader may raise anything
+                reason = f"{type(error).__name__}: {summarise_error(error)}"
+                raise DataError(f"{self.describe(number)}: cannot be read ({reason}).") from error
+            frame = self._convert_frame(frame, number, size)
+            size = frame.shape[0], frame.shape[1]
+            yield frame
+
+    def select_frames(self, numbers: Sequence[int]) -> Self:
+        """Return the column with no more than a worker needs to read the frames `numbers`."""
+        value = self._look_up()
+        if _is_in_memory(value):
+            value = dict(zip(numbers, self.read_frames(numbers, None), strict=True))
+        return replace(self, videos={self.video: {self.key: value}})
+
+    def check_picklable(self) -> None:
+        """Raise UsageError unless the column can be sent to the workers of a cluster."""
+        try:
+            cloudpickle.dumps(self.select_frames(()))
+        except (TypeError, ValueError, pickle.PicklingError) as error:
+            raise UsageError(
+                f"{self.describe()}: cannot be sent to a cluster ({summarise_error(error)}). Leave "
+                "out cluster, or pass a reader that opens its file when it is indexed."
+            ) from error
+
+    def _look_up(self) -> Any:
+        with _reading:
+            return self.videos[self.video][self.key]
+
+    def _count_frames(self, value: Any) -> int:
+        is_indexed = hasattr(value, "__getitem__") and not isinstance(value, (str, bytes))
+        if is_indexed and not is_mapping(value):
+            shape = getattr(value, "shape", None)
+            if shape != () and hasattr(value, "__len__"):
+                return len(value)
+            if shape:  # a zarr array has no len()
+                return int(shape[0])
+        raise DataError(
+            f"{self.describe()}: expected all frames in something with a length and an index, "
+            f"such as an array or a list, got {type(value).__name__}."
+        )
+
+    def _index_sparse_frames(self, value: Any) -> dict[int, Any]:
+        """Return frame number -> key of a mapping. The keys of an HDF5 group are digits."""
+        with _reading:
+            keys = list(value.keys())
+        indices: dict[int, Any] = {}
+        for key in keys:
+            is_number = key.isdecimal() if isinstance(key, str) else isinstance(key, Integral)
+            if not is_number or int(key) in indices:
+                raise DataError(f"{self.describe()}: expected distinct frame numbers, got {key!r}.")
+            indices[int(key)] = key
+        return indices
+
+    def _convert_frame(self, frame: NDArray[Any], number: int, size: Size | None) -> NDArray[Any]:
+        role = self.array.role
+        channels = () if role.channels == 1 else (role.channels,)
+        has_dimensions = frame.ndim >= 2 and frame.size > 0 and frame.shape[2:] == channels
+        has_shape = has_dimensions and size in (None, frame.shape[:2])
+        if has_shape and _has_valid_values(frame, role.name):
+            return frame.astype(np.float32 if self.array.is_vectors else role.dtype, copy=False)
+        shape = ", ".join(map(str, (*(size or "HW"), *channels)))
+        found = f"{frame.dtype} {frame.shape}"
+        if has_shape and frame.dtype.kind in "iuf":
+            found += f" with values from {frame.min():g} to {frame.max():g}"
+        raise DataError(
+            f"{self.describe(number)}: expected {_EXPECTED[role.name]} of shape ({shape}), "
+            f"got {found}."
+        )
+
+
+def _is_in_memory(value: Any) -> bool:
+    """Return whether a value holds its frames, unlike a lazy reader. Tensors have `__dlpack__`."""
+    return type(value) in (list, tuple, dict) or hasattr(value, "__dlpack__")
+
+
+def _has_valid_values(frame: NDArray[Any], role: str) -> bool:
+    kind = frame.dtype.kind
+    if role == "mask":
+        return kind == "b" or (kind in "iuf" and bool(((frame == 0) | (frame == 1)).all()))
+    if role == "labels":
+        return kind in "iu" and 0 <= int(frame.min()) and int(frame.max()) <= MAX_ID
+    if role == "vectors":
+        return kind in "iuf" and bool(np.isfinite(frame).all())
+    if role == "float":
+        return kind in "iuf"
+    return bool(frame.dtype == np.uint8)

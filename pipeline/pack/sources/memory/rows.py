@@ -1,0 +1,114 @@
+"""The second pass over the user's arrays: the readers that give the rows of a shard."""
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.arrays import get_array
+from vsodpipe.errors import DataError
+from vsodpipe.flows import Image
+from vsodpipe.flows.colour import flow_to_picture
+from vsodpipe.pack.rows import Cell, LazyRow, ReadContext, Row, RowReader, resize_frame, scale_flow
+from vsodpipe.pack.settings import Size
+from vsodpipe.pack.sources.decode import ComputedRows, plan_shots
+from vsodpipe.pack.sources.memory.columns import Column
+from vsodpipe.pack.sources.memory.scan import ABSENT, MemoryVideo
+from vsodpipe.store import shards
+
+
+@dataclass(frozen=True)
+class ColumnPart:
+    """Consecutive stored frames of a column, with the checksums that they had in the scan."""
+
+    column: Column
+    size: Size
+    numbers: range
+    checksums: NDArray[np.int64]
+
+    def __reduce__(self) -> tuple[Any, ...]:  # a worker gets these frames, not the whole dataset
+        column = self.column.select_frames(self._list_present())
+        return ColumnPart, (column, self.size, self.numbers, self.checksums)
+
+    def _list_present(self) -> list[int]:
+        return [self.numbers[row] for row in np.flatnonzero(self.checksums != ABSENT)]
+
+    def read_frames(self) -> Iterator[NDArray[Any]]:
+        """Yield the frames that are present. Raises DataError if one differs from the scan."""
+        numbers = self._list_present()
+        frames = self.column.read_frames(numbers, self.size)
+        for number, frame in zip(numbers, frames, strict=True):
+            if shards.crc32c(frame) != self.checksums[self.numbers.index(number)]:
+                raise DataError(
+                    f"{self.column.describe(number)}: has changed since it was checked. Frames "
+                    "are read twice, so the same index has to give the same values."
+                )
+            yield frame
+
+
+@dataclass(frozen=True, slots=True)
+class FrameRows(ComputedRows):
+    """Reads the frames of a video, and computes their flow if there is an engine."""
+
+    frames: ColumnPart
+
+    def decode_frames(self) -> Iterator[Image]:
+        """See `RowReader`."""
+        return self.frames.read_frames()
+
+
+@dataclass(frozen=True, slots=True)
+class ColumnRows(RowReader):
+    """Reads masks, a map or given flow, and makes the `arrays` of the store from them."""
+
+    arrays: tuple[str, ...]
+    part: ColumnPart
+
+    def read_rows(
+        self, context: ReadContext, size: Size, decoded: Iterator[Image]
+    ) -> Iterator[LazyRow]:
+        """See `RowReader`."""
+        frames = self.part.read_frames()
+        for checksum in self.part.checksums:
+            yield dict if checksum == ABSENT else partial(self._make_row, next(frames), size)
+
+    def _make_row(self, values: NDArray[Any], size: Size) -> Row:
+        resized = resize_frame(values, size, get_array(self.arrays[0]).role.is_discrete)
+        row = {}
+        for array in self.arrays:
+            if array == "flow":
+                row[array] = Cell(scale_flow(resized, self.part.size))
+            elif array == "flow_picture":  # before scaling, which would change directions
+                row[array] = Cell(flow_to_picture(resized))
+            elif array == "gt" and self.part.column.key == "object_ids":
+                row[array] = Cell((resized > 0).view(np.uint8))
+            else:
+                row[array] = Cell(resized)
+        return row
+
+
+def plan_rows(
+    video: MemoryVideo, start: int, stop: int, arrays: Collection[str]
+) -> list[RowReader]:
+    """Return the readers of some `arrays` of the stored frames `start` to `stop` - 1."""
+    arrays_by_key: dict[str, list[str]] = {}
+    for array in arrays:
+        arrays_by_key.setdefault(video.columns[array].column.key, []).append(array)
+    readers: list[RowReader] = []
+    for key, names in arrays_by_key.items():
+        if key == "img":
+            shots = plan_shots(video.cuts, video.count, start, stop, names)
+            rows = slice(start - shots[0].has_previous, stop + shots[-1].has_next)
+            readers.append(FrameRows(tuple(names), shots, _slice_column(video, "img", rows)))
+        else:
+            part = _slice_column(video, names[0], slice(start, stop))
+            readers.append(ColumnRows(tuple(names), part))
+    return readers
+
+
+def _slice_column(video: MemoryVideo, array: str, rows: slice) -> ColumnPart:
+    scanned = video.columns[array]
+    return ColumnPart(scanned.column, video.size, video.numbers[rows], scanned.checksums[rows])

@@ -1,0 +1,155 @@
+"""The first pass over the user's arrays: it checks every frame, hashes it, and finds the cuts."""
+
+import hashlib
+from bisect import bisect_left
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.flows import shots
+from vsodpipe.io import images
+from vsodpipe.io.thumbnails import Change
+from vsodpipe.pack.settings import MAX_VIDEO_FRAMES, PackSettings, Size
+from vsodpipe.pack.sources.memory.columns import Column, Videos, is_mapping, parse_key
+from vsodpipe.pack.sources.naming import clean_name
+from vsodpipe.pack.sources.settings import MemorySettings
+from vsodpipe.store import shards
+
+ABSENT = -1
+"""The checksum of a frame that a sparse column does not have."""
+
+
+@dataclass(frozen=True)
+class ScannedColumn:
+    """A column with the CRC-32C of each stored frame, or ABSENT."""
+
+    column: Column
+    checksums: NDArray[np.int64]
+
+
+@dataclass(frozen=True, slots=True)
+class MemoryVideo:
+    """A video of `write_store`, or of a store that it has written; a `PackVideo`."""
+
+    name: str
+    size: Size
+    numbers: range
+    """The frames of the user's video that are stored. It stops at the length of that video."""
+    cuts: tuple[int, ...]
+    hashes: Mapping[str, str]
+    """The hash of the content of each array."""
+    present: Mapping[str, NDArray[np.bool_]] = field(compare=False)
+    """For each array, which stored frames have it."""
+    columns: Mapping[str, ScannedColumn] = field(default_factory=dict, compare=False)
+    """The column from which each array is made; empty if only the store has the video."""
+
+    @property
+    def count(self) -> int:
+        """See `PackVideo`."""
+        return len(self.numbers)
+
+    def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
+        """See `PackVideo`."""
+        return self.hashes
+
+    def list_names(self) -> list[str]:
+        """See `PackVideo`."""
+        return [f"{number:05d}" for number in self.numbers]
+
+    def list_present(self, array: str) -> list[bool]:
+        """See `PackVideo`."""
+        return list(self.present[array].tolist())
+
+
+def list_columns(videos: Videos, name: str) -> dict[str, Column]:
+    """Return the columns of a video by the names of their arrays. Raises UsageError."""
+    video = videos[name]
+    keys = list(video.keys()) if is_mapping(video) else []
+    if "img" not in keys:
+        found = f"the keys {keys}" if is_mapping(video) else type(video).__name__
+        raise UsageError(
+            f"video {name}: expected a mapping with the key img, as in "
+            f"{{'cat': {{'img': frames}}}}, got {found}."
+        )
+    columns = [Column(videos, name, key, parse_key(name, key)) for key in keys]
+    return {column.array.name: column for column in columns}
+
+
+def measure_video(frames: Column) -> tuple[int, Size]:
+    """Return the length and the frame size of a video. Raises DataError beyond the limits."""
+    length = len(frames.list_frames())
+    if not 0 < length <= MAX_VIDEO_FRAMES:
+        raise DataError(
+            f"{frames.describe()}: expected 1 to {MAX_VIDEO_FRAMES} frames, got {length}."
+        )
+    height, width, _ = next(frames.read_frames([0], None)).shape
+    images.check_pixels(frames.describe(0), height, width)
+    return length, (height, width)
+
+
+def scan_video(
+    columns: Mapping[str, Column], settings: MemorySettings, max_frames: int = MAX_VIDEO_FRAMES
+) -> MemoryVideo:
+    """Read a video once, or the part of it that gives `max_frames`. Raises DataError."""
+    frames = columns["img"]
+    length, size = measure_video(frames)
+    stride = settings.stride or 1
+    numbers = range(0, min(length, max_frames * stride), stride)
+
+    # Cuts are found among all frames: with a stride, every change would look like a cut.
+    changes: list[Change] = []
+    all_frames = shots.record_changes(frames.read_frames(range(numbers.stop), size), changes)
+    scanned = {"img": ScannedColumn(frames, _compute_checksums(all_frames)[::stride])}
+    positions = {bisect_left(numbers, cut) for cut in shots.find_cuts(changes)}
+    cuts = tuple(sorted(positions - {len(numbers)}))
+
+    for array, column in columns.items():
+        if array == "img":
+            continue
+        stored = [number for number in column.list_frames(length) if number in numbers]
+        if stored:
+            checksums = np.full(len(numbers), ABSENT, np.int64)
+            checksums[np.array(stored) // stride] = _compute_checksums(
+                column.read_frames(stored, size)
+            )
+            scanned[array] = ScannedColumn(column, checksums)
+
+    by_array = _assign_columns(scanned, settings)
+    return MemoryVideo(
+        name=clean_name(frames.video),
+        size=size,
+        numbers=numbers,
+        cuts=cuts,
+        hashes={array: _hash_column(column, cuts) for array, column in by_array.items()},
+        present={array: column.checksums != ABSENT for array, column in by_array.items()},
+        columns=by_array,
+    )
+
+
+def _compute_checksums(frames: Iterable[NDArray[Any]]) -> NDArray[np.int64]:
+    return np.fromiter(map(shards.crc32c, frames), np.int64)
+
+
+def _assign_columns(
+    scanned: Mapping[str, ScannedColumn], settings: MemorySettings
+) -> dict[str, ScannedColumn]:
+    """Return for each array of the store the column from which it is made."""
+    by_array = dict(scanned)
+    if "flow" in by_array:
+        by_array |= dict.fromkeys(settings.flow_arrays, by_array.pop("flow"))
+    by_array |= dict.fromkeys(settings.computed_arrays, scanned["img"])
+    if "object_ids" in scanned:
+        by_array.setdefault("gt", scanned["object_ids"])
+    return by_array
+
+
+def _hash_column(scanned: ScannedColumn, cuts: Sequence[int]) -> str:
+    """Return the hash of the arrays of a column. Computed flow also depends on the `cuts`."""
+    key = scanned.column.key
+    digest = hashlib.sha256(f"{key} {cuts if key == 'img' else ''}".encode())
+    digest.update(scanned.checksums.astype("<i8").tobytes())
+    return digest.hexdigest()[:16]

@@ -1,0 +1,236 @@
+"""The videos of `write_store` as a `PackSource`.
+
+The record of the store has a hash of each array of each video. A later call compares its own
+hashes with these, and so writes only the arrays that have changed.
+"""
+
+import math
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from vsodpipe.arrays import get_array, sort_names
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.flows import Engine
+from vsodpipe.io import derived
+from vsodpipe.manifest import inheritance
+from vsodpipe.manifest.schema import Selection
+from vsodpipe.pack.rows import ReadContext, RowReader
+from vsodpipe.pack.settings import Size, check_frame_count, check_video_count
+from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
+from vsodpipe.pack.sources.memory import scan
+from vsodpipe.pack.sources.memory.columns import Column, Videos
+from vsodpipe.pack.sources.memory.rows import plan_rows
+from vsodpipe.pack.sources.memory.scan import MemoryVideo
+from vsodpipe.pack.sources.naming import clean_name
+from vsodpipe.pack.sources.settings import MemorySettings
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store import schema
+from vsodpipe.store.reader import Store
+
+LENGTHS = "video_lengths"
+"""Key in the `made` of the store's record: the frames of each video before a stride."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class MemorySource:
+    """The user's `videos`. New videos follow the stored ones, which stay unless removed."""
+
+    dataset: str
+    split: str | None
+    videos: Videos
+    settings: MemorySettings
+    get_engine: Callable[[], Engine] | None = None
+    """See `ReadContext`."""
+    engine: Engine | None = None
+    """The engine of this process, which on a cluster only stands in for those of the workers."""
+    skip_bad: bool = False
+    is_cheap: bool = field(default=False, init=False)
+
+    @property
+    def context(self) -> ReadContext:
+        """See `PackSource`."""
+        return ReadContext(self.settings, self.get_engine)
+
+    def load_stored(self, url: str) -> list[MemoryVideo]:
+        """See `PackSource`."""
+        store = Store(url, allow_damage=True)
+        record = derived.parse_record(store.attributes.get("packed_from"), url, schema.REPACK)
+        try:
+            return [_load_video(store, record, number) for number in range(len(store.videos))]
+        except (LookupError, TypeError) as error:
+            raise DataError(
+                f"{url}: its record is corrupt. Write all videos again with force=True."
+            ) from error
+
+    def list_videos(self, context: ListContext[MemoryVideo]) -> Listing[MemoryVideo]:
+        """See `PackSource`. With `skip_bad`, a stored video whose values are bad stays as it is."""
+        stored = [] if context.is_rebuilt else context.stored
+        by_name = {video.name: video for video in stored if not context.is_removed(video.name)}
+        names = [name for name in self.videos.keys() if not context.is_removed(clean_name(name))]
+        unlisted = len(by_name.keys() - map(clean_name, names))
+        check_video_count(unlisted + len(names))
+        skipped = []
+        frames = 0
+        with context.reporter.task(f"scan {self.dataset}", len(names), "video") as counter:
+            for name in names:
+                columns = self._list_columns(name)
+                for column in columns.values() if context.cluster.has_workers else ():
+                    column.check_picklable()
+                try:
+                    video = scan.scan_video(columns, self.settings)
+                except DataError as error:
+                    if not self.skip_bad:
+                        raise
+                    skipped.append(BadVideo(name, str(error)))
+                else:
+                    if video.name in by_name:
+                        _check_kept_arrays(by_name[video.name], columns)
+                    by_name[video.name] = video
+                    frames += video.count
+                    check_frame_count(frames)
+                counter.advance()
+        videos = list(by_name.values())
+        _check_roles(videos)
+        has_same_skipped = [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
+        is_stored = videos == stored and has_same_skipped
+        return Listing(videos, skipped, is_stored, unlisted if names else 0)
+
+    def _list_columns(self, name: str) -> dict[str, Column]:
+        """Return the columns of a video. Raises UsageError if its flow does not fit the store."""
+        columns = scan.list_columns(self.videos, name)
+        if "flow" in columns and self.settings.engine is not None:
+            raise make_two_flows_error(name)
+        if ("flow" in columns) != self.settings.has_given_flow:
+            difference = "has flow" if "flow" in columns else "has no flow"
+            raise UsageError(
+                f"video {name}: {difference}, unlike other videos of the store. Pass flow for all "
+                "videos or for none; to change that in an existing store, add force=True."
+            )
+        return columns
+
+    def list_whole_video(self, video: MemoryVideo) -> int:
+        """See `PackSource`."""
+        return video.numbers.stop
+
+    def plan_readers(
+        self, video: MemoryVideo, start: int, stop: int, arrays: Collection[str]
+    ) -> list[RowReader]:
+        """See `PackSource`. Only a damaged video cannot be copied from the store."""
+        if not video.columns:
+            raise DataError(
+                f"video {video.name}: is damaged in the store. Pass it to vsodpipe.write_store "
+                "again, or remove it."
+            )
+        return plan_rows(video, start, stop, arrays)
+
+    def check_unchanged(self, url: str) -> None:
+        """See `PackSource`. The readers compare each frame with its scan."""
+
+    def describe(self, listing: Listing[MemoryVideo]) -> Provenance:
+        """See `PackSource`."""
+        settings = self.settings
+        inputs = {
+            _name_input(video.name, array): video.hashes[array]
+            for video in listing.videos
+            for array in sort_names(video.hashes)
+        }
+        lengths = [video.numbers.stop for video in listing.videos]
+        selections = None
+        if settings.stride:
+            selections = (Selection(option=f"--stride {settings.stride}", of_frames=sum(lengths)),)
+        vectors = settings.describe_flow("raw") if settings.has_vectors else None
+        recorded_settings = {"dataset": self.dataset, **settings.as_record()}
+        return Provenance(
+            dataset=self.dataset,
+            split=self.split,
+            flow=vectors if settings.flow == "raw" else settings.describe_flow("png"),
+            vectors=vectors,
+            flow_error=settings.flow_error,
+            is_colored_first=False,
+            part=inheritance.StoredPart(selections=selections).as_attribute(),
+            record=derived.Record(
+                schema.WRITE_STORE, recorded_settings, inputs, {LENGTHS: lengths}
+            ),
+            skipped=listing.skipped,
+        )
+
+    def report_videos(self, videos: Sequence[MemoryVideo], reporter: Reporter) -> None:
+        """See `PackSource`. Nothing was assumed."""
+
+    def take_sample(self, frames: int) -> SourceSample:
+        """See `PackSource`. It reads one frame of each video, and the start of the first video."""
+        counts: Counter[Size] = Counter()
+        sampled = None
+        videos = 0
+        for name in self.videos.keys():
+            columns = self._list_columns(name)
+            try:
+                length, size = scan.measure_video(columns["img"])
+                sampled = sampled or scan.scan_video(columns, self.settings, frames)
+            except DataError:
+                if not self.skip_bad:
+                    raise
+                continue
+            counts[size] += math.ceil(length / (self.settings.stride or 1))
+            videos += 1
+        if sampled is None:
+            raise DataError("dry_run estimates what is added, but there is no good video.")
+        arrays = sort_names(sampled.hashes)
+        readers = plan_rows(sampled, 0, sampled.count, arrays)
+        return SourceSample(videos, counts, arrays, sampled.size, readers)
+
+
+def make_two_flows_error(video: str) -> UsageError:
+    """Return the error for given flow in a store whose flow an engine computes."""
+    return UsageError(
+        f"video {video}, key flow: is given, but an engine computes the flow of this store. Leave "
+        "out the key, or the options of the engine; to replace stored flow, add force=True."
+    )
+
+
+def _name_input(video: str, array: str) -> str:
+    """Return the name of a hash in the record. `VIDEO/img` would stand for a dataset's files."""
+    return f"{array} of {video}"
+
+
+def _load_video(store: Store, record: derived.Record, number: int) -> MemoryVideo:
+    name = store.videos[number]
+    rows = slice(store.offsets[number], store.offsets[number + 1])
+    # the maps of `pack --map` have a record of their own
+    others = (array for array in store.arrays if _name_input(name, array) in record.inputs)
+    hashes = {array: record.inputs[_name_input(name, array)] for array in ("img", *others)}
+    return MemoryVideo(
+        name=name,
+        size=store.size(number),
+        numbers=range(0, record.made[LENGTHS][number], record.settings["stride"] or 1),
+        cuts=tuple(store.cuts(number)),
+        hashes=hashes,
+        present={array: store.has(array)[rows] for array in hashes},
+    )
+
+
+def _check_kept_arrays(stored: MemoryVideo, columns: Mapping[str, Column]) -> None:
+    """Raise DataError if the `columns` of a video leave out masks or a map that the store has."""
+    given = {column.array.key for column in columns.values()}
+    if "object_ids" in given:
+        given.add("gt")
+    for array in map(get_array, stored.hashes):
+        if array.origin != "engine" and array.key not in given:
+            raise DataError(
+                f"video {stored.name}: would lose its stored {array.key}. Pass that key too, or "
+                "write all videos again with force=True."
+            )
+
+
+def _check_roles(videos: Sequence[MemoryVideo]) -> None:
+    """Raise UsageError if a map has two roles."""
+    first_uses: dict[str, tuple[str, str]] = {}
+    for video in videos:
+        for array in (array for array in map(get_array, video.hashes) if array.is_own):
+            other_video, role = first_uses.setdefault(array.key, (video.name, array.role.name))
+            if role != array.role.name:
+                raise UsageError(
+                    f"video {video.name}, key {array.key}:{array.role.name}: expected the role "
+                    f"{role}, as in video {other_video}."
+                )

@@ -1,0 +1,302 @@
+"""`write_store`: arrays become an ordinary store, and nothing about them is guessed."""
+
+import subprocess
+import sys
+import threading
+import time
+import tracemalloc
+from pathlib import Path
+
+import h5py
+import numpy as np
+import pytest
+import torch
+import zarr
+from PIL import Image
+
+import vsodpipe as vp
+from helpers.stores import SIZE, have_same_files, use_small_shards
+from helpers.videos import render_shot
+from vsodpipe.pack.sources import decode
+from vsodpipe.store.reader import Store
+
+URL = "lab_train.zarr"
+DIS = {"engine": "dis", "preset": "ultrafast"}
+
+
+def make_video(seed=0, count=6):
+    ids = np.zeros((count, *SIZE), np.int64)
+    for frame in range(count):
+        ids[frame, 4:12, frame : frame + 8] = 300 + seed
+    frames = np.stack(list(render_shot(seed, count)))
+    return {"img": frames[:, : SIZE[0], : SIZE[1]], "object_ids": ids}
+
+
+def write(videos, url=URL, **options):
+    return vp.write_store(url, videos, **{"size": "native", **options})
+
+
+def read(key, url=URL):
+    store = Store(url)
+    shape, dtype = store.frame_shape(key)
+    frames = np.empty((len(store), *shape), dtype)
+    store.read_into(range(len(store)), key, frames)
+    return frames
+
+
+class LazyFrames:
+    """Returns one buffer for every frame, and fails if two threads use any instance at once."""
+
+    busy = threading.Lock()
+
+    def __init__(self, frames, count=None):
+        self.frames = frames
+        self.count = count or len(frames)
+        self.buffer = np.empty_like(frames[0])
+
+    def __len__(self):
+        return self.count
+
+    def __getitem__(self, index):
+        assert type(index) is int and self.busy.acquire(blocking=False)
+        time.sleep(0.0002)
+        self.buffer[...] = self.frames[index % len(self.frames)]
+        self.busy.release()
+        return self.buffer
+
+
+@pytest.fixture(autouse=True)
+def project(monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    use_small_shards(monkeypatch)
+
+
+def test_every_key_keeps_its_values():
+    video = make_video()
+    ids = video["object_ids"]
+    flow = np.broadcast_to(np.float32([2.5, -1]), (6, *SIZE, 2))
+    maps = {"ignore": ids == 0, "edge:mask": list(ids // 300), "height:float": ids / 8}
+    result = write({"cat": {**video, "object_ids": {0: ids[0], 5: ids[5]}, "flow": flow, **maps}})
+    assert (result["frames"], result["computed"], Store(URL).attributes["split"]) == (6, 1, "train")
+    assert Store(URL).annotated(0) == [True, False, False, False, False, True]
+    assert np.array_equal(read("img"), video["img"])
+    assert np.array_equal(read("object_ids")[[0, 5]], ids[[0, 5]])
+    assert np.array_equal(read("gt")[[0, 5]], ids[[0, 5]] > 0)
+    assert np.array_equal(read("flow").transpose(0, 2, 3, 1), 64 * flow)
+    for key, values in maps.items():
+        assert np.array_equal(read(key.replace(":", ".")), values)
+
+
+def test_given_flow_is_scaled_with_the_frames():
+    flow = np.broadcast_to(np.float32([4, -2]), (6, *SIZE, 2))
+    write({"cat": {**make_video(), "flow": flow}}, size=(16, 10))
+    assert (read("flow").transpose(0, 2, 3, 1) == (64, -64)).all()
+
+
+BAD_VALUES = [
+    ("img", lambda v: v["img"] / 255, "key img, frame 0: expected uint8 RGB"),
+    ("img", lambda v: v["img"].transpose(0, 3, 1, 2), r"shape \(H, W, 3\), got uint8 \(3, 32, 40"),
+    ("img", lambda v: [*v["img"][:5], v["img"][5, 1:]], r"frame 5: .* \(32, 40, 3\)"),
+    ("img", lambda v: iter(v["img"]), "key img: expected all frames in something with a length"),
+    ("img", lambda v: [], "key img: expected 1 to"),
+    ("gt", lambda v: {3: np.full(SIZE, 255, np.uint8)}, "key gt, frame 3: expected bool.* 255"),
+    ("gt", lambda v: {3: np.full(SIZE, 0.5)}, "key gt, frame 3: expected bool"),
+    ("gt", lambda v: {6: np.zeros(SIZE)}, "key gt, frame 6: expected a frame 0 to 5"),
+    ("gt", lambda v: {"a": np.zeros(SIZE)}, "key gt: expected distinct frame numbers"),
+    ("gt", lambda v: v["object_ids"][:2] > 0, "key gt: expected 6 frames like img, got 2"),
+    ("gt", lambda v: [None] * 6, "key gt, frame 0: expected bool"),
+    ("object_ids", lambda v: -v["object_ids"], "frame 0: expected integers from 0"),
+    ("edge", lambda v: v["object_ids"], "key 'edge': expected one of .* 'edge:mask'"),
+    ("flow", lambda v: np.zeros((6, *SIZE, 2)), "has flow, unlike other videos"),
+]
+
+
+def test_a_bad_value_is_named_and_changes_nothing():
+    for url in (URL, "before/lab_train.zarr"):
+        write({"ant": make_video(1)}, url)
+    for key, make_value, message in BAD_VALUES:
+        video = make_video()
+        with pytest.raises(vp.VsodpipeError, match=f"video cat.*{message}"):
+            write({"bee": make_video(2), "cat": {**video, key: make_value(video)}})
+        assert have_same_files(Path(URL), Path("before", URL))
+
+
+def test_bad_calls_leave_no_files():
+    video = make_video()
+    flow = np.zeros((6, *SIZE, 2))
+    calls = [
+        ({"cat": {**video, "flow": flow}}, DIS, "key flow: is given, but an engine"),
+        ({"cat": {**video, "flow": flow}}, {"stride": 2}, "frames that are left out"),
+        ({"cat": {**video, "flow": flow * np.nan}}, {}, "key flow, frame 0: expected finite"),
+        ({"cat": {**video, "flow": flow[1:]}}, {}, "The last frame needs flow too"),
+        ({"cat": {**video, "a:mask": flow[..., 0], "a:float": flow[..., 0]}}, {}, "the role mask"),
+        ({"a/b": video}, {}, "such as 'a_b'"),
+        (video, {}, "video img: expected a mapping with the key img"),
+        ([video], {}, "videos: expected a mapping"),
+        ({}, {}, "at least one video"),
+        ({"cat": video}, {"masks": "masks"}, "unknown keyword"),
+        ({"cat": video}, {"compression": "zip"}, "compression"),
+    ]
+    for videos, options, message in calls:
+        with pytest.raises(vp.VsodpipeError, match=message):
+            write(videos, **options)
+        assert not list(Path().iterdir())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("url", [URL, "lab_train.h5", "memory://bucket/lab_train.zarr"])
+def test_a_second_call_takes_only_the_changes(url, monkeypatch):
+    videos = {"cat": make_video(), "dog": make_video(1)}
+    write({"cat": videos["cat"]}, url, **DIS)
+    assert vp.write_store(url, {"dog": videos["dog"]})["computed"] == 1  # with the stored settings
+    with monkeypatch.context() as patch:
+        patch.setattr(decode, "compute_shot_flows", None)
+        assert write(videos, url)["kept"]
+        videos["cat"]["object_ids"][3] = 7
+        assert not write({"cat": videos["cat"]}, url)["kept"]
+    videos["dog"]["img"][2, 0, 0] += 1
+    assert write(videos, url)["computed"] == 1
+    fresh = f"fresh/{Path(url).name}"
+    write(videos, fresh, **DIS)
+    assert Store(url).fingerprint == Store(fresh).fingerprint
+    assert write({}, url, remove="cat")["removed"] == ["cat"]
+    assert np.array_equal(read("img", url), videos["dog"]["img"])
+
+
+@pytest.mark.slow
+def test_nothing_stored_is_lost_unasked():
+    write({"cat": make_video(), "dog": make_video(1)})
+    with pytest.raises(vp.VsodpipeError, match="video cat: would lose its stored gt"):
+        write({"cat": {"img": make_video()["img"]}})
+    with pytest.raises(vp.VsodpipeError, match="would lose 1 video"):
+        write({"cat": make_video()}, size=16, force=True)
+    result = write({"cat": {"img": [0]}, "eel": make_video(2)}, skip_bad=True)
+    assert result["skipped"][0]["video"] == "cat" and Store(URL).videos == ["cat", "dog", "eel"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"compression": "raw", "direction": "both", "occlusion": True},
+        {"compression": "lossless", "stride": 2},
+        {"compression": "jpeg", "flow": "images"},
+        {"compression": "small"},
+        {"compression": "video"},
+    ],
+)
+def test_the_pixels_are_those_that_pack_makes_of_files(options):
+    frames = np.concatenate([make_video(0, 7)["img"], 255 - make_video(1, 6)["img"] // 2])
+    masks = make_video(0, 13)["object_ids"] > 0
+    for folder, values in (("RGB", frames), ("GT", masks)):
+        Path("datasets/X_train/cat", folder).mkdir(parents=True)
+        for number, image in enumerate(values):
+            Image.fromarray(image).save(f"datasets/X_train/cat/{folder}/{number:05d}.png")
+    options = {**options, **DIS, "size": (24, 32)}
+    expected = vp.commands.pack("X_train", out="files.zarr", **options)
+    videos = {"cat": {"img": frames, "gt": masks}}
+    assert write(videos, **options, dry_run=True)["frames"] == expected["frames"]
+    assert write(videos, **options).keys() == expected.keys()
+    written, packed = Store(URL), Store("files.zarr")
+    assert written.arrays == packed.arrays and written.frames(0) == packed.frames(0)
+    assert written.cuts(0) == packed.cuts(0) != []
+    assert written.attributes["flow"] == packed.attributes["flow"]
+    for array in packed.arrays:
+        assert np.array_equal(read(array), read(array, "files.zarr")), array
+
+
+@pytest.mark.slow
+def test_files_tensors_and_lazy_readers_are_values():
+    video = make_video(count=20)
+    write({"cat": video}, **DIS)
+    with h5py.File("source.h5", "w") as file:
+        file["cat/img"] = video["img"]
+        for number, ids in enumerate(video["object_ids"]):
+            file[f"cat/object_ids/{number}"] = ids
+        assert write(file)["kept"]
+        with pytest.raises(vp.VsodpipeError, match="cannot be sent to a cluster"):
+            write(file, cluster="local:1")
+    for wrap in (torch.from_numpy, zarr.array, LazyFrames):
+        url = f"{wrap.__name__}/{URL}"
+        write({"cat": {key: wrap(values) for key, values in video.items()}}, url, **DIS)
+        assert have_same_files(Path(url), Path(URL))
+
+
+def test_a_reader_has_to_repeat_its_frames():
+    class Noise(LazyFrames):
+        def __getitem__(self, index):
+            self.frames += 1
+            return self.frames[index]
+
+    with pytest.raises(vp.VsodpipeError, match="key img, frame 0: has changed since"):
+        write({"cat": {"img": Noise(make_video()["img"])}})
+
+
+@pytest.mark.slow
+def test_a_cluster_writes_the_same_store():
+    videos = {"cat": make_video(count=9), "dog": make_video(1)}
+    videos["dog"]["img"] = zarr.array(videos["dog"]["img"])
+    write(videos, **DIS)
+    write(videos, f"cluster/{URL}", cluster="local:1", **DIS)
+    assert have_same_files(Path(URL), Path("cluster", URL))
+
+
+@pytest.mark.slow
+def test_memory_holds_few_of_the_frames():
+    frames = np.zeros((1, 256, 256, 3), np.uint8)
+    write({"cat": {"img": frames}}, "imports.zarr")
+    tracemalloc.start()
+    try:
+        write({"cat": {"img": LazyFrames(frames, 2000)}}, size=8)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < 500 * frames.nbytes
+
+
+@pytest.mark.slow
+def test_commands_take_the_store_and_advise_only_what_works(vsodpipe):
+    videos = {"cat": make_video(), "dog": make_video(1), "eel": make_video(2)}
+    write(videos)
+    for words in (("store", URL, "--check"), ("trace", URL), ("pack", URL, "--remove", "eel")):
+        code, _, err = vsodpipe(*words)
+        assert code == 0 and "warning" not in err, err
+    del videos["eel"]
+    assert write(videos)["kept"]
+    for arguments in ({"keys": ("img", "flow")}, {"keys": ("img", "edge")}, {"direction": "both"}):
+        with pytest.raises(vp.VsodpipeError, match="write_store"):
+            vp.VideoDataset(URL, **arguments)
+    assert "write_store" in vsodpipe("train", "dbsnet", "--stage", "debug", "--manifest", URL)[2]
+    shard = Path(URL, "img/c/0/0/0/0")
+    shard.write_bytes(b"damaged" + shard.read_bytes()[7:])
+    code, _, err = vsodpipe("store", URL, "--check")
+    assert code and "write_store" in err and "vsodpipe pack" not in err
+    write(videos)
+    assert vsodpipe("store", URL, "--check")[0] == 0
+
+
+KILLED = """
+import os, sys, numpy as np, vsodpipe as vp
+from vsodpipe.pack.journal import PackJournal
+save_note = PackJournal.save_note
+def save_and_die(*arguments):
+    save_note(*arguments)
+    os._exit(9)
+PackJournal.save_note = save_and_die
+vp.write_store(sys.argv[1], {"dog": np.load("dog.npz")})
+"""
+
+
+@pytest.mark.slow
+def test_a_kill_loses_neither_the_store_nor_finished_shards(monkeypatch):
+    videos = {"cat": make_video(), "dog": make_video(1, 10)}
+    write({"cat": videos["cat"]}, **DIS)
+    np.savez("dog.npz", **videos["dog"])
+    assert subprocess.run([sys.executable, "-c", KILLED, URL]).returncode == 9
+    assert np.array_equal(read("img"), videos["cat"]["img"])
+    write(videos, f"fresh/{URL}", **DIS)
+    rendered = []
+    render = decode.flow_to_picture
+    monkeypatch.setattr(decode, "flow_to_picture", lambda flow: rendered.append(1) or render(flow))
+    write({"dog": videos["dog"]})
+    assert 0 < len(rendered) < 10 and have_same_files(Path(URL), Path("fresh", URL))
