@@ -31,6 +31,7 @@ and optionally:
     count_loss_terms  count_loss_terms(batch) -> how many terms its loss is the mean of, to weight
                 micro-batches and ranks (default: the annotated frames; with `objective`, samples)
     augment_batch  augment_batch(sample, stage) -> sample, for augmentation on the training device
+    clip_sampler, sample_transform  choose and transform training samples; see `data_hooks`
     TRAINS_ON   inputs that training reads, if they are fewer than `Data.inputs`; or a function of
                 the stage that returns them
     INFERENCE_TRAITS  an `InferenceTraits`: how to run the network on a long video

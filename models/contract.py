@@ -4,9 +4,11 @@ Files with `build` define everything themselves, see `vsodpipe.models`. In other
 used:
 
     forward           its argument names select the inputs: img, flow, depth, thermal; without
-                      a default also object_ids, ignore, or a map of your own. A single argument
-                      with another name gets img
+                      a default also ref_img and ref_flow (B, data.references, 3, H, W), object_ids,
+                      ignore, or a map of your own. A single argument with another name gets img
     frames_per_clip   class attribute for clips (B, T, 3, H, W) instead of frames (B, 3, H, W)
+    clip_sampler, sample_transform   class attributes that choose and transform the frames of
+                      training samples; see `vsodpipe.models.data_hooks`
     frozen_encoder    class attribute that names a submodule whose features training caches; see
                       `vsodpipe.models.frozen`
     __init__          arguments with a default are the options `network.*` of the recipe
@@ -47,6 +49,8 @@ if TYPE_CHECKING:
 
 INPUT_KEYS = ("img", *FLOW_KEYS, *arrays.USUAL_MAPS)
 """Inputs of a network, besides sparse maps."""
+REFERENCE_KEYS = ("ref_img", "ref_flow")
+"""Inputs with other frames of the same video."""
 RECIPE_TYPES = (bool, int, float, str)
 """Types supported in recipes."""
 
@@ -83,6 +87,8 @@ class ModuleModel:
         self.network = network
         self.criterion = criterion
         self.__file__ = file
+        self.clip_sampler = getattr(network, "clip_sampler", None)
+        self.sample_transform = getattr(network, "sample_transform", None)
 
     def use_objective(self, objective: Callable[..., Tensor]) -> None:
         """Train with the function `objective` of the network's file."""
@@ -113,7 +119,12 @@ class ModuleModel:
     @property
     def STAGES(self) -> tuple[Stage, ...]:
         inputs = _find_inputs(self.network)
-        data = Data(inputs=inputs, sample=self.SAMPLING, clip=self._frames_per_clip or 1)  # type: ignore[arg-type]
+        data = Data(
+            inputs=inputs,
+            sample="frame" if self._frames_per_clip is None else "clip",
+            clip=self._frames_per_clip or 1,
+            references=1 if any(key in REFERENCE_KEYS for key in inputs) else 0,
+        )
         named = (key.removeprefix("has_") for key in (*self._loss_keys, *self._objective_keys))
         aux_inputs = dict.fromkeys(key for key in named if key not in (*inputs, "img", "gt"))
         data = replace(data, aux_inputs=tuple(aux_inputs))
@@ -326,12 +337,14 @@ def _find_inputs(network: type[nn.Module]) -> tuple[str, ...]:
     if len(needed) == 1 and not inputs:
         return ("img",)
     maps = [name for name in needed if inputs and arrays.is_sparse_key(name)]
-    inputs = tuple(p.name for p in named if p.name in (*inputs, *maps))
+    references = [name for name in needed if name in REFERENCE_KEYS]
+    inputs = tuple(p.name for p in named if p.name in (*inputs, *maps, *references))
     for name in needed:
         if name not in inputs:
             raise UsageError(
                 f"{network.__name__}.forward: unknown input {name!r}. Name the arguments after "
-                f"inputs: {', '.join(INPUT_KEYS)}, and maps; give others a default."
+                f"inputs: {', '.join((*INPUT_KEYS, *REFERENCE_KEYS))}, and maps; give others a "
+                "default."
             )
     if not inputs or tuple(p.name for p in named[: len(inputs)]) != inputs:
         words = ", ".join(p.name for p in named) or "nothing"

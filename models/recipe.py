@@ -94,8 +94,9 @@ class Data:
     """Dataset -> other dataset: use at most as many samples per epoch as the other one has,
     resampled each epoch."""
     window: int | None = None
-    """Shuffle window: a batch has this many lanes, each mixing two shards at a time; 0: shuffle
-    all samples together; none: 0 for a local store, 8 for a remote one."""
+    """Shuffle only about twice this many files (shards) of a store at a time, so that a download
+    can keep up; 0: shuffle all samples together. none: 8 for a remote store, but 0 for a local
+    one, and for an exact store that fits into the cache."""
     repeat_after: int = 0
     """Epochs after which the same batches repeat (0: never)."""
     uint8: bool = False

@@ -14,7 +14,7 @@ MODULES = (
     "vsodpipe.store.reader",
 )
 METHODS = {
-    "VideoDataset": ("from_recipe",),
+    "VideoDataset": ("read", "from_recipe"),
     "VideoLoader": ("state_dict", "load_state_dict", "set_epoch"),
     "Predictor": ("__call__",),
     "Scores": ("update", "compute", "per_video", "per_object", "reset"),

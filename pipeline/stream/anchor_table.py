@@ -2,19 +2,20 @@
 
 import hashlib
 import logging
-from collections.abc import Container, Iterator, Sequence
-from functools import cached_property
+from collections.abc import Iterator, Sequence
+from functools import cached_property, partial
 from itertools import pairwise
 from typing import NamedTuple, cast
 
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.errors import DataError, counted, few
-from vsodpipe.models.recipe import Data
-from vsodpipe.stream import clip_frames
+from vsodpipe.errors import DataError, UsageError, counted, few, similar
+from vsodpipe.stream import clip_frames, clip_samplers
 from vsodpipe.stream.batch import SampleFrames
+from vsodpipe.stream.clip_samplers import Anchor
 from vsodpipe.stream.readers import Reader
+from vsodpipe.stream.spec import DatasetSpec
 
 log = logging.getLogger(__name__)
 
@@ -34,6 +35,7 @@ class Visit(NamedTuple):
     """The index that the `__getitem__` of a subclass gets."""
     is_padding: bool = False
     """Whether it only fills the last batch of a rank."""
+    epoch: int = 0
 
 
 class DistinctClips(NamedTuple):
@@ -47,52 +49,50 @@ class DistinctClips(NamedTuple):
     """The dataset of each of these videos."""
 
 
-class _UsableFrames:
-    """Which frames of a dataset can be used: those with a mask, or all without `labels`."""
+class _MaskFlags:
+    """Which frames of a dataset have a mask."""
 
-    def __init__(self, reader: Reader, labels: bool) -> None:
+    def __init__(self, reader: Reader) -> None:
         self._offsets, is_annotated = reader.flag_annotated()
-        self.flags = np.array(is_annotated) if labels else np.ones(len(is_annotated), bool)
+        self.flags = np.array(is_annotated)
         """One for each frame of all videos."""
-        self._dense_shots: dict[tuple[int, int], bool] = {}
+        self._annotated_by_shot: dict[tuple[int, int], Sequence[int]] = {}
 
     def select(self, video: int) -> Sequence[bool]:
         """Return the flags of a video, without copying them."""
         flags = self.flags.data[self._offsets[video] : self._offsets[video + 1]]
         return cast(Sequence[bool], flags)
 
-    def is_dense(self, video: int, shot: range) -> bool:
-        """Return whether all frames of a shot can be used; they are looked at once."""
-        if (video, shot.start) not in self._dense_shots:
-            self._dense_shots[video, shot.start] = all(self.select(video)[shot.start : shot.stop])
-        return self._dense_shots[video, shot.start]
+    def list_annotated(self, video: int, shot: range) -> Sequence[int]:
+        """Return the frames of a shot that have a mask; each shot is searched once."""
+        if (video, shot.start) not in self._annotated_by_shot:
+            frames = shot.start + np.flatnonzero(self.select(video)[shot.start : shot.stop])
+            annotated = shot if len(frames) == len(shot) else tuple(frames.tolist())
+            self._annotated_by_shot[video, shot.start] = annotated
+        return self._annotated_by_shot[video, shot.start]
 
 
 class AnchorTable:
-    """The samples of several datasets. Each is identified by one frame, its anchor.
-
-    Args:
-        readers: The datasets.
-        data: The recipe's settings for clips and references.
-        held_out: (dataset, video) of the videos that give no samples.
-        frame_steps: Distances between the frames of a clip, which draws one and starts at its
-            anchor. With None, clips are sampled at random around their anchor, as in training.
+    """The samples of the datasets in `spec`. Each is identified by one frame, its anchor.
 
     Raises DataError if there is no sample.
     """
 
-    def __init__(
-        self,
-        readers: Sequence[Reader],
-        data: Data,
-        held_out: Container[tuple[str, str]],
-        frame_steps: tuple[int, ...] | None,
-    ) -> None:
-        self.frame_steps = frame_steps
+    def __init__(self, spec: DatasetSpec) -> None:
+        readers = spec.readers
+        held_out = spec.held_out
+        self.frame_steps = spec.frame_steps
         self._readers = readers
-        self._data = data
+        self._data = spec.stage.data
         self._held_out = held_out
-        self._valid = [_UsableFrames(reader, data.labels) for reader in readers]
+        self._has_own_sampler = spec.clip_sampler is not None
+        self._clip_length = spec.clip_length
+        self._samplers = [
+            self._choose_sampler(reader) if spec.clip_sampler is None else spec.clip_sampler
+            for reader in readers
+        ]
+        self._masks = [_MaskFlags(reader) for reader in readers]
+        self._video_names = [reader.videos for reader in readers]
         self._cuts = [[*map(r.cuts, range(len(r.videos)))] for r in readers]
         self.videos = [
             f"{reader.dataset}/{video}"
@@ -111,55 +111,130 @@ class AnchorTable:
         if not len(self.anchors):
             raise self._explain_no_samples()
 
-    def pick_frames(self, visit: Visit) -> SampleFrames:
-        """Return the clip and the reference frames of a sample, all from the anchor's shot."""
+    def _list_steps(self, reader: Reader) -> tuple[int, ...]:
+        """Return the distances between frames from which a built-in sampler draws one."""
+        if self._data.sample == "group":
+            return (1,)
+        return self.frame_steps or self._data.frame_steps.get(reader.dataset, (1,))
+
+    def _choose_sampler(self, reader: Reader) -> clip_samplers.ClipSampler | None:
+        """Return the built-in sampler of a dataset; None if a sample is only its anchor frame."""
         data = self._data
+        steps = self._list_steps(reader)
+        if data.clip == 1 and len(steps) == 1:
+            return None
+        if self.frame_steps is None and data.sample != "group" and data.labels:
+            return partial(clip_samplers.sample_training_clip, length=data.clip, steps=steps)
+        return partial(clip_samplers.sample_even_clip, length=data.clip, steps=steps)
+
+    def describe_anchor(self, row: int, epoch: int) -> Anchor:
+        """Return a `row` of `anchors` as a clip sampler gets it."""
+        number, video, frame = self.anchors[row].tolist()
+        shot = self._find_shot(number, video, frame)
+        name = f"{self._readers[number].dataset}/{self._video_names[number][video]}"
+        return Anchor(name, frame, shot, self._masks[number].list_annotated(video, shot), epoch)
+
+    def find_central_anchor(self) -> int:
+        """Return the row of an anchor in the middle of a long video, where clips can vary most."""
+        latest = self.anchors[self.anchors[:, 2].argmax()]
+        rows = np.flatnonzero((self.anchors[:, :2] == latest[:2]).all(1))
+        return int(rows[len(rows) // 2])
+
+    def pick_frames(self, visit: Visit) -> SampleFrames:
+        """Return the clip of a sample, and its reference frames from the anchor's shot.
+
+        Raises UsageError if the clip sampler returns invalid frames.
+        """
         rng = clip_frames.LazyGenerator(*visit.seed)
         number, video, frame = self.anchors[visit.anchor].tolist()
-        valid = self._valid[number].select(video)
-        shot = range(len(valid))
-        if cuts := self._cuts[number][video]:  # a shot is sampled as if it were the whole video
-            shot = clip_frames.find_shot(cuts, frame, len(valid))
-            valid = valid[shot.start : shot.stop]
-        anchor = frame - shot.start
-        if self.frame_steps is not None:
-            steps = self.frame_steps
-            step = steps[rng().integers(len(steps))] if len(steps) > 1 else steps[0]
-            clip = clip_frames.select_clip(valid, anchor, data.clip, step)
-            frame = shot[clip.frames[0]]
-        elif data.sample == "group":
-            clip = clip_frames.select_clip(valid, anchor, data.clip, 1)
-        else:
-            steps = data.frame_steps.get(self._readers[number].dataset, (1,))
-            is_dense = self._valid[number].is_dense(video, shot)
-            clip = clip_frames.sample_training_clip(
-                valid, anchor, data.clip, steps, rng, is_dense=is_dense
-            )
+        frames: tuple[int, ...] = (frame,)
+        if (sampler := self._samplers[number]) is not None:
+            anchor = self.describe_anchor(visit.anchor, visit.epoch)
+            frames = self._parse_clip(sampler(anchor, rng()), anchor, number, video)
+        valid = self._flag_valid(number, video, frames)
+        if not self._has_own_sampler:  # built-in samplers repeat a frame only to pad a short shot
+            distinct = len(set(frames))
+            valid = valid[:distinct] + (False,) * (len(frames) - distinct)
         references: tuple[int, ...] = ()
-        if data.references:
+        if self._data.references:
+            shot = self._find_shot(number, video, frame)
             # a separate generator, so that references do not affect the augmentation
             generator = np.random.default_rng([*visit.seed, 1])
-            references = clip_frames.sample_references(len(valid), data.references, generator)
+            positions = clip_frames.sample_references(len(shot), self._data.references, generator)
+            references = tuple(shot[position] for position in positions)
         return SampleFrames(
             reader=number,
             video=video,
-            anchor=frame,
-            frames=tuple(shot[index] for index in clip.frames),
-            valid=clip.valid,
-            references=tuple(shot[index] for index in references),
+            anchor=frame if self.frame_steps is None else frames[0],
+            frames=frames,
+            valid=valid,
+            references=references,
             rng=rng,
         )
+
+    def pick_chosen_frames(self, number: int, video: int, frames: tuple[int, ...]) -> SampleFrames:
+        """Return a sample of exactly these `frames`, in a `video` of the dataset `number`."""
+        valid = self._flag_valid(number, video, frames)
+        rng = clip_frames.LazyGenerator(0)
+        return SampleFrames(number, video, frames[0], frames, valid, references=(), rng=rng)
+
+    def _parse_clip(self, clip: object, anchor: Anchor, number: int, video: int) -> tuple[int, ...]:
+        frame_count = self.count_frames(number, video)
+        frames = clip_samplers.parse_frames(clip, anchor.video, frame_count, "clip_sampler")
+        if self._clip_length not in (None, len(frames)):
+            raise UsageError(
+                f"clip_sampler: returns {counted(len(frames), 'frame')} for frame {anchor.frame} "
+                f"of {anchor.video}, but frames_per_clip is {self._clip_length}. Return so many; "
+                "frames may repeat."
+            )
+        return frames
+
+    def _flag_valid(self, number: int, video: int, frames: Sequence[int]) -> tuple[bool, ...]:
+        """Return which `frames` have a mask; if no ground truth is read, all are valid."""
+        has_mask = self._masks[number].select(video)
+        return tuple(has_mask[frame] or not self._data.labels for frame in frames)
+
+    def _find_shot(self, number: int, video: int, frame: int) -> range:
+        cuts = self._cuts[number][video]
+        return clip_frames.find_shot(cuts, frame, self.count_frames(number, video))
+
+    def count_frames(self, number: int, video: int) -> int:
+        """Return the length of a `video` of the dataset `number`."""
+        return len(self._masks[number].select(video))
+
+    def find_video(self, name: str) -> tuple[int, int]:
+        """Return the numbers of the dataset and the video for DATASET/VIDEO, or for VIDEO alone.
+
+        Raises UsageError unless exactly one of `videos` has that name.
+        """
+        matches = self._videos_by_name.get(name, [])
+        if not matches:
+            suggestion = similar(name, list(self._videos_by_name))
+            raise UsageError(f"unknown video {name!r}.{suggestion} Known: {few(self.videos)}.")
+        if len(matches) > 1:
+            datasets = [self._readers[number].dataset for number, _ in matches]
+            remedy = f"Name one, such as '{datasets[0]}/{name}'."
+            if len(set(datasets)) == 1:
+                remedy = "Read it from a VideoDataset with only one of these sources."
+            raise UsageError(f"video {name!r}: is in {few(datasets)}. {remedy}")
+        return matches[0]
+
+    @cached_property
+    def _videos_by_name(self) -> dict[str, list[tuple[int, int]]]:
+        """The numbers of the dataset and the video, under the full and the short name."""
+        by_name: dict[str, list[tuple[int, int]]] = {}
+        for number, reader in enumerate(self._readers):
+            for video, name in enumerate(self._video_names[number]):
+                if (reader.dataset, name) not in self._held_out:
+                    by_name.setdefault(f"{reader.dataset}/{name}", []).append((number, video))
+                    by_name.setdefault(name, []).append((number, video))
+        return by_name
 
     def hash_anchors(self, description: object) -> str:
         """Return a hash of `description` and of all anchors."""
         digest = hashlib.sha256(repr(description).encode())
         digest.update(self.anchors.data)
         return digest.hexdigest()[:16]
-
-    def read_size(self, anchor: int) -> tuple[int, int]:
-        """Return the (height, width) of a sample as stored."""
-        number, video, _ = self.anchors[anchor].tolist()
-        return self._readers[number].stored_size(video)
 
     @cached_property
     def distinct_clips(self) -> DistinctClips:
@@ -177,17 +252,14 @@ class AnchorTable:
     def _list_last_anchors(self, number: int, video: int) -> Iterator[tuple[int, int]]:
         """Yield start and end of the frames that all give the last clip of a shot."""
         data = self._data
-        if data.sample != "clip":
+        if data.sample != "clip" or self._has_own_sampler:
             return
-        valid = self._valid[number].select(video)
-        step = min(self.frame_steps or data.frame_steps.get(self._readers[number].dataset, (1,)))
-        for start, end in pairwise((0, *self._cuts[number][video], len(valid))):
-            shot = valid[start:end]
-            if self.frame_steps or all(shot):  # else clips lie at random around their anchors
-                yield (
-                    start + clip_frames.select_clip(shot, len(shot), data.clip, step).frames[0],
-                    end,
-                )
+        has_mask = self._masks[number].select(video)
+        step = min(self._list_steps(self._readers[number]))
+        for start, end in pairwise((0, *self._cuts[number][video], len(has_mask))):
+            # in a recipe, clips lie at random around sparse masks
+            if self.frame_steps or not data.labels or all(has_mask[start:end]):
+                yield clip_frames.select_clip(range(start, end), end, data.clip, step)[0], end
 
     def count_draws(self, clips_per_video: int) -> NDArray[np.int64]:
         """Return the samples per epoch of each video of `distinct_clips`; 1 of a still image."""
@@ -205,15 +277,17 @@ class AnchorTable:
         """Return the anchors in each video of a dataset that is not held out."""
         data = self._data
         reader = self._readers[number]
-        candidates = self._valid[number]
-        if self.frame_steps is not None and not candidates.flags.any():  # unlabelled data
-            candidates = _UsableFrames(reader, labels=False)
+        masks = self._masks[number]
+        needs_mask = data.labels or (self._has_own_sampler and "object_ids" in data.inputs)
+        if self.frame_steps is not None and not masks.flags.any():  # unlabelled data
+            needs_mask = False
         stride = data.anchor_stride.get(reader.dataset, 1)
         anchors = {}
         for video, name in enumerate(reader.videos):
             if (reader.dataset, name) in self._held_out:
                 continue
-            frames = candidates.select(video)
+            has_mask = masks.select(video)
+            frames = has_mask if needs_mask else [True] * len(has_mask)
             if data.sample == "group":
                 cuts = self._cuts[number][video]
                 starts = np.array(clip_frames.find_group_starts(frames, data.clip, cuts))

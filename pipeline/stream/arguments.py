@@ -13,6 +13,7 @@ import torch
 
 from vsodpipe.arrays import is_sparse_key
 from vsodpipe.errors import UsageError, check_whole, names_of, unknown
+from vsodpipe.models.data_hooks import can_call
 from vsodpipe.models.recipe import is_size
 from vsodpipe.pack import settings as pack_settings
 from vsodpipe.pack.settings import Size
@@ -22,6 +23,7 @@ from vsodpipe.stream.sample_keys import FlowForm
 log = logging.getLogger(__name__)
 
 ADD_NORMALIZE = "Add torchvision.transforms.v2.Normalize to transform, or remove normalize_flow."
+CANNOT_COMPOSE_IMAGES = "compose_flow: flow images cannot be composed. Use flow='vectors'."
 _FORM_OF_WORD: dict[str, FlowForm] = {
     "images": "picture",
     "vectors": "vectors",
@@ -32,7 +34,8 @@ _FORM_OF_WORD: dict[str, FlowForm] = {
 """The words of `pack --flow`, and the form of the key `flow` for each."""
 _SAMPLING = (
     "Use shuffle, clips_per_video or the weights of a manifest; ranks get their share by "
-    "themselves. For another order, use torch's DataLoader."
+    "themselves. VideoDataset(clip_sampler=...) chooses the frames of a clip. For another order, "
+    "use torch's DataLoader."
 )
 _PINNING = "Remove it: images are in pinned memory as soon as the process uses CUDA."
 _INSTEAD_OF = {
@@ -86,6 +89,25 @@ def check_clips(frames_per_clip: int | None, step_between_clips: int) -> None:
     check_whole("step_between_clips", step_between_clips, 1)
 
 
+def check_clip_sampler(clip_sampler: object, frame_steps: tuple[int, ...]) -> None:
+    """Check the argument `clip_sampler`, which replaces `frame_step`."""
+    if clip_sampler is None:
+        return
+    if not can_call(clip_sampler, 2):
+        raise UsageError(
+            "clip_sampler: expected a function (anchor, rng) that returns frames, got "
+            f"{clip_sampler!r}."
+        )
+    if frame_steps != (1,):
+        raise UsageError("frame_step: clip_sampler chooses the frames. Remove one of the two.")
+
+
+def check_without_flow(without_flow: object) -> None:
+    """Check the argument `without_flow`."""
+    if not isinstance(without_flow, str) or without_flow not in ("refuse", "zero"):
+        raise UsageError(f"without_flow: expected 'refuse' or 'zero', got {without_flow!r}.")
+
+
 def parse_frame_steps(frame_step: Any) -> tuple[int, ...]:
     """Return the distances between frames from which a clip draws."""
     steps = frame_step if isinstance(frame_step, (tuple, list, range)) else [frame_step]
@@ -131,7 +153,7 @@ def parse_tuple(as_tuple: object, keys: Sequence[str] | None) -> tuple[str, ...]
     names = names_of("as_tuple", as_tuple, example)
     if not names:
         raise UsageError(f"as_tuple: expected at least one name, such as {example}.")
-    known = (*sample_keys.TENSOR_KEYS, *sample_keys.DESCRIBING_KEYS)
+    known = (*sample_keys.TENSOR_KEYS, *sample_keys.DESCRIBING_KEYS, *sample_keys.FRAME_KEYS)
     for name in names:
         if name not in known and not is_sparse_key(name.removeprefix("has_")):
             raise unknown("name in as_tuple:", name, known)
@@ -162,7 +184,7 @@ def check_flow_images(frame_step: int | Sequence[int], compose_flow: bool | None
     if set(parse_frame_steps(frame_step)) == {1}:
         return
     if compose_flow:
-        raise UsageError("compose_flow: flow images cannot be composed. Use flow='vectors'.")
+        raise UsageError(CANNOT_COMPOSE_IMAGES)
     if compose_flow is None:
         log.warning(
             f"frame_step={frame_step}: flow images show the motion to the next frame of the video, "

@@ -3,8 +3,9 @@
 Shapes: B samples of a batch, T frames of a sample, C channels, H W rows and columns.
 """
 
+import math
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
 import torch
@@ -12,6 +13,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.models.recipe import FLOW_KEYS, Augment, Data
 from vsodpipe.stream.buffers import Buffers, view_as_tensor
+from vsodpipe.stream.clip_flow import FlowComposer
 from vsodpipe.stream.clip_frames import LazyGenerator
 from vsodpipe.stream.readers import (
     Allocator,
@@ -28,6 +30,9 @@ from vsodpipe.stream.transforms import clip_tensors
 from vsodpipe.stream.transforms.augmentation import augment
 
 NO_AUGMENTATION = Augment()
+FlowSpan = Literal["stored", "step", "neighbour"]
+"""Where flow vectors lead: as stored, over the step of an evenly spaced clip, or to the neighbour
+in a clip of any frames. See `FlowComposer`."""
 
 
 class SampleFrames(NamedTuple):
@@ -66,8 +71,7 @@ class _ClipPlan(NamedTuple):
     frames: tuple[int, ...]
     changes: list[clip_tensors.Change]
     """One for all frames, or one per frame."""
-    step: int
-    """Distance between the frames of a clip; 1 for references."""
+    flow_span: FlowSpan
 
     @property
     def clip(self) -> Clip:
@@ -83,7 +87,8 @@ class BatchBuilder:
         data: The recipe's settings for inputs, size and normalisation.
         augment: The recipe's augmentation.
         record_flips: Add `flipped`, bool (B, T), to each batch, for labels that are refined later.
-        compose_flow: Make the flow vectors of a clip that skips frames lead to its next frame.
+        uint8: Whether images stay uint8, without normalisation.
+        flow_span: Where the flow vectors of a clip lead.
         may_pin: False if the batches never go to a GPU.
     """
 
@@ -94,18 +99,20 @@ class BatchBuilder:
         augment: Augment = NO_AUGMENTATION,
         *,
         record_flips: bool = False,
-        compose_flow: bool = True,
+        uint8: bool = False,
+        flow_span: FlowSpan = "step",
         may_pin: bool = True,
     ) -> None:
         self._readers = list(readers)
         self._data = data
         self._augment = augment
         self._record_flips = record_flips
-        self._composed_keys = FLOW_KEYS if compose_flow and data.flow == "vectors" else ()
+        self._uint8 = uint8
+        self._flow_span: FlowSpan = flow_span if data.flow == "vectors" else "stored"
         self._soft = data.masks == "soft"
         self._is_augmented = clip_tensors.has_augmentation(augment)
         self._maps = find_sparse_maps(readers, (*data.inputs, *data.aux_inputs), data.aux_inputs)
-        self._zero_keys = [_find_zero_keys(reader, data) for reader in readers]
+        self._zero_keys = [find_zero_keys(reader, data) for reader in readers]
         self._videos = [_describe_videos(reader) for reader in readers]
         self._buffers = Buffers(may_pin)
 
@@ -116,10 +123,7 @@ class BatchBuilder:
         DataError for a file that does not decode.
         """
         data = self._data
-        # img is always read, as it gives the size of empty masks
-        inputs = dict.fromkeys(k for k in data.inputs if not k.startswith("ref_"))
-        gt = ("gt",) if data.labels else ()
-        keys = tuple(dict.fromkeys(("img", *inputs, *data.aux_inputs, *gt)))
+        keys = self._list_keys()
         size = size or (data.size[0], data.size[1])
         plans = [self._plan_clip(place, pick) for place, pick in enumerate(picks)]
         raw = self._read_arrays(picks, plans, keys, size)
@@ -140,6 +144,24 @@ class BatchBuilder:
         ]
         batch["size"] = [video.native for video in videos]
         return batch
+
+    def name_frames(self, pick: SampleFrames) -> list[str]:
+        """Return the names of the frames of a sample."""
+        names = self._videos[pick.reader][pick.video].frames
+        return [names[frame] for frame in pick.frames]
+
+    def count_frame_bytes(self, size: tuple[int, int]) -> int:
+        """Return the memory that one frame of `size` takes in a batch, with all its keys."""
+        least_bytes = 1 if self._uint8 else 4
+        layouts = (describe_array(k, self._data.flow, size, self._maps) for k in self._list_keys())
+        return sum(math.prod(shape) * max(dtype.itemsize, least_bytes) for shape, dtype in layouts)
+
+    def _list_keys(self) -> tuple[str, ...]:
+        """Return the keys to read; always img, as it gives the size of empty masks."""
+        data = self._data
+        inputs = (key.removeprefix("ref_") for key in data.inputs)
+        gt = ("gt",) if data.labels else ()
+        return tuple(dict.fromkeys(("img", *inputs, *data.aux_inputs, *gt)))
 
     def _flag_map(self, key: str, picks: list[SampleFrames]) -> NDArray[np.bool_]:
         """Return which frames of the samples have a sparse map, (B, T)."""
@@ -201,15 +223,14 @@ class BatchBuilder:
 
     def _plan_clip(self, place: int, pick: SampleFrames) -> _ClipPlan:
         """Plan the clip of a sample, with one augmentation for all frames."""
-        frames = pick.frames
-        step = frames[1] - frames[0] if len(frames) > 1 else 1
         video = self._videos[pick.reader][pick.video]
-        return _ClipPlan(place, video, frames, self._sample_changes(pick, 1), step)
+        return _ClipPlan(place, video, pick.frames, self._sample_changes(pick, 1), self._flow_span)
 
     def _plan_references(self, place: int, pick: SampleFrames) -> _ClipPlan:
         """Plan the reference frames of a sample, with an augmentation for each."""
         changes = self._sample_changes(pick, len(pick.references))
-        return _ClipPlan(place, self._videos[pick.reader][pick.video], pick.references, changes, 1)
+        video = self._videos[pick.reader][pick.video]
+        return _ClipPlan(place, video, pick.references, changes, "stored")
 
     def _sample_changes(self, pick: SampleFrames, count: int) -> list[clip_tensors.Change]:
         if not self._is_augmented:
@@ -241,10 +262,9 @@ class BatchBuilder:
         reader.read_clips(
             [plan.clip for plan in plans], flat, data.flow, soft=self._soft, take=take
         )
-        for key in arrays.keys() & self._composed_keys:
+        for key in arrays.keys() & FLOW_KEYS:
             for plan, flow in zip(plans, arrays[key], strict=True):
-                if plan.step > 1:
-                    reader.compose_flow(plan.clip, plan.step, flow, key)
+                _compose_flow(reader, plan, key, flow)
         if arrays is out and not self._is_augmented:
             return
         for number, plan in enumerate(plans):
@@ -286,7 +306,7 @@ class BatchBuilder:
     def _to_tensor(self, key: str, array: NDArray[Any]) -> torch.Tensor:
         """Return (B, T, C, H, W), without T for single frames, and without C, H and W for flags.
 
-        Images become float32 unless the recipe asks for uint8.
+        Images become float32 unless the builder keeps `uint8`.
         """
         data = self._data
         if data.sample == "frame" and not key.startswith("ref_"):
@@ -294,8 +314,8 @@ class BatchBuilder:
         tensor = view_as_tensor(array)
         if array.dtype != np.uint8:
             is_mask = key in self._maps and array.dtype == bool
-            return tensor.float() if is_mask and not data.uint8 else tensor
-        if not data.uint8:
+            return tensor.float() if is_mask and not self._uint8 else tensor
+        if not self._uint8:
             floats = view_as_tensor(self._buffers.take_output(array.shape, np.float32))
             # frame by frame, to stay in the CPU cache
             for image, out in zip(tensor.flatten(0, -4), floats.flatten(0, -4), strict=True):
@@ -307,8 +327,18 @@ class BatchBuilder:
         data = self._data
         shape, dtype = describe_array(key, data.flow, frames, self._maps)
         # uint8 images that will be converted to float are not output
-        is_output = data.uint8 or dtype != np.uint8
+        is_output = self._uint8 or dtype != np.uint8
         return (self._buffers.take_output if is_output else self._buffers.take)(shape, dtype)
+
+
+def _compose_flow(reader: Reader, plan: _ClipPlan, key: str, flow: NDArray[Any]) -> None:
+    """Give the stored `flow` of a clip the span that its `plan` asks for, in place."""
+    frames = plan.frames
+    step = frames[1] - frames[0] if len(frames) > 1 else 1
+    if plan.flow_span == "neighbour":
+        FlowComposer(reader, plan.video.number).compose_to_neighbours(key, frames, flow)
+    elif plan.flow_span == "step" and step > 1:
+        FlowComposer(reader, plan.video.number).compose_over_step(key, frames, step, flow)
 
 
 def _flip_frames(clip: dict[str, NDArray[Any]], changes: list[clip_tensors.Change]) -> None:
@@ -319,12 +349,12 @@ def _flip_frames(clip: dict[str, NDArray[Any]], changes: list[clip_tensors.Chang
                 clip_tensors.flip_in_place(array[frame : frame + 1] if len(changes) > 1 else array)
 
 
-def _find_zero_keys(reader: Reader, data: Data) -> set[str]:
+def find_zero_keys(reader: Reader, data: Data) -> set[str]:
     """Return the inputs that are not read but 0: flow of still images, and missing auxiliaries."""
     return {
         key
         for key in (*data.aux_inputs, *FLOW_KEYS)
-        if is_zero_flow(key, reader, data) or (key in data.aux_inputs and not reader.holds(key))
+        if is_zero_flow(key, reader, data) or (key in data.aux_inputs and not reader.provides(key))
     }
 
 

@@ -1,6 +1,7 @@
 """A loader's batch in two steps, reading and finishing, through the methods of any subclass."""
 
 from collections.abc import Callable, Iterable, Sequence
+from contextvars import ContextVar
 from functools import partial
 from typing import Any, Protocol, Self
 
@@ -9,6 +10,9 @@ import torch
 from vsodpipe.stream.anchor_table import Visit
 from vsodpipe.stream.collate import Batch, Fields, TupleSample, collate_samples
 from vsodpipe.stream.transforms.random_state import keep_random_state, seed_generators
+
+current_epoch: ContextVar[int] = ContextVar("loader_epoch", default=0)
+"""The epoch of the batch that a subclass is making, which may ask for samples by plain indices."""
 
 
 class SampleIndex(int):
@@ -56,7 +60,15 @@ def begin_batch(dataset: TwoStepDataset, visits: Sequence[Visit]) -> Callable[[]
         load = partial(_call_subclass, dataset, indices)
     else:
         load = partial(dataset.finish, dataset.read(indices))
-    return lambda: _collate_visits(load([visit.seed for visit in visits]), visits)
+
+    def finish_batch() -> Any:
+        token = current_epoch.set(visits[0].epoch)
+        try:
+            return _collate_visits(load([visit.seed for visit in visits]), visits)
+        finally:
+            current_epoch.reset(token)
+
+    return finish_batch
 
 
 def _call_subclass(

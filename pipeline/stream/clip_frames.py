@@ -3,16 +3,8 @@
 from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import pairwise
-from typing import NamedTuple
 
 import numpy as np
-
-
-class ClipFrames(NamedTuple):
-    """Frame indices of a clip; `valid` is False for frames without a mask and for repeated ones."""
-
-    frames: tuple[int, ...]
-    valid: tuple[bool, ...]
 
 
 class LazyGenerator:
@@ -27,10 +19,6 @@ class LazyGenerator:
             self._rng = np.random.default_rng(self._seed)
         return self._rng
 
-    def sample_below(self, limit: int) -> int:
-        """Return a random number from 0 to `limit` - 1; for 1, the generator is not used."""
-        return int(self().integers(limit)) if limit > 1 else 0
-
 
 def find_shot(cuts: Sequence[int], frame: int, count: int) -> range:
     """Return the frames of the shot that `frame` is in, in a video of `count` frames."""
@@ -38,38 +26,16 @@ def find_shot(cuts: Sequence[int], frame: int, count: int) -> range:
     return range(cuts[after - 1] if after else 0, cuts[after] if after < len(cuts) else count)
 
 
-def sample_training_clip(
-    annotated: Sequence[bool],
-    anchor: int,
-    length: int,
-    steps: Sequence[int],
-    rng: LazyGenerator,
-    *,
-    is_dense: bool,
-) -> ClipFrames:
-    """Return `length` frames around `anchor`.
+def select_clip(shot: range, start: int, length: int, step: int) -> tuple[int, ...]:
+    """Return `length` frames of a `shot` from `start` on, `step` apart.
 
-    If the video `is_dense`, which means fully annotated, the clip starts at the anchor, with a step
-    sampled from `steps`. Otherwise it has consecutive frames, with the anchor at a random position.
-    At the end of a video, it is shifted back to fit.
+    A clip that would leave the shot is shifted back, too large a step is reduced, and a shot
+    shorter than the clip repeats its last frame.
     """
-    if is_dense:
-        return select_clip(annotated, anchor, length, steps[rng.sample_below(len(steps))])
-    return select_clip(annotated, anchor - rng.sample_below(length), length, 1)
-
-
-def select_clip(annotated: Sequence[bool], start: int, length: int, step: int) -> ClipFrames:
-    """Return `length` frames from `start`, `step` apart; those without a mask are not valid.
-
-    A clip that would leave the video is shifted back, too large a step is reduced, and a video
-    shorter than the clip repeats its last frame, marked as not valid.
-    """
-    count = len(annotated)
-    step = min(step, max(1, (count - 1) // max(1, length - 1)))
-    start = max(0, min(start, count - 1 - (length - 1) * step))
-    numbers = range(start, start + length * step, step)
-    valid = tuple(f < count and annotated[f] for f in numbers)
-    return ClipFrames(tuple(min(f, count - 1) for f in numbers), valid)
+    last = shot[-1]
+    step = min(step, max(1, (len(shot) - 1) // max(1, length - 1)))
+    start = max(shot.start, min(start, last - (length - 1) * step))
+    return tuple(min(frame, last) for frame in range(start, start + length * step, step))
 
 
 def find_group_starts(

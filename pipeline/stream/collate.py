@@ -5,19 +5,21 @@ exactly these samples, it gets the original batch.
 """
 
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from functools import partial
-from typing import Any, Self
+from functools import cache, partial
+from typing import Any, ClassVar, Self
 
 import torch
 from torch import Tensor
 from torch.utils.data import default_collate
 
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.errors import DataError, UsageError, counted, few
 
 Batch = dict[str, Any]
 """Tensors (B, ...), and lists of B names or sizes."""
+_LISTED_KEYS = ("size", "frame_names")
+"""The keys whose values a batch lists by sample; torch would transpose them."""
 
 
 class MissingKey(DataError, KeyError):
@@ -48,13 +50,15 @@ class Fields(dict[str, Any]):
             remedy = "This data has no flow (compute it with vsodpipe flow), or keys excludes it."
         if key == "flow_backward":
             remedy = "Read it with VideoDataset(direction='both')."
+        if key in ("frame_index", "frame_names"):
+            remedy = "Only the samples of a clip_sampler and of VideoDataset.read have it."
         raise MissingKey(f"no {key!r} among {', '.join(self)}. {remedy}")
 
 
 def _move_tensors(value: Any, device: torch.device | str | int, non_blocking: bool) -> Any:
     """Return a value with its tensors on `device`; a subclass of the dataset may nest them."""
     move = partial(_move_tensors, device=device, non_blocking=non_blocking)
-    if isinstance(value, (Tensor, Fields)):
+    if isinstance(value, (Tensor, Fields, TupleBatch)):
         return value.to(device, non_blocking=non_blocking)
     if isinstance(value, dict):
         return {key: move(part) for key, part in value.items()}
@@ -103,6 +107,50 @@ class TupleSample(tuple[Any, ...]):
         return tuple, (tuple(self),)
 
 
+class TupleBatch(tuple[Any, ...]):
+    """A batch of `as_tuple`, whose parts a v2 transform moves together, unlike a plain tuple's.
+
+    The names of the parts are in a subclass, since libraries rebuild a tuple from its type and its
+    values. torch's pinning passes them as arguments, because of `_fields`; others as one iterable.
+    """
+
+    _fields: ClassVar[tuple[str, ...]]
+
+    def __new__(cls, *values: Any) -> Self:
+        return super().__new__(cls, values[0] if len(values) == 1 else values)
+
+    def __reduce__(self) -> Any:
+        return _create_tuple_batch, (self._fields, tuple(self))
+
+    def name_parts(self) -> Fields:
+        """Return the parts of the batch by their keys."""
+        return Fields(zip(self._fields, self, strict=True))
+
+    def to(self, device: torch.device | str | int, non_blocking: bool = False) -> Self:
+        """Return the batch with all tensors on `device`; see `Tensor.to`."""
+        moved = self.name_parts().to(device, non_blocking)
+        return type(self)(moved[name] for name in self._fields)
+
+
+@cache
+def _create_batch_type(names: tuple[str, ...]) -> type[TupleBatch]:
+    """Return the subclass of TupleBatch whose parts have these `names`."""
+    batch_type = type("TupleBatch", (TupleBatch,), {"_fields": names})
+
+    def restore_batch(values: Iterable[Any], layout: _Layout) -> Any:
+        fields = _restore_fields(values, layout)
+        return batch_type(fields[name] for name in names)
+
+    _register_container(
+        batch_type, lambda batch: _flatten_fields(batch.name_parts()), restore_batch
+    )
+    return batch_type
+
+
+def _create_tuple_batch(names: Sequence[str], values: Iterable[Any]) -> tuple[Any, ...]:
+    return _create_batch_type(tuple(names))(values) if len(names) > 1 else tuple(values)
+
+
 def split_batches(batches: Iterable[Batch], tuple_names: Sequence[str] | None) -> list[Any]:
     """Return the samples of `batches` as views: dicts, or tuples of the keys `tuple_names`."""
     samples = [
@@ -114,7 +162,7 @@ def split_batches(batches: Iterable[Batch], tuple_names: Sequence[str] | None) -
 
 
 def collate(samples: Sequence[Fields], *, collate_fn_map: Any = None) -> Batch:
-    """Return samples as one batch. Raises DataError for frames of different sizes."""
+    """Return samples as one batch. Raises DataError if their sizes or lengths differ."""
     if isinstance(samples[0], BatchSample):
         batch = samples[0]._batch
         if len(batch["video"]) == len(samples) and all(
@@ -122,6 +170,7 @@ def collate(samples: Sequence[Fields], *, collate_fn_map: Any = None) -> Batch:
             for place, sample in enumerate(samples)
         ):
             return Fields(batch)
+    _check_lengths(samples)
     for key, value in samples[0].items():
         if isinstance(value, Tensor) and len({sample[key].shape for sample in samples}) > 1:
             sizes = sorted({tuple(sample[key].shape[-2:]) for sample in samples})
@@ -131,7 +180,21 @@ def collate(samples: Sequence[Fields], *, collate_fn_map: Any = None) -> Batch:
                 "Give the dataset a size=(H, W), or use batch_size=1."
             )
     rows = {key: [sample[key] for sample in samples] for key in samples[0]}
-    return Fields({k: row if k == "size" else default_collate(row) for k, row in rows.items()})
+    return Fields(
+        {k: row if k in _LISTED_KEYS else default_collate(row) for k, row in rows.items()}
+    )
+
+
+def _check_lengths(samples: Sequence[Fields]) -> None:
+    """Raise DataError if a clip sampler has given the samples different numbers of frames."""
+    clips = [sample for sample in samples if "frame_names" in sample and "video" in sample]
+    video_by_length = {len(clip["frame_names"]): clip["video"] for clip in clips}
+    if len(video_by_length) > 1:
+        lengths = [f"{counted(n, 'frame')} of {video}" for n, video in video_by_length.items()]
+        raise DataError(
+            f"clip_sampler: all clips of a batch need the same length, got {few(lengths)}. Return "
+            "equally many frames, with repeats if need be, or use batch_size=1."
+        )
 
 
 def collate_tuples(samples: Sequence[TupleSample], *, collate_fn_map: Any = None) -> Any:
@@ -141,7 +204,7 @@ def collate_tuples(samples: Sequence[TupleSample], *, collate_fn_map: Any = None
     if not all(isinstance(sample, TupleSample) and sample.names == names for sample in samples):
         return default_collate([tuple(sample) for sample in samples])
     batch = collate([sample.fields for sample in samples])
-    return tuple(batch[name] for name in names)
+    return _create_tuple_batch(names, (batch[name] for name in names))
 
 
 def collate_samples(samples: list[Any]) -> Any:
@@ -182,16 +245,23 @@ def _restore_tuple(values: Iterable[Any], context: Any) -> TupleSample:
     return TupleSample.pick(_restore_fields(values, layout), names)
 
 
-# torch has no public names for these two registries; VideoLoader needs neither
+def _register_container(
+    kind: type, flatten: Callable[..., Any], restore: Callable[..., Any]
+) -> None:
+    """Let v2 transforms look into a type of container, through a private registry of torch."""
+    with suppress(ImportError):
+        from torch.utils._pytree import register_pytree_node
+
+        register_pytree_node(kind, flatten, restore)
+
+
+# torch has no public name for this registry; VideoLoader does not need it
 with suppress(ImportError):
     from torch.utils.data._utils.collate import default_collate_fn_map
 
     default_collate_fn_map[TupleSample] = collate_tuples
     default_collate_fn_map[BatchSample] = collate
     default_collate_fn_map[Fields] = collate
-with suppress(ImportError):  # v2 transforms look only into the containers that are listed here
-    from torch.utils._pytree import register_pytree_node
-
-    register_pytree_node(TupleSample, _flatten_tuple, _restore_tuple)
-    register_pytree_node(BatchSample, _flatten_fields, _restore_fields)
-    register_pytree_node(Fields, _flatten_fields, _restore_fields)
+_register_container(TupleSample, _flatten_tuple, _restore_tuple)
+_register_container(BatchSample, _flatten_fields, _restore_fields)
+_register_container(Fields, _flatten_fields, _restore_fields)

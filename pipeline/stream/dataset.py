@@ -9,7 +9,9 @@
 Shapes: B samples of a batch, T frames of a clip, H W rows and columns.
 """
 
+import copy
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from typing import Any, Literal, Self
 
 import numpy as np
@@ -17,10 +19,10 @@ import torch
 from numpy.typing import NDArray
 from torch.utils.data import Dataset
 
-from vsodpipe.errors import counted, few
+from vsodpipe.errors import UsageError, counted, few
 from vsodpipe.models.recipe import Data
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import arguments, batch_steps
+from vsodpipe.stream import arguments, batch_steps, clip_samplers, whole_video
 from vsodpipe.stream.anchor_table import AnchorTable, Visit
 from vsodpipe.stream.batch_steps import SampleIndex
 from vsodpipe.stream.collate import Batch, Fields, split_batches
@@ -29,7 +31,9 @@ from vsodpipe.stream.order import EpochPlan
 from vsodpipe.stream.readers import Allocator, find_sparse_maps
 from vsodpipe.stream.sources import Place
 from vsodpipe.stream.spec import DatasetSpec, specify_arguments, specify_recipe
-from vsodpipe.stream.transforms.runner import Once, Transform, TransformRunner
+from vsodpipe.stream.transforms.own_generators import OwnGenerators
+from vsodpipe.stream.transforms.runner import Transform, TransformRunner
+from vsodpipe.stream.transforms.training_transform import TrainingTransform
 from vsodpipe.stream.visit_reader import VisitReader
 
 
@@ -41,7 +45,7 @@ class VideoDataset(Dataset[Any]):
     frames repeated to fill a short video. `video` (DATASET/VIDEO), `frame` (name of the first
     frame) and `size` (original height and width) tell where it comes from. Without
     `frames_per_clip`, there is no T. A store packed with `--occlusion` also gives `occlusion`
-    (T, 1, H, W), 1 where the stored flow cannot be trusted. Clips never span a stored cut.
+    (T, 1, H, W), 1 where the stored flow cannot be trusted. Built-in clips never span a cut.
 
     A dataset of image files is read from the store beside it if the samples are exactly the same,
     as with `pack --size native`. If they are not, a warning says once how to read that store.
@@ -63,9 +67,10 @@ class VideoDataset(Dataset[Any]):
         size: The size of the samples, as `pack` takes it: (height, width), 384 for a square,
             "256x448", "short:256", "480p", or "native". By default, they are not resized.
         keys: What to read, such as ("img", "gt"); by default everything that all datasets have, and
-            `gt` if one has it. Only on request, there are `object_ids` (int64, background 0),
-            `ignore` (1 for void labels) and the maps of `--map`, as (T, 1 or 3, H, W). A frame
-            without such a map has zeros, and is False in `has_object_ids`, and so on, (T,).
+            `gt` if one has it. Only on request, there are `object_ids` (int64; background 0, and 1
+            in black-and-white masks), `ignore` (1 for void labels) and the maps of `--map`, as
+            (T, 1 or 3, H, W). A frame without such a map has zeros, and is False in
+            `has_object_ids`, and so on, (T,).
         flow: "images" for the colour image, "vectors" for (T, 2, H, W), (u, v) in pixels, or "both"
             for the image, and the vectors as `flow_vectors`. Vectors need a store.
         direction: "both" adds `flow_backward`, the flow to the previous frame, in the form of
@@ -83,7 +88,9 @@ class VideoDataset(Dataset[Any]):
             `Tensor.flip` adapts images and vectors too. Pass False if you adapt the flow yourself.
         compose_flow: With a `frame_step` above 1, whether flow leads to the next frame of the clip.
             By default, vectors are composed from the stored steps; images cannot be, and a warning
-            says so. False gives the stored flow.
+            says so. False gives the stored flow. With `clip_sampler` and in `read`, the stored flow
+            is the default. With True, only the last frame keeps it, and a step back in time needs
+            a store with both directions.
         weighted: Whether the weights of a manifest apply to a mixture of training datasets. Each
             sample of a dataset with weight 3 then has three indices. The indices for a fraction,
             as in 0.5, give random samples of that dataset.
@@ -93,7 +100,16 @@ class VideoDataset(Dataset[Any]):
             as a dict. Only these are read, unless `keys` names more.
         check_transform: Whether to try a copy of `transform` on synthetic samples before the first
             real one. A warning then names the keys that it does not move with the frames, and
-            flow that it does not adapt. Pass False if you move keys apart on purpose.
+            flow that it does not adapt. The first real samples also show whether masks and object
+            IDs keep their values. Pass False if you do such things on purpose.
+        clip_sampler: A function (anchor, rng) that returns the frames of a clip, as indices in the
+            video, in any order and with repeats. `rng` is a NumPy generator. `anchor` has `video`,
+            `frame`, `shot` (the range of frames between two cuts), `annotated` (those of them with
+            a mask) and the `epoch` of the VideoLoader, which is 0 in other loaders. Each annotated
+            frame is an anchor; each frame, if neither `gt` nor `object_ids` is read. Samples also
+            have `frame_index` (T,) and the list `frame_names`, and repeated frames are valid.
+        without_flow: "zero" gives still images a flow of 0, also after `transform`, so that they
+            mix with videos. Videos always need flow.
 
     Raises:
         UsageError: If an argument is invalid.
@@ -112,7 +128,10 @@ class VideoDataset(Dataset[Any]):
         The check of a transform calls a copy of it about 50 times, and restores all random
         generators. Effects such as printing or writing files do happen. It can miss shifts of
         under 2 % of the frame, and rotations of flow by under 15 degrees. If a transform cannot be
-        checked, the logger `vsodpipe` says so at the level INFO.
+        checked, a warning says so.
+
+        The `fill` of a v2 transform applies to maps; in a dict by type, its entry "others" does to
+        those that are no masks or labels. Flow is always filled with no motion.
 
     Examples:
         >>> import vsodpipe as vp
@@ -142,6 +161,8 @@ class VideoDataset(Dataset[Any]):
         normalize_flow: bool | None = None,
         as_tuple: Sequence[str] | None = None,
         check_transform: bool = True,
+        clip_sampler: clip_samplers.ClipSampler | None = None,
+        without_flow: Literal["refuse", "zero"] = "refuse",
     ) -> None:
         arguments.check_output(transform, dtype)
         arguments.check_optional_flags(turn_flow=turn_flow, normalize_flow=normalize_flow)
@@ -164,6 +185,8 @@ class VideoDataset(Dataset[Any]):
                 compose_flow=compose_flow,
                 weighted=weighted,
                 as_tuple=as_tuple,
+                clip_sampler=clip_sampler,
+                without_flow=without_flow,
             )
         data = spec.stage.data
         if normalize_flow:
@@ -174,9 +197,8 @@ class VideoDataset(Dataset[Any]):
         self.keys = spec.keys
         """The keys that samples have of the data, such as img, flow and gt."""
         self._checks_transform = check_transform
-        self.transform = transform
-        self.dtype = torch.uint8 if data.uint8 else torch.float32
-        self._table = AnchorTable(spec.readers, data, spec.held_out, spec.frame_steps)
+        self.dtype = torch.uint8 if spec.uint8 else torch.float32
+        self._table = AnchorTable(spec)
         self.videos = self._table.videos
         """Names of the videos, as DATASET/VIDEO."""
         self.anchors: NDArray[np.int64] = self._table.anchors
@@ -185,12 +207,20 @@ class VideoDataset(Dataset[Any]):
         self.shard_window = self._planner.shard_window
         """The shards that are shuffled together; None if all samples are."""
         self._reader = VisitReader(spec, self._table)
+        maps = find_sparse_maps(spec.readers, (*data.inputs, *data.aux_inputs), data.aux_inputs)
         self._runner = TransformRunner(
             clips=data.sample != "frame",
             turn_flow=turn_flow,
             normalize_flow=normalize_flow,
-            maps=find_sparse_maps(spec.readers, (*data.inputs, *data.aux_inputs), data.aux_inputs),
+            maps=maps,
         )
+        self.transform = transform
+        self._training_transform = None
+        if spec.sample_transform is not None:
+            self._training_transform = TrainingTransform(spec.sample_transform, spec.stage, maps)
+        if spec.clip_sampler is not None:
+            anchor = self._table.describe_anchor(self._table.find_central_anchor(), epoch=0)
+            clip_samplers.warn_of_other_generators(spec.clip_sampler, anchor)
         if spec.warns_of_unused_videos:
             self._table.warn_of_unused_videos()
 
@@ -235,14 +265,19 @@ class VideoDataset(Dataset[Any]):
         return cls(specify_recipe(model, source, split, stage, settings, videos))
 
     def __setattr__(self, name: str, value: Any) -> None:
-        if name == "transform":  # each is checked once, by the first process that runs it
-            self._transform_check = Once()
+        if name == "transform" and "_runner" in vars(self):
+            self._own_generators = OwnGenerators()
+            if self._checks_transform:  # once, by the first process that runs this transform
+                self._runner = copy.copy(self._runner)  # a copy of the dataset may share it
+                self._runner.start_checks()
         super().__setattr__(name, value)
 
     def __repr__(self) -> str:
         data = self._spec.stage.data
         if data.sample == "frame":
             samples = counted(len(self), "frame")
+        elif self._spec.clip_length is None:
+            samples = f"{counted(len(self), 'clip')} of a clip_sampler"
         else:
             samples = f"{counted(len(self), 'clip')} of {counted(data.clip, 'frame')}"
         names = few([reader.dataset for reader in self.readers], 3)
@@ -269,8 +304,85 @@ class VideoDataset(Dataset[Any]):
         """Return several samples, read together; torch's DataLoader calls this for each batch."""
         if not self.overrides("__getitem__"):
             return self.finish(self.read(indices))
-        samples = [self[index] for index in indices]
+        with self._include_own_generators():
+            samples = [self[index] for index in indices]
         return [Fields(sample) if type(sample) is dict else sample for sample in samples]
+
+    def read(
+        self,
+        video: str | Sequence[int] | None = None,
+        frames: whole_video.FrameChoice = None,
+        **earlier_form: Sequence[int],
+    ) -> Any:
+        """Return a whole video, or some of its frames, as one clip, with size and transform.
+
+        Frames need no mask. If the samples of the dataset are single frames, the transform gets
+        each frame alone, with the same random numbers. A recipe's augmentation does not apply.
+
+        Args:
+            video: One of `videos`; the name of the dataset may be left out.
+            frames: Indices in the video, in any order and with repeats, or a slice; by default all.
+            **earlier_form: `indices` of samples, here or in place of `video`, give these samples as
+                a list of batches before the transform. Loaders call this form.
+
+        Returns:
+            A sample with tensors (T, ...), `frame_index` (T,) and the list `frame_names`.
+
+        Raises:
+            UsageError: If the video or a frame does not exist, or if memory would not suffice.
+
+        Examples:
+            >>> import vsodpipe as vp
+            >>> dataset = vp.VideoDataset("DEMO_train", size=64)
+            >>> dataset.read(dataset.videos[0], [2, 0, 2])["img"].shape
+            torch.Size([3, 3, 64, 64])
+        """
+        indices: Any = earlier_form.pop("indices", video)
+        if earlier_form:
+            raise TypeError(f"read() got an unexpected keyword argument {min(earlier_form)!r}")
+        if isinstance(video, str):
+            return self._read_video(video, frames)
+        if isinstance(indices, Iterable) and frames is None:
+            indices = list(indices)
+            if not any(isinstance(index, str) for index in indices):
+                return self._read_samples(indices)
+        raise UsageError(f"video: expected a name, such as {self.videos[0]!r}, got {video!r}.")
+
+    def _read_video(self, name: str, frames: whole_video.FrameChoice) -> Any:
+        has_transform = self.transform is not None
+        uint8 = has_transform or self.dtype == torch.uint8
+        clip = whole_video.read_video(
+            self._table, self._reader, name, frames, uint8=uint8, has_transform=has_transform
+        )
+        if self.transform is not None:
+            with self._include_own_generators():
+                clip = self._runner.run_on_video(self.transform, clip, self.dtype)
+            self._reader.restore_zeros(clip)
+        return split_batches([clip], self._spec.tuple_names)[0]
+
+    def _read_samples(self, indices: Sequence[int]) -> list[Batch]:
+        """Return the samples at `indices` before the transform; see `VisitReader.read_batches`."""
+        epoch = batch_steps.current_epoch.get()
+        visits = [
+            index.visit
+            if isinstance(index, SampleIndex)
+            else self._planner.visit_index(index, epoch)
+            for index in indices
+        ]
+        uint8 = self._has_transform() or self.dtype == torch.uint8
+        return self._reader.read_batches(visits, uint8=uint8)
+
+    def _has_transform(self) -> bool:
+        return self.transform is not None or self._training_transform is not None
+
+    def _include_own_generators(self) -> AbstractContextManager[None]:
+        """Return a context in which the generators of transforms and subclasses get seeds too."""
+        owners = (self.transform, self._spec.sample_transform, self)
+        return self._own_generators.include(owners)
+
+    def get_clip_sampler(self) -> clip_samplers.ClipSampler | None:
+        """Return the user's function that chooses the frames of a clip, if there is one."""
+        return self._spec.clip_sampler
 
     # Released names without work of their own. Loaders call them, as subclasses may override them.
 
@@ -282,28 +394,32 @@ class VideoDataset(Dataset[Any]):
         """Return `DatasetSpec.describe_sampling`, and the size of all samples, if that is set."""
         return self._spec.describe_sampling(), self._spec.size
 
-    def read(self, indices: Sequence[int]) -> list[Batch]:
-        """Return the samples at `indices` before the transform; see `VisitReader.read_batches`."""
-        visits = [
-            index.visit if isinstance(index, SampleIndex) else self._planner.visit_index(index)
-            for index in indices
-        ]
-        uint8 = self.transform is not None or self.dtype == torch.uint8
-        return self._reader.read_batches(visits, uint8=uint8)
-
     def finish(
         self, batches: Sequence[Batch], seeds: Iterable[Sequence[int]] | None = None
     ) -> list[Any]:
         """Return the transformed samples of a `read`; see `TransformRunner.run_all`."""
-        if self.transform is not None:
-            if self._checks_transform and self._transform_check.claim():
-                self._runner.check(self.transform, batches[0])
-            batches = self._runner.run_all(self.transform, batches, self.dtype, seeds)
+        if self._has_transform():
+            sample_seeds = None if seeds is None else list(seeds)
+            with self._include_own_generators():
+                if self._training_transform is not None:  # a recipe's samples are a single batch
+                    batches = [self._training_transform.apply(batches[0], sample_seeds)]
+                if self.transform is not None:
+                    batches = self._runner.run_all(
+                        self.transform, batches, self.dtype, sample_seeds
+                    )
+            for batch in batches:
+                self._reader.restore_zeros(batch)
         return split_batches(batches, self._spec.tuple_names)
 
     def begin_batch(self, visits: Sequence[Visit]) -> Callable[[], Any]:
         """See `batch_steps.begin_batch`."""
-        return batch_steps.begin_batch(self, visits)
+        finish_batch = batch_steps.begin_batch(self, visits)
+
+        def finish_with_own_generators() -> Any:
+            with self._include_own_generators():
+                return finish_batch()
+
+        return finish_with_own_generators
 
     def write_results_to(self, take: Allocator) -> None:
         """Let the transform write into memory of `take`, which lasts until the next batch."""
@@ -316,7 +432,9 @@ class VideoDataset(Dataset[Any]):
 
     def count_samples(self, clips_per_video: int = 0) -> int:
         """Return the samples per epoch with so many clips of each video; 0 takes all."""
-        return self._planner.count_samples(clips_per_video) if clips_per_video else len(self)
+        return (
+            sum(self._planner.count_by_dataset(clips_per_video)) if clips_per_video else len(self)
+        )
 
     def plan_epoch(
         self,

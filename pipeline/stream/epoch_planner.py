@@ -26,10 +26,11 @@ class EpochPlanner:
         """Samples of an epoch that takes all clips."""
         self.shard_window = create_shard_window(spec.readers, table.anchors, self._data)
 
-    def count_samples(self, clips_per_video: int) -> int:
-        """Return the samples per epoch with so many clips of each video."""
-        counts = self._count_draws(clips_per_video)
-        return order.count_samples(counts, self._balance_weights(counts))
+    def count_by_dataset(self, clips_per_video: int) -> list[int]:
+        """Return the samples per epoch of each dataset; `clips_per_video` 0 takes all clips."""
+        counts = self._count_draws(clips_per_video) if clips_per_video else self._table.counts
+        pairs = zip(counts, self._balance_weights(counts), strict=True)
+        return [order.count_samples([count], [weight]) for count, weight in pairs]
 
     def plan_epoch(
         self, seed: int, epoch: int, *, shuffle: bool, batch: int, clips_per_video: int
@@ -40,6 +41,7 @@ class EpochPlanner:
         `clips_per_video` is that of `VideoLoader`; 0 takes all samples.
         """
         window = self.shard_window
+        has_several_frames = self._spec.clip_length != 1 or self._data.references
         plan = partial(
             order.plan_epoch,
             seed=seed,
@@ -47,7 +49,7 @@ class EpochPlanner:
             shuffle=shuffle,
             window=0 if window is None else window.size,
             batch=batch,
-            run=lanes.CLIP_RUN if self._data.clip > 1 or self._data.references else 1,
+            run=lanes.CLIP_RUN if has_several_frames else 1,
         )
         table = self._table
         if not clips_per_video:
@@ -63,7 +65,7 @@ class EpochPlanner:
         indices = order.find_indices(table.counts, self.weights, samples)
         return order.EpochPlan(indices, samples)
 
-    def visit_index(self, index: int) -> Visit:
+    def visit_index(self, index: int, epoch: int) -> Visit:
         """Return the sample of a plain index, seeded from torch's global generator."""
         index = operator.index(index)
         if not -self.length <= index < self.length:
@@ -71,8 +73,9 @@ class EpochPlanner:
         anchor = order.find_sample(
             self._table.counts, self.weights, index % self.length, lambda: float(torch.rand(()))
         )
-        is_random = len(self._table.frame_steps or ()) != 1
-        return Visit(anchor, (int(torch.randint(2**62, ())) if is_random else 0,))
+        is_random = len(self._table.frame_steps or ()) != 1 or self._spec.clip_sampler is not None
+        seed = int(torch.randint(2**62, ())) if is_random else 0
+        return Visit(anchor, (seed,), epoch=epoch)
 
     def hash_order(self) -> str:
         """Return a hash of the frames in all samples, and of what else decides their order."""
@@ -84,6 +87,8 @@ class EpochPlanner:
         )
         if self.shard_window is not None or any(weight != 1 for weight in self.weights):
             description += (self.weights, self.shard_window and self.shard_window.size)
+        if self._spec.clip_sampler is not None:
+            description += ("clip_sampler",)
         return self._table.hash_anchors(description)
 
     def _count_draws(self, clips_per_video: int) -> list[int]:

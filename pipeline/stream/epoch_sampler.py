@@ -115,6 +115,7 @@ class EpochSampler:
                 seed=(self.seed, epoch, position),
                 dataset_index=int(plan.indices[position % count]),
                 is_padding=position >= count,
+                epoch=epoch,
             )
 
         steps = range(start, len(self))

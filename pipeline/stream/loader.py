@@ -3,7 +3,8 @@
 Shapes: B samples of a batch, T frames of a sample, N references, H W rows and columns.
 """
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -13,6 +14,7 @@ from numpy.typing import NDArray
 from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Split
+from vsodpipe.models.data_hooks import NO_HOOKS, DataHooks
 from vsodpipe.models.recipe import Stage
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import buffers, sources
@@ -52,6 +54,7 @@ class Clips(VideoDataset):
         held_out: (dataset, video) of the videos that give no samples.
         has_lanes: False gives the order of a run that began without lanes; see `lanes`.
         may_pin: False keeps batches out of pinned memory, also in a process that uses CUDA.
+        hooks: The clip sampler and the transform of the network.
     """
 
     def __init__(
@@ -65,6 +68,7 @@ class Clips(VideoDataset):
         held_out: Container[tuple[str, str]] = (),
         has_lanes: bool = True,
         may_pin: bool = True,
+        hooks: DataHooks = NO_HOOKS,
     ) -> None:
         opened = [sources.wrap_store(reader) for reader in readers]
         if stage.data.takes_backward_flow:
@@ -72,12 +76,13 @@ class Clips(VideoDataset):
                 if not is_zero_flow("flow_backward", reader, stage.data):
                     require_backward_flow(reader)
         vectors = stage.data.flow == "vectors" and "flow" in stage.data.inputs
-        if vectors and not all(reader.has_vectors for reader in opened):
+        with_flow = [reader for reader in opened if not is_zero_flow("flow", reader, stage.data)]
+        if vectors and not all(reader.has_vectors for reader in with_flow):
             raise UsageError(
                 "recipe key flow: flow vectors need a store that was packed with them. "
                 "Use --set data.source=store, or --set data.flow=picture."
             )
-        spec = specify_stage(opened, stage, weights, held_out)
+        spec = specify_stage(opened, stage, weights, held_out, hooks)
         super().__init__(replace(spec, warns_of_unused_videos=False, may_pin=may_pin))
         ranks = Ranks(rank, world, "recipe key batch", "Use --set batch={batch}.")
         ranks.check_batch(stage.batch)
@@ -153,9 +158,31 @@ class Clips(VideoDataset):
 
     def batch(self, items: Sequence[Item]) -> Sample:
         """Return the samples of `items` as one batch; see `BatchBuilder.build`."""
+        return self.begin_items(items)()
+
+    def begin_items(self, items: Sequence[Item]) -> Callable[[], Sample]:
+        """Read the samples of `items`; return a function that makes their batch.
+
+        Reading is thread-safe. The function runs the `sample_transform` of the network, and belongs
+        into the training thread, as transform and network share the global random generators.
+        """
         seed = self.sampler.seed
-        visits = [Visit(anchor, (seed, epoch, position)) for epoch, position, anchor in items]
-        return self._reader.build_batch(visits, uint8=self.dtype == torch.uint8)
+        visits = [
+            Visit(anchor, (seed, epoch, position), epoch=epoch) for epoch, position, anchor in items
+        ]
+        if self._spec.sample_transform is None:
+            batch = self._reader.build_batch(visits, uint8=self.dtype == torch.uint8)
+            return lambda: batch
+        finish_batch = self.begin_batch(visits)
+        return lambda: _join_names(finish_batch())
+
+
+def _join_names(batch: Sample) -> Sample:
+    """Return a batch of a VideoDataset with `key`, (dataset, video, frame), as training has it."""
+    joined = dict(batch)
+    names = zip(joined.pop("video"), joined.pop("frame"), strict=True)
+    joined["key"] = [(*video.split("/", 1), frame) for video, frame in names]
+    return joined
 
 
 def fed(model: str, sample: Sample) -> Sample:
@@ -183,4 +210,6 @@ def needs_flow(stage: Stage, split: Split) -> bool:
 def loader(clips: Clips, epoch: int, start: int, workers: int) -> Iterator[Sample]:
     """Yield the batches of `epoch`, starting at step `start`, prefetched by `workers` threads."""
     items = clips.batches(epoch, start)
-    yield from buffers.map_in_order(clips.batch, items, workers, 2 * workers)
+    with closing(buffers.map_in_order(clips.begin_items, items, workers, 2 * workers)) as begun:
+        for finish_batch in begun:
+            yield finish_batch()

@@ -105,7 +105,7 @@ def create_shard_window(
     """
     size = data.window
     if size is None:
-        size = REMOTE_WINDOW if any(reader.is_remote for reader in readers) else 0
+        size = REMOTE_WINDOW if any(reader.needs_shard_window(data) for reader in readers) else 0
     if not size:
         return None
     for reader in readers:

@@ -111,6 +111,23 @@ class Reader(ClipReader, Protocol):
     def maps(self) -> Mapping[str, Array]:
         """The maps that some of its frames have, by key."""
 
+    @property
+    def has_binary_masks(self) -> bool:
+        """Whether the dataset has masks, and their files do not tell objects apart."""
+        return False
+
+    def derives_from_masks(self, key: str) -> bool:
+        """Return whether `key` is `object_ids`, and the foreground of each mask gives the ID 1."""
+        return key == "object_ids" and not self.holds(key) and self.has_binary_masks
+
+    def provides(self, key: str) -> bool:
+        """Return whether the dataset `holds` a key, or derives it from its masks."""
+        return self.holds(key) or self.derives_from_masks(key)
+
+    def get_map(self, key: str) -> Array:
+        """Return the description of a map that the dataset `provides`."""
+        return self.maps.get(key) or arrays.TABLE[key]
+
     def flag_map(self, clip: Clip, key: str) -> list[bool]:
         """Return whether each frame of a clip has a sparse map."""
 
@@ -186,14 +203,6 @@ class Reader(ClipReader, Protocol):
         self.read_clips([(video, frames)], out, flow, soft=soft)
         return to_tensors(out)
 
-    def compose_flow(self, clip: Clip, step: int, flow: NDArray[np.float32], key: str) -> None:
-        """Turn the `flow` vectors of a clip, (T, 2, H, W), into those over `step` frames.
-
-        `key` is one of FLOW_KEYS. If the shot ends earlier, or `step` is not a multiple of the
-        flow's gap, the motion is extrapolated linearly.
-        """
-        raise DataError(f"{self.dataset}: flow vectors need a store.")
-
     def read_features(self, clip: Clip) -> NDArray[np.float16]:
         """Return the cached features of a clip, (T, C, h, w)."""
         raise DataError(f"{self.dataset}: has no cached features. Use --set data.features=false.")
@@ -266,15 +275,20 @@ class FileReader(Reader):
     def maps(self) -> Mapping[str, Array]:
         return maps.list_maps(self.split, self._reading)
 
+    @cached_property
+    def has_binary_masks(self) -> bool:
+        return self.split.has_any("gt") and self._reading.foreground is not None
+
     def flag_map(self, clip: Clip, key: str) -> list[bool]:
+        array = self.get_map(key)
         frames = self.split.videos[clip[0]].frames
-        return [maps.find_source(frames[frame], self.maps[key]) is not None for frame in clip[1]]
+        return [maps.find_source(frames[frame], array) is not None for frame in clip[1]]
 
     def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
         entry = self.split.videos[video].frames[frame]
-        values = maps.read_map(entry, self.maps[key], self.source.root, self._reading)
+        values = maps.read_map(entry, self.get_map(key), self.source.root, self._reading)
         if values is not None:
-            path = self.source.path(str(maps.find_source(entry, self.maps[key])))
+            path = self.source.path(str(maps.find_source(entry, self.get_map(key))))
             self._check_size(path, values, video)
         return values
 
@@ -371,12 +385,12 @@ def find_sparse_maps(
     """
     found: dict[str, Array] = {}
     for key in filter(arrays.is_sparse_key, keys):
-        holders = [reader for reader in readers if reader.holds(key)]
+        holders = [reader for reader in readers if reader.provides(key)]
         if not holders or (len(holders) < len(readers) and key not in optional):
             lacking = next(reader for reader in readers if reader not in holders)
             raise DataError(f"{lacking.dataset}: has no {key}. {maps.propose_map(key)}")
-        found[key] = holders[0].maps[key]
-        for other in (reader for reader in holders if reader.maps[key] != found[key]):
+        found[key] = holders[0].get_map(key)
+        for other in (reader for reader in holders if reader.get_map(key) != found[key]):
             role = found[key].role.name
             raise DataError(
                 f"{key}: has the role {role} in {holders[0].dataset}, but "

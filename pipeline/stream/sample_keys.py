@@ -1,5 +1,6 @@
 """Choosing the keys and videos of a VideoDataset from what its datasets have."""
 
+import logging
 from collections.abc import Sequence
 from typing import Literal
 
@@ -10,6 +11,9 @@ from vsodpipe.manifest.maps import propose_map
 from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.stream.readers import Reader, find_sparse_maps, require_backward_flow
 
+log = logging.getLogger(__name__)
+
+_USE_ZERO_FLOW = 'Pass without_flow="zero" to give still images a flow of 0'
 _USUAL_KEYS = (array.key for array in arrays.TABLE.values() if array.version == 1)
 KEYS = tuple(dict.fromkeys(("img", *FLOW_KEYS, *_USUAL_KEYS)))
 """The keys of a sample that are read from the data, besides sparse maps."""
@@ -19,17 +23,25 @@ TENSOR_KEYS = (*KEYS, *VECTOR_KEYS)
 """The keys that a transform gets."""
 DESCRIBING_KEYS = ("valid", "video", "frame", "size")
 """The keys that every sample has."""
+FRAME_KEYS = ("frame_index", "frame_names")
+"""The further keys of a clip whose frames the user has chosen."""
 FlowForm = Literal["picture", "vectors"]
 """The forms of flow, as recipes call them."""
 
 
 def choose_keys(
-    readers: Sequence[Reader], keys: Sequence[str] | None, flow: str, with_backward: bool = False
+    readers: Sequence[Reader],
+    keys: Sequence[str] | None,
+    flow: str,
+    with_backward: bool = False,
+    *,
+    zero_flow: bool = False,
 ) -> tuple[str, ...]:
     """Return the keys of the samples: `keys`, by default everything that all datasets have.
 
     Labelled and unlabelled datasets mix, so one dataset with `gt` is enough. Sparse maps are only
-    read if `keys` name them, and backward flow also `with_backward`.
+    read if `keys` name them, and backward flow also `with_backward`. With `zero_flow`, still images
+    count as having flow.
     """
     if keys is not None:
         keys = names_of("keys", keys, '("img", "gt")')
@@ -42,10 +54,18 @@ def choose_keys(
             is_map = arrays.is_own_key(key)
             raise UsageError(f"{error} Is it a map? {propose_map(key)}") if is_map else error
     sparse = find_sparse_maps(readers, keys or ())
+    flow_readers = [reader for reader in readers if not (zero_flow and reader.is_still)]
     if with_backward or "flow_backward" in (keys or ()):
-        for reader in readers:
+        for reader in flow_readers:
+            if reader.is_still and not reader.holds("flow_backward"):
+                raise _explain_stills(reader)
             require_backward_flow(reader)
     keys_by_reader = [{key for key in KEYS if has_key(reader, key)} for reader in readers]
+    for reader, available in zip(readers, keys_by_reader, strict=True):
+        if zero_flow and reader.is_still:
+            available.update(FLOW_KEYS)
+    if keys is None:
+        _warn_of_lost_flow(readers, keys_by_reader)
     if any("gt" in available for available in keys_by_reader):
         keys_by_reader = [available | {"gt"} for available in keys_by_reader]
     for reader, available in zip(readers, keys_by_reader, strict=True):
@@ -57,9 +77,26 @@ def choose_keys(
     if with_backward and "flow_backward" not in common:
         common += ("flow_backward",)
     if "flow" in common:
-        for reader in readers:
+        for reader in flow_readers:
             reader.check_flow(flow)
     return common
+
+
+def _warn_of_lost_flow(readers: Sequence[Reader], keys_by_reader: Sequence[set[str]]) -> None:
+    """Warn if a mixture has no flow by default, only because of its still images."""
+    pairs = zip(readers, keys_by_reader, strict=True)
+    lacking = [reader for reader, available in pairs if "flow" not in available]
+    if 0 < len(lacking) < len(readers) and all(reader.is_still for reader in lacking):
+        log.warning(
+            f"{few([reader.dataset for reader in lacking])}: still images have no flow, so no "
+            f"sample of this mixture has any. {_USE_ZERO_FLOW}, or keys without flow."
+        )
+
+
+def _explain_stills(reader: Reader) -> DataError:
+    return DataError(
+        f"{reader.dataset}: has no flow, as it consists of still images. {_USE_ZERO_FLOW}."
+    )
 
 
 def list_read_keys(names: Sequence[str]) -> list[str]:
@@ -70,7 +107,7 @@ def list_read_keys(names: Sequence[str]) -> list[str]:
 
 def is_read(key: str) -> bool:
     """Return whether a key of a sample is one that `keys` can name."""
-    return key in KEYS or arrays.is_sparse_key(key)
+    return key in KEYS or (arrays.is_sparse_key(key) and key not in FRAME_KEYS)
 
 
 def may_read_vectors(keys: Sequence[str] | None, flow: str) -> bool:
@@ -87,6 +124,8 @@ def has_key(reader: Reader, key: str) -> bool:
 
 
 def _missing_key_error(reader: Reader, key: str, available: set[str]) -> DataError:
+    if key == "flow" and reader.is_still:
+        return _explain_stills(reader)
     remedy = f"Leave {key} out of keys."
     if key == "flow":
         source, split = reader.describe_source()

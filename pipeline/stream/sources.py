@@ -56,6 +56,7 @@ def open_with_keys(
     keys: Sequence[str] | None,
     flow: str,
     with_backward: bool,
+    zero_flow: bool = False,
 ) -> tuple[list[Reader], tuple[str, ...]]:
     """Return readers that have `keys`, with flow in the form `flow`, and the keys to read.
 
@@ -66,7 +67,7 @@ def open_with_keys(
         for reader in readers:
             reader.check_current(with_flow=False)
         readers = [packed.choose_vectors(reader) for reader in readers]
-    chosen_keys = sample_keys.choose_keys(readers, keys, flow, with_backward)
+    chosen_keys = sample_keys.choose_keys(readers, keys, flow, with_backward, zero_flow=zero_flow)
     for reader in readers:
         reader.check_current(with_flow="flow" in chosen_keys)
     return readers, chosen_keys

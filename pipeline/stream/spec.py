@@ -2,18 +2,21 @@
 
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, Literal
 
 from vsodpipe import models
-from vsodpipe.errors import UsageError, unknown
+from vsodpipe.errors import DataError, UsageError, unknown
 from vsodpipe.models import own_file
+from vsodpipe.models.data_hooks import NO_HOOKS, DataHooks, get_data_hooks
 from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.models.recipe_toml import list_assignments
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import arguments, packed, sample_keys, sources
+from vsodpipe.stream.clip_samplers import ClipSampler
 from vsodpipe.stream.readers import Reader, is_zero_flow
 from vsodpipe.stream.sources import Place
+from vsodpipe.stream.transforms.runner import Transform
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -34,8 +37,18 @@ class DatasetSpec:
     sizes: Sequence[Sequence[tuple[int, int]]] | None = None
     """The size of the samples of each video of each reader; None if they are as stored."""
     frame_steps: tuple[int, ...] | None = None
-    """See `AnchorTable`."""
-    compose_flow: bool = True
+    """Distances between the frames of a clip, which draws one and starts at its anchor. With None,
+    clips are sampled as the recipe says."""
+    clip_length: int | None
+    """The frames of every sample; None if `clip_sampler` is free to choose their number."""
+    clip_sampler: ClipSampler | None = None
+    """The user's function, which replaces the built-in samplers."""
+    sample_transform: Transform | None = None
+    """The transform that a network has for its training samples."""
+    uint8: bool
+    """Whether the images of a sample are uint8."""
+    compose_flow: bool | None = None
+    """The argument of `VideoDataset`."""
     vector_keys: tuple[str, ...] = ()
     """The keys of the flow vectors that samples have beside their flow images."""
     tuple_names: tuple[str, ...] | None = None
@@ -56,17 +69,25 @@ def specify_stage(
     stage: Stage,
     weights: Sequence[float] | None,
     held_out: Container[tuple[str, str]],
+    hooks: DataHooks = NO_HOOKS,
 ) -> DatasetSpec:
-    """Return the samples that `stage` takes of `readers`."""
+    """Return the samples that `stage` takes of `readers`, with the `hooks` of its network."""
     data = stage.data
+    keys = [*data.inputs, "gt"] if data.labels else [*data.inputs]
+    if hooks.sample_transform is not None:
+        keys.insert(0, "img")
     return DatasetSpec(
         readers=readers,
         fastest_readers=readers,
         stage=stage,
-        keys=tuple(dict.fromkeys((*data.inputs, *(("gt",) if data.labels else ())))),
+        keys=tuple(dict.fromkeys(keys)),
         weights=weights,
         held_out=held_out,
         size=(data.size[0], data.size[1]),
+        clip_length=data.clip,
+        clip_sampler=hooks.clip_sampler,
+        sample_transform=hooks.sample_transform,
+        uint8=data.uint8 and hooks.sample_transform is None,
     )
 
 
@@ -79,7 +100,8 @@ def specify_recipe(
     videos: Sequence[str] | None,
 ) -> DatasetSpec:
     """Check the arguments of `VideoDataset.from_recipe`, and open its source."""
-    stages = models.stages(own_file.register_network(model))
+    network = own_file.register_network(model)
+    stages = models.stages(network)
     if stage is not None and stage not in stages:
         raise unknown("stage", stage, stages)
     recipe = override(stages[stage or next(iter(stages))], list_assignments(settings))
@@ -91,10 +113,16 @@ def specify_recipe(
     for reader in readers:
         needed = [key for key in sample_keys.KEYS if key in data.inputs or key == "img"]
         needed = [key for key in needed if not is_zero_flow(key, reader, data)]
+        if "flow" in needed and reader.is_still and not reader.holds("flow"):
+            raise DataError(
+                f"{reader.dataset}: has no flow, as it consists of still images. For a flow of 0, "
+                'pass settings={"data.without_flow": "zero"}.'
+            )
         sample_keys.choose_keys([reader], needed, data.flow)
         reader.check_current(with_flow=True)
     weights = [reader.weight for reader in readers]
-    return specify_stage(readers, recipe, weights, sample_keys.exclude_videos(readers, videos))
+    held_out = sample_keys.exclude_videos(readers, videos)
+    return specify_stage(readers, recipe, weights, held_out, get_data_hooks(network, recipe))
 
 
 def specify_arguments(
@@ -113,10 +141,14 @@ def specify_arguments(
     compose_flow: bool | None,
     weighted: bool,
     as_tuple: Sequence[str] | None,
+    clip_sampler: ClipSampler | None,
+    without_flow: Literal["refuse", "zero"],
 ) -> DatasetSpec:
     """Check these arguments of `VideoDataset`, and open its source."""
     arguments.check_clips(frames_per_clip, step_between_clips)
     frame_steps = arguments.parse_frame_steps(frame_step)
+    arguments.check_clip_sampler(clip_sampler, frame_steps)
+    arguments.check_without_flow(without_flow)
     arguments.check_optional_flags(compose_flow=compose_flow)
     arguments.check_flag("weighted", weighted)
     arguments.check_direction(direction)
@@ -126,31 +158,51 @@ def specify_arguments(
     if keys is None and tuple_names is not None:
         keys = sample_keys.list_read_keys(tuple_names)
     readers, chosen_keys = sources.open_with_keys(
-        source, split, keys, "vectors" if adds_vectors else form, direction == "both"
+        source,
+        split,
+        keys,
+        "vectors" if adds_vectors else form,
+        direction == "both",
+        without_flow == "zero",
     )
     vector_keys = tuple(name for name, key in sample_keys.VECTOR_KEYS.items() if key in chosen_keys)
     for name in tuple_names or ():
         if name in sample_keys.VECTOR_KEYS and not (adds_vectors and name in vector_keys):
             raise UsageError(f"as_tuple: {name} needs flow='both'. Add that.")
+        if name in sample_keys.FRAME_KEYS and clip_sampler is None:
+            raise UsageError(f"as_tuple: {name} needs a clip_sampler. Add one, or use frame.")
     data = _describe_sampling(readers, chosen_keys, frames_per_clip, step_between_clips)
+    data = replace(data, flow=form, without_flow=without_flow)
+    if clip_sampler is not None:
+        data = replace(data, sample="clip")
+        if data.takes_flow and form == "picture" and compose_flow:
+            raise UsageError(arguments.CANNOT_COMPOSE_IMAGES)
     if data.takes_flow and form == "picture" and (frames_per_clip or 1) > 1:
         arguments.check_flow_images(frame_step, compose_flow)
     sizes = None if resizing is None else [_list_sizes(reader, resizing) for reader in readers]
     distinct_sizes = {size for by_video in sizes or () for size in by_video}
     return DatasetSpec(
         readers=readers,
-        stage=Stage(name="dataset", network=None, data=replace(data, flow=form, uint8=uint8)),
+        stage=Stage(name="dataset", network=None, data=data),
         keys=chosen_keys,
         weights=[reader.weight for reader in readers] if weighted and len(readers) > 1 else None,
         held_out=sample_keys.exclude_videos(readers, videos),
-        fastest_readers=[packed.choose_fastest(reader, chosen_keys) for reader in readers],
+        fastest_readers=[_choose_fastest(reader, chosen_keys, data) for reader in readers],
         size=distinct_sizes.pop() if len(distinct_sizes) == 1 else None,
         sizes=sizes,
         frame_steps=frame_steps,
-        compose_flow=compose_flow is None or bool(compose_flow),
+        clip_length=data.clip if clip_sampler is None else frames_per_clip,
+        clip_sampler=clip_sampler,
+        uint8=uint8,
+        compose_flow=None if compose_flow is None else bool(compose_flow),
         vector_keys=vector_keys if adds_vectors else (),
         tuple_names=tuple_names,
     )
+
+
+def _choose_fastest(reader: Reader, keys: Sequence[str], data: Data) -> Reader:
+    """Return the fastest reader of those `keys` that are read, and not filled with 0."""
+    return packed.choose_fastest(reader, [k for k in keys if not is_zero_flow(k, reader, data)])
 
 
 def _list_sizes(reader: Reader, settings: PackSettings) -> list[tuple[int, int]]:

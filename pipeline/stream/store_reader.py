@@ -4,6 +4,7 @@ import logging
 import math
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from functools import cached_property
 from typing import Any
 
 import numpy as np
@@ -11,24 +12,24 @@ from numpy.typing import NDArray
 
 from vsodpipe.arrays import SOFT_MASKS, Array, is_sparse_key
 from vsodpipe.datasets import mask_survey
+from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError, RemoteError, UsageError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.record import FlowAtCuts
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import FLOW_KEYS, Data
-from vsodpipe.pack.sources import flow_at_cuts
+from vsodpipe.pack.sources import flow_at_cuts, source_list
 from vsodpipe.redaction import redact
 from vsodpipe.resolve import stores
 from vsodpipe.resolve.choice import needs_exact_store
+from vsodpipe.resolve.store_inputs import MASK_READING
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import readers as stats_readers
 from vsodpipe.store.reader import Store
 from vsodpipe.store.schema import WITH_VECTORS
 from vsodpipe.store.view import StoreView
-from vsodpipe.stream.clip_frames import find_shot
 from vsodpipe.stream.readers import Allocator, Clip, Packing, Reader, Rows, get_weight
-from vsodpipe.stream.transforms.flow_changes import compose_vectors
 
 log = logging.getLogger(__name__)
 
@@ -83,12 +84,23 @@ class StoreReader(Reader):
     def maps(self) -> Mapping[str, Array]:
         return self.store.maps
 
+    @cached_property
+    def has_binary_masks(self) -> bool:
+        # early versions stored no object IDs, even if the mask files had them
+        store = self._whole
+        encodings = {store.attributes.get("packed_from", {}).get("inputs", {}).get(MASK_READING)}
+        if not any(encodings):
+            with suppress(DataError):  # only a store that was packed from videos lists them
+                encodings = {video.labels.reading for video in source_list.load_videos(store.url)}
+        foregrounds = [MaskEncoding.parse(text).foreground for text in encodings if text]
+        return "gt" in store.arrays and None not in foregrounds
+
     def flag_map(self, clip: Clip, key: str) -> list[bool]:
-        return self.store.has(self.maps[key].name)[self.store.rows(*clip)].tolist()
+        return self.store.has(self._name_array(key, "picture"))[self.store.rows(*clip)].tolist()
 
     def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
         has_map = self.flag_map((video, [frame]), key)[0]
-        return self.store.read(video, frame, key) if has_map else None
+        return self.read(video, frame, key) if has_map else None
 
     def frames(self, video: int) -> Sequence[str]:
         return self.store.slice_names(video)
@@ -127,6 +139,9 @@ class StoreReader(Reader):
         take: Allocator = np.empty,
     ) -> None:
         store = self.store
+        if {"gt", "object_ids"} <= out.keys() and self.derives_from_masks("object_ids"):
+            out = dict(out)  # both keys come from one array, which a call reads only once
+            self.read_clips(clips, {"object_ids": out.pop("object_ids")}, take=take)
         rows = np.concatenate([store.rows(video, frames) for video, frames in clips])
         into = {}
         for key, array in out.items():
@@ -156,23 +171,6 @@ class StoreReader(Reader):
                 array[...] = stored[..., None]
             elif stored.dtype != array.dtype:
                 array[...] = stored.reshape(array.shape)
-
-    def compose_flow(self, clip: Clip, step: int, flow: NDArray[np.float32], key: str) -> None:
-        store = self.store
-        video, frames = clip
-        record = store.attributes["flow_vectors"]["record"] or {}
-        gap = record.get("gap", 1)
-        is_backward = key == "flow_backward" or record.get("direction") == "backward"
-        stride = -gap if is_backward else gap
-        shot = find_shot(store.cuts(video), frames[0], len(store.slice_names(video)))
-        for frame, out in zip(frames, flow, strict=True):
-            starts = (frame + stride * number for number in range(1, -(-step // gap)))
-            further = [start for start in starts if start + stride in shot]
-            fields = np.empty((1 + len(further), *out.shape), np.float32)
-            fields[0] = out
-            if further:
-                self.read_clips([(video, further)], {key: fields[1:]}, "vectors")
-            out[...] = compose_vectors(fields) * np.float32(step / (len(fields) * gap))
 
     def read_features(self, clip: Clip) -> NDArray[np.float16]:
         cached = self.store.features
@@ -250,4 +248,6 @@ class StoreReader(Reader):
         """Return the name of a sample key in the store; `flow` is "picture" or "vectors"."""
         if key in self.maps:
             return self.maps[key].name
+        if self.derives_from_masks(key):
+            return "gt"
         return f"{key}_picture" if key in FLOW_KEYS and flow == "picture" else key

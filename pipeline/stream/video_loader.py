@@ -35,8 +35,8 @@ class VideoLoader(EpochSampler):
         dataset: The samples.
         batch_size: Samples per batch, over all ranks.
         shuffle: Use a new random order in each epoch.
-        seed: Seed of the order, and of transforms that use the global generators of torch,
-            numpy or Python. It must be the same on all ranks.
+        seed: Seed of the order, of a clip sampler, and of transforms, whether they use the
+            generators of torch, numpy and Python or their own. It must be the same on all ranks.
         drop_last: Leave out the last batch of an epoch if it is not full. Otherwise, if the ranks
             cannot share it equally, it is filled with repeated samples whose `valid` is False.
         threads: Without workers, the threads that read ahead; 0 reads on demand.

@@ -155,7 +155,7 @@ class Workers:
         except (pickle.PicklingError, AttributeError, TypeError) as error:
             raise UsageError(
                 f"num_workers: the dataset cannot be sent to a new process: {error}. Define its "
-                "transform at the top level of a module, or use num_workers=0."
+                "transform and clip_sampler at the top level of a module, or use num_workers=0."
             ) from error
         except BrokenPipeError:
             raise _explain_exit(1) from None

@@ -15,7 +15,7 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import Source, Split, require_flow
-from vsodpipe.models import choose, frozen
+from vsodpipe.models import choose, data_hooks, frozen
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.resolve.choice import open_dataset
 from vsodpipe.resolve.differences import Kind, Need
@@ -76,7 +76,7 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
     find_sparse_maps([FileReader(source, split) for split in splits], aux_inputs, aux_inputs)
     find_sparse_maps([FileReader(source, s) for s in (*splits, *validation)], stage.data.inputs)
     aux_splits = {
-        key: [split for split in splits if FileReader(source, split).holds(key)]
+        key: [split for split in splits if FileReader(source, split).provides(key)]
         for key in stage.data.aux_inputs
     }
     if aux_splits and not any(aux_splits.values()):
@@ -200,7 +200,7 @@ def describe_data(stage: Stage, data: StageData, stores: Sequence[str] = ()) -> 
         facts.append(f"streams from {', '.join(stores)}")
     for key in stage.data.aux_inputs:
         splits = [data.training.split(name) for name in data.datasets]
-        having = [s.dataset for s in splits if FileReader(data.training, s).holds(key)]
+        having = [s.dataset for s in splits if FileReader(data.training, s).provides(key)]
         facts.append(f"{key} for the loss: {', '.join(having) or 'none'}")
     notes = []
     if data.left_out:
@@ -251,6 +251,7 @@ def open_clips(
     `stores.open_stores` and `Clips` explain the keyword arguments.
     For a GPU they stay uint8 until they are on the device, which saves three quarters of the copy.
     """
+    hooks = data_hooks.get_data_hooks(job.model, stage)
     if job.device != "cpu" and stage.data.without_flow != "zero":
         stage = replace(stage, data=replace(stage.data, uint8=True))
     open_stores = partial(
@@ -285,6 +286,7 @@ def open_clips(
         held_out=data.held_out,
         has_lanes=has_lanes,
         may_pin=torch.device(job.device).type == "cuda",
+        hooks=hooks,
     )
 
 

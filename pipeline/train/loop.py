@@ -21,9 +21,10 @@ from typing import Any
 import torch
 from torch import nn
 
+from vsodpipe import models
 from vsodpipe.errors import few
 from vsodpipe.io.files import shorten_location
-from vsodpipe.models import checkpoint, recipe
+from vsodpipe.models import checkpoint, data_hooks, recipe
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.sources import changes
 from vsodpipe.runtime import devices
@@ -258,6 +259,8 @@ def _run_stages(runs: Sequence[StageRun], position: Position, state: TrainState)
         store_names = [shorten_location(r.packing.url) for r in run.clips.readers if r.packing]
         for line in train_data.describe_data(run.stage, run.data, store_names):
             run.reporter.say(line)
+        if models.is_own(job.model):
+            data_hooks.warn_of_unused_hooks(job.model, state.network, run.stage, run.reporter.warn)
         micro_batches.warn_of_narrow_batch_norm(run, state.network)
         if job.ranks.is_main:
             train_data.report_masks(run.stage, run.clips, run.data, run.reporter)

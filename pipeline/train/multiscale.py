@@ -31,7 +31,15 @@ def scale_size(size: tuple[int, int], scale: float) -> tuple[int, int]:
 
 
 def resize_batch(sample: Sample, size: tuple[int, int], stage: Stage) -> Sample:
-    """Return the batch with all images (..., C, H, W) resized to `size`; vectors are scaled."""
+    """Return the batch with all images (..., C, H, W) resized to `size`; vectors are scaled.
+
+    If a `sample_transform` has changed the size of the batch, as by a crop, `size` changes alike.
+    """
+    if size == stage.data.size:
+        return sample
+    loaded_size = sample["img"].shape[-2:] if "img" in sample else stage.data.size
+    if loaded_size != stage.data.size:
+        size = scale_size(loaded_size, max(size) / max(stage.data.size))
     mode = "bicubic" if stage.scale_filter == "bicubic" else "bilinear"
     is_aligned = stage.scale_filter == "aligned"
     changed = {}

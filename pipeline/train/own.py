@@ -69,7 +69,8 @@ def fit(
             `forward` select the inputs: img, flow, and maps such as depth or your own.
         source: A manifest (.json, .txt or a URL), whose train splits are used; a store, a folder of
             data, the name of a dataset, or a VideoDataset; or a list of these. A VideoDataset gives
-            its videos, size, steps and form of flow. It cannot have a transform: use `settings`.
+            its videos, size, steps and form of flow. A transform belongs into the class of the
+            network, as `sample_transform`, and so does a `clip_sampler`.
         validation: Data in the same forms, which selects the best checkpoint (default: the val
             splits of `source`).
         loss: A function loss(logits, gt) of two tensors (N, 1, H, W) that returns a scalar.
@@ -113,6 +114,7 @@ def fit(
     stage = models.stages(name)["train"]
     training_data = _list_data("source", source)
     validation_data = [] if validation is None else _list_data("validation", validation)
+    _check_samplers(training_data, getattr(models.load(name), "clip_sampler", None))
     manifest: str | Source
     if isinstance(source, (str, os.PathLike)) and validation is None:
         manifest = os.fspath(source)
@@ -162,9 +164,23 @@ def _list_data(argument: str, value: Any) -> list[DataArgument]:
         elif isinstance(item, VideoDataset) and (item.transform or item.overrides("__getitem__")):
             raise UsageError(
                 f"{argument}: fit cannot run the transform or __getitem__ of a VideoDataset. "
-                'Augment with settings=["augment.flip=0.5"], or write a loop with VideoLoader.'
+                "Give the class of the network a sample_transform, augment with "
+                'settings=["augment.flip=0.5"], or write a loop with VideoLoader.'
             )
     return items
+
+
+def _check_samplers(items: Sequence[DataArgument], network_sampler: object) -> None:
+    """Raise UsageError if a VideoDataset has a clip sampler that training would not use."""
+    for item in items:
+        if isinstance(item, VideoDataset) and item.get_clip_sampler() not in (
+            None,
+            network_sampler,
+        ):
+            raise UsageError(
+                "source: fit takes the clip_sampler of the network, not that of a VideoDataset. "
+                "Give the class of the network the attributes clip_sampler and frames_per_clip."
+            )
 
 
 def _choose_size(items: Sequence[DataArgument]) -> tuple[int, int]:
@@ -235,7 +251,8 @@ def _adopt_sampling(stage: recipe.Stage, dataset: VideoDataset, name: str) -> re
     """Return `stage` with the steps and the form of flow of a `dataset`, for its part `name`."""
     sampling = dataset.describe_samples()[0]
     data = stage.data
-    if sampling.sample != "frame" and (data.sample == "frame" or data.clip != sampling.clip):
+    has_even_clips = sampling.sample != "frame" and dataset.get_clip_sampler() is None
+    if has_even_clips and (data.sample == "frame" or data.clip != sampling.clip):
         raise UsageError(
             f"source: has clips of {sampling.clip} frames, unlike the network. Give its class the "
             f"attribute frames_per_clip = {sampling.clip}, or remove frames_per_clip here."
@@ -244,6 +261,8 @@ def _adopt_sampling(stage: recipe.Stage, dataset: VideoDataset, name: str) -> re
         data = replace(data, frame_steps={**data.frame_steps, name: steps})
     if (stride := sampling.anchor_stride.get(name, 1)) != 1:
         data = replace(data, anchor_stride={**data.anchor_stride, name: stride})
+    if sampling.without_flow == "zero":
+        data = replace(data, without_flow="zero")
     return replace(stage, data=replace(data, flow=sampling.flow))
 
 

@@ -184,12 +184,12 @@ def test_groups_of_smcf_cover_a_video(count: int, groups: int) -> None:
     assert data.sample == "group" and data.clip == data.predict_frames == 5
     annotated = [True] * count
     starts = clip_frames.find_group_starts(annotated, data.clip)
-    made = [clip_frames.select_clip(annotated, start, data.clip, 1) for start in starts]
-    assert len(made) == groups and all(len(group.frames) == 5 for group in made)
-    real = [f for g in made for f, valid in zip(g.frames, g.valid, strict=True) if valid]
+    made = [clip_frames.select_clip(range(count), start, data.clip, 1) for start in starts]
+    assert len(made) == groups and all(len(group) == 5 for group in made)
+    real = [frame for group in made for frame in set(group)]
     assert set(real) == set(range(count)) and len(real) == min(count, 5) * groups
     predicted = clip_frames.split_into_windows(count, predictor.group_length(data))
-    assert [list(g) for g in predicted] == [list(dict.fromkeys(g.frames)) for g in made]
+    assert [list(g) for g in predicted] == [list(dict.fromkeys(g)) for g in made]
 
 
 def test_optimisers_of_the_recipes() -> None:

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vsodpipe.stream import clip_frames
+from vsodpipe.stream import clip_frames, clip_samplers
 
 
 @pytest.mark.slow
@@ -15,17 +15,16 @@ from vsodpipe.stream import clip_frames
 def test_groups_cover_a_video_and_the_last_overlaps(count: int, length: int) -> None:
     annotated = [True] * count
     groups = [
-        clip_frames.select_clip(annotated, start, length, 1)
+        clip_frames.select_clip(range(count), start, length, 1)
         for start in clip_frames.find_group_starts(annotated, length)
     ]
-    frames = [f for g in groups for f, ok in zip(g.frames, g.valid, strict=True) if ok]
-    assert set(frames) == set(range(count))
-    assert all(len(g.frames) == length for g in groups)
+    assert {frame for group in groups for frame in group} == set(range(count))
+    assert all(len(group) == length for group in groups)
     assert len(groups) == -(-count // length)
     if count >= length:
-        assert all(np.diff(g.frames).tolist() == [1] * (length - 1) for g in groups)
+        assert all(np.diff(g).tolist() == [1] * (length - 1) for g in groups)
     else:
-        assert groups[0].valid == (True,) * count + (False,) * (length - count)
+        assert groups[0] == (*range(count), *[count - 1] * (length - count))
 
 
 def test_a_group_of_seven_frames_in_fives() -> None:
@@ -33,9 +32,7 @@ def test_a_group_of_seven_frames_in_fives() -> None:
     assert clip_frames.find_group_starts([False] * 5 + [True] * 2, 5) == [2], (
         "groups without a mask must be left out"
     )
-    sparse = clip_frames.select_clip([False, True, False], 0, 5, 1)
-    assert sparse.frames == (0, 1, 2, 2, 2)
-    assert sparse.valid == (False, True, False, False, False)
+    assert clip_frames.select_clip(range(4, 7), 4, 5, 1) == (4, 5, 6, 6, 6)
 
 
 @given(count=st.integers(1, 30), number=st.integers(1, 8), seed=st.integers(0, 99))
@@ -69,5 +66,6 @@ def test_random_draws_depend_on_the_seed_only() -> None:
     """Samples without a choice draw no random numbers, which keeps earlier orders valid."""
     draw = clip_frames.LazyGenerator(3, 1, 4)
     rng = np.random.default_rng([3, 1, 4])
-    assert draw.sample_below(1) == 0 and draw() is draw()
-    assert [draw.sample_below(9) for _ in range(5)] == [int(rng.integers(9)) for _ in range(5)]
+    anchor = clip_samplers.Anchor("d/v", 0, range(9), range(9), 0)
+    assert clip_samplers.sample_training_clip(anchor, draw(), length=2, steps=(3,)) == (0, 3)
+    assert draw() is draw() and draw().random() == rng.random()

@@ -13,9 +13,10 @@ import torch
 from helpers.made_frames import Made
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.models.recipe import Augment, Data, Stage
-from vsodpipe.stream import clip_frames, loader, order
+from vsodpipe.stream import clip_samplers, loader, order
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.prefetch import ShardWindow
+from vsodpipe.stream.readers import Packing
 from vsodpipe.stream.spec import specify_stage
 from vsodpipe.stream.transforms import clip_tensors
 from vsodpipe.stream.video_loader import VideoLoader
@@ -170,13 +171,11 @@ def test_all_remaining_samples_are_downloaded_ahead(start):
 def test_vectors_are_composed_only_for_clips_that_skip_frames(frame_step, expected):
     class Vectors(Made):
         has_vectors = True
+        packing = Packing("", "", None, {"vectors": None})
 
         def read_clips(self, clips, out, *_, **__):
             for array in out.values():
                 array[...] = 1
-
-        def compose_flow(self, clip, step, flow, key):
-            flow += 1
 
     stage = replace(STAGE, data=replace(STAGE.data, flow="vectors"))
     spec = specify_stage([Vectors((9,))], stage, None, ())
@@ -202,16 +201,14 @@ def test_indices_count_from_either_end():
 
 def test_a_training_clip_lies_anywhere_around_a_sparse_mask_and_takes_any_step():
     def sample(annotated):
-        generators = map(clip_frames.LazyGenerator, range(30))
+        anchor = clip_samplers.Anchor("d/v", 4, range(12), annotated, 0)
         return {
-            clip_frames.sample_training_clip(
-                annotated, 4, 3, (1, 3, 9), g, is_dense=all(annotated)
-            )[0]
-            for g in generators
+            clip_samplers.sample_training_clip(anchor, rng, length=3, steps=(1, 3, 9))
+            for rng in map(np.random.default_rng, range(30))
         }
 
-    assert sample([True] * 12) == {(4, 5, 6), (4, 7, 10), (1, 6, 11)}
-    assert sample([frame == 4 for frame in range(12)]) == {(2, 3, 4), (3, 4, 5), (4, 5, 6)}
+    assert sample(range(12)) == {(4, 5, 6), (4, 7, 10), (1, 6, 11)}
+    assert sample([4]) == {(2, 3, 4), (3, 4, 5), (4, 5, 6)}
 
 
 def test_sampled_augmentations_cover_their_ranges():

@@ -126,6 +126,7 @@ def test_uint8_becomes_the_same_floats(device: str) -> None:
 @dataclass
 class Somewhere:
     device: str
+    model: str = "dbsnet"
     cache: None = None
     cache_bytes: int = 0
 

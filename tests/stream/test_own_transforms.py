@@ -279,10 +279,10 @@ def test_renamed_keys_get_their_types_from_their_shapes():
     torch.testing.assert_close(dict(result), expected)
 
 
-def test_padding_is_filled_with_no_motion_and_black_depth():
+def test_padding_is_filled_with_no_motion_and_maps_get_the_fill():
     batch = {**make_batch(), "depth": make_batch()["img"]}
     padded = TransformRunner(clips=True).run(v2.Pad(1, fill=7), batch, torch.uint8, None)
-    for key, fill in {"img": 7, "flow": 255, "flow_vectors": 0, "depth": 0}.items():
+    for key, fill in {"img": 7, "flow": 255, "flow_vectors": 0, "depth": 7}.items():
         assert padded[key][..., 0].eq(fill).all() and padded[key][..., 1:-1, 1:-1].equal(batch[key])
 
 

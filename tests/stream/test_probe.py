@@ -1,6 +1,5 @@
 """The check of a transform: what it finds, what it accepts, and that it leaves no trace."""
 
-import logging
 import pickle
 import random
 import re
@@ -36,7 +35,6 @@ def short_probe(monkeypatch):
 @pytest.fixture
 def check(caplog):
     """Return a function that gives what the check says of a transform, also if it cannot check."""
-    caplog.set_level(logging.INFO, probe.log.name)
 
     def run(transform, keys="img flow gt flow_vectors", frames=(), turn_flow=True, **tensors):
         for key in keys.split():
@@ -194,7 +192,7 @@ def test_any_key_is_checked(check, dtype, channels):
     assert "not move own together" in check(on_keys(mirror, "own"), "img", own=own)
 
 
-def test_what_cannot_be_checked_is_no_error_and_no_warning(check):
+def test_what_cannot_be_checked_gets_one_warning(check):
     lock = threading.Lock()
     for transform in (
         lambda sample: 1 / 0,
@@ -203,7 +201,7 @@ def test_what_cannot_be_checked_is_no_error_and_no_warning(check):
         crop_around_the_object,
     ):
         said = check(transform)
-        assert "cannot be checked" in said and "WARNING" not in said
+        assert "cannot be checked" in said and "WARNING" in said
 
 
 def test_too_large_a_transform_is_not_copied(check, monkeypatch):

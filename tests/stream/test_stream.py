@@ -10,6 +10,7 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
+from helpers.made_frames import Made
 from helpers.stores import open_reader
 from vsodpipe import models
 from vsodpipe.errors import DataError
@@ -20,6 +21,8 @@ from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import clip_frames, loader, readers
+from vsodpipe.stream.anchor_table import AnchorTable, Visit
+from vsodpipe.stream.spec import specify_stage
 from vsodpipe.stream.transforms import augmentation, clip_tensors
 
 AUGMENT = Augment(
@@ -179,9 +182,14 @@ def test_training_clips_stay_inside(
 ) -> None:
     annotated = data.draw(st.lists(st.booleans(), min_size=count, max_size=count).filter(any))
     anchor = data.draw(st.sampled_from([i for i, a in enumerate(annotated) if a]))
-    clip = clip_frames.sample_training_clip(
-        annotated, anchor, length, steps, clip_frames.LazyGenerator(seed), is_dense=all(annotated)
-    )
+
+    class Sparse(Made):
+        def annotated(self, video: int) -> list[bool]:
+            return annotated
+
+    sampling = replace(STAGE.data, clip=length, frame_steps={"MADE_train": tuple(steps)})
+    table = AnchorTable(specify_stage([Sparse((count,))], replace(STAGE, data=sampling), None, ()))
+    clip = table.pick_frames(Visit(sum(annotated[:anchor]), (seed,)))
     assert len(clip.frames) == len(clip.valid) == length
     assert all(0 <= f < count for f in clip.frames)
     valid = [f for f, ok in zip(clip.frames, clip.valid, strict=True) if ok]

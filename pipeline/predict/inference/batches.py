@@ -79,4 +79,6 @@ def load_sample(
     is_small = any_flow_size and "flow" in clip and clip["flow"].shape[-1] < size[1]
     small_flow = {"flow": clip.pop("flow")} if is_small else {}
     sample = transforms.to_float(transforms.resize(clip, size, data.resize) | small_flow, data)
-    return sample | {key: torch.zeros_like(sample["img"]) for key in keys if key not in read}
+    flow_channels = 2 if data.flow == "vectors" else 3
+    like_flow = sample["img"][:, :flow_channels]
+    return sample | {key: torch.zeros_like(like_flow) for key in keys if key not in read}

@@ -162,6 +162,14 @@ def _is_normalised(key: str, data: Data) -> bool:
     return applies and (any(data.mean) or any(s != 1 for s in data.std))
 
 
+def normalise(key: str, value: Tensor, data: Data) -> Tensor:
+    """Return floats (..., C, H, W) in 0..1 as `to_float` would normalise their uint8 levels."""
+    if not _is_normalised(key, data) or is_vectors(value):
+        return value
+    mean, std = (value.new_tensor(numbers).view(3, 1, 1) for numbers in (data.mean, data.std))
+    return (value - mean).div_(std)
+
+
 def _to_float(key: str, value: Tensor, data: Data) -> Tensor:
     if value.dtype == torch.bool and value.ndim >= 3:
         return value.float()

@@ -6,15 +6,17 @@ import logging
 import pickle
 import random
 import sys
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from types import BuiltinFunctionType, CellType, CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 import torch
 
-from vsodpipe.stream.transforms.random_state import keep_random_state, seed_generators
+from vsodpipe.stream.transforms import random_state
+from vsodpipe.stream.transforms.random_state import AnyGenerator
 
 T = TypeVar("T")
 
@@ -22,67 +24,38 @@ MAX_OBJECTS = 500_000
 """Objects that a transform may refer to; with more, it takes too long to copy."""
 MAX_COPIED_BYTES = 2**20
 """Size of the largest array that is copied. Larger ones are data or weights, and are shared."""
-_GENERATORS = (random.Random, np.random.RandomState, np.random.Generator, torch.Generator)
 _WITHOUT_PARTS = (str, bytes, int, float, np.ndarray, torch.Tensor, ModuleType, logging.Logger)
 
 
 @contextmanager
-def isolate(transform: T) -> Iterator[tuple[T, Callable[[int], None]]]:
-    """Yield a copy of `transform`, and a function that seeds all of its random generators.
+def isolate(transform: T) -> Iterator[T]:
+    """Yield a copy of `transform`; `seed_generators` also seeds the generators of that copy.
 
     Afterwards, the global generators and any that the copy shares with the original are restored.
     Raises the errors of `pickle` for state that cannot be copied, such as an open file.
     """
     with ExitStack() as stack:
-        stack.enter_context(keep_random_state())
+        stack.enter_context(random_state.keep_random_state())  # making the copy may draw numbers
         if torch.cuda.is_initialized():
             stack.enter_context(torch.random.fork_rng([torch.cuda.current_device()]))
         duplicate = _copy_transform(transform)
-        generators = _find_generators(duplicate)
-        for generator in generators:
-            stack.callback(_capture_generator(generator))
-
-        def seed_all(seed: int) -> None:
-            for number, generator in enumerate(generators, 1):
-                _seed_generator(generator, seed * len(generators) + number)
-            seed_generators([seed])
-
-        yield duplicate, seed_all
+        groups = random_state.group_generators(find_generators([duplicate]))
+        with random_state.include_generators(groups), random_state.keep_random_state():
+            yield duplicate
 
 
-def _capture_generator(generator: Any) -> Callable[[], object]:
-    """Return a function that gives a generator its present state again."""
-    if isinstance(generator, np.random.Generator):
-        bits = generator.bit_generator
-        state: Any = bits.state
-        return lambda: setattr(bits, "state", state)
-    if isinstance(generator, random.Random):
-        state = generator.getstate()
-        return lambda: generator.setstate(state)
-    state = generator.get_state()
-    return lambda: generator.set_state(state)
-
-
-def _seed_generator(generator: Any, seed: int) -> None:
-    if isinstance(generator, np.random.Generator):
-        generator.bit_generator.state = type(generator.bit_generator)(seed).state
-    elif isinstance(generator, torch.Generator):
-        generator.manual_seed(seed)
-    else:
-        generator.seed(seed)
-
-
-def _find_generators(transform: object) -> list[Any]:
-    """Return the random generators that a transform refers to, as albumentations has its own."""
+def find_generators(owners: Iterable[object]) -> list[AnyGenerator]:
+    """Return the random generators among the nearest MAX_OBJECTS that `owners` refer to."""
     seen: dict[int, object] = {}
-    waiting = [transform]
-    while waiting:
-        item = waiting.pop()
-        if id(item) not in seen and not isinstance(item, _WITHOUT_PARTS):
+    waiting = deque(owners)
+    while waiting and len(seen) < MAX_OBJECTS:
+        item = waiting.popleft()
+        if id(item) not in seen and not issubclass(type(item), _WITHOUT_PARTS):
             seen[id(item)] = item
-            _check_count(len(seen))
-            waiting += _list_parts(item)
-    return [item for item in seen.values() if isinstance(item, _GENERATORS)]
+            with suppress(ValueError, ReferenceError):  # an unset variable, or a dead weak proxy
+                waiting += _list_parts(item)
+    generators: list[Any] = [item for item in seen.values() if issubclass(type(item), AnyGenerator)]
+    return [generator for generator in generators if not isinstance(generator, random.SystemRandom)]
 
 
 def _list_parts(item: object) -> list[object]:
@@ -97,7 +70,13 @@ def _list_parts(item: object) -> list[object]:
         module = sys.modules.get(item.__module__)
         is_users = module is None or _is_users(vars(module))
         return [*vars(item).values(), *item.__bases__] if is_users else []
-    return [] if isinstance(item, _GENERATORS) else gc.get_referents(item)
+    is_ours = str(type(item).__module__).startswith("vsodpipe.")  # such as a large manifest
+    if is_ours or isinstance(item, AnyGenerator):
+        return []
+    # Python lists attributes directly or as a dict, depending on the history of the object. The
+    # order of the generators decides their seeds, and must be the same in every process.
+    attributes = vars(item).values() if type(item).__dictoffset__ else ()
+    return [*attributes, *gc.get_referents(item)]
 
 
 def _is_users(module: Mapping[str, Any]) -> bool:

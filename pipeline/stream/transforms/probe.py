@@ -7,7 +7,6 @@ what flow has to say afterwards. So any library and any function can be checked.
 Shapes: n patches, H W rows and columns.
 """
 
-import logging
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -19,9 +18,8 @@ from torch import Tensor
 from vsodpipe.stream.transforms import isolation, probe_changes, typed_call
 from vsodpipe.stream.transforms.probe_changes import Change, Floats, LocalGeometry, normalise_rows
 from vsodpipe.stream.transforms.probe_samples import MOTION, Patches, Scene, is_backward
+from vsodpipe.stream.transforms.random_state import seed_generators
 from vsodpipe.stream.transforms.state import TransformState
-
-log = logging.getLogger(__name__)
 
 SEEDS = 12
 """Sets of random numbers that are tried. They all miss a flip once in 4,096 transforms."""
@@ -65,9 +63,13 @@ class Findings:
     """Keys of flow that no longer shows the motion of the frames."""
     is_complete: bool = True
     """False if the patches of a trial were too small or hidden to show the directions of flow."""
+    reorders_frames: bool = False
+    """Whether a clip kept its length, but a frame went to another position."""
+    obstacle: str = ""
+    """Why the transform could not be checked, if it could not."""
 
-    def describe(self) -> str:
-        """Return the warning, which is empty if all is well."""
+    def describe(self, *, has_frame_index: bool) -> str:
+        """Return what the transform does wrong, with remedies; empty if all is well."""
         parts = []
         if self.parted:
             parts.append(
@@ -83,12 +85,17 @@ class Findings:
                 "torchvision.transforms.v2, and pass turn_flow=True for its colours; or adapt it "
                 "yourself, and pass turn_flow=False, which also accepts unchanged colours."
             )
-        if not parts:
-            return ""
-        return (
-            f"transform: {' It also '.join(parts)} If this is intended, pass "
-            "VideoDataset(check_transform=False)."
-        )
+        if self.reorders_frames and has_frame_index:
+            parts.append(
+                "reorders the frames of a clip, but frame_index and frame_names keep their order. "
+                "Choose the order in clip_sampler."
+            )
+        if self.obstacle and not parts:
+            return (
+                f"cannot be checked on synthetic samples ({self.obstacle}). Look at some samples "
+                "to see that flow and masks move with the frames."
+            )
+        return " It also ".join(parts)
 
 
 def probe_transform(
@@ -99,24 +106,24 @@ def probe_transform(
     *,
     checks_colours: bool,
 ) -> Findings:
-    """Return what `transform` gets wrong in samples like `sample`; nothing if it cannot be probed.
+    """Return what `transform` gets wrong in samples like `sample`, or why that is unknown.
 
     `types` and `state` are as for `typed_call.call_with_types`. Without `checks_colours`, flow
     images may keep their colours. The transform and the random generators stay as they are.
     """
     findings = Findings()
     try:
-        with isolation.isolate(transform) as (duplicate, seed_all), np.errstate(all="ignore"):
+        with isolation.isolate(transform) as duplicate, np.errstate(all="ignore"):
 
             def run(seed: int, probe: dict[str, Tensor]) -> _Result:
-                seed_all(seed)
+                seed_generators([seed])
                 own_state = replace(state)
                 tensors = typed_call.call_with_types(duplicate, probe, types, own_state)
                 return _Result(tensors, own_state)
 
             _Probe(run, Scene(sample, types), checks_colours).try_seeds(findings)
     except Exception as error:  # of the user's code; real samples will show whether it matters
-        log.info(f"transform: cannot be checked: {type(error).__name__}: {error}")
+        findings.obstacle = " ".join(f"{type(error).__name__}: {error}".split())
     return findings
 
 
@@ -158,6 +165,7 @@ class _Probe:
                 break
             first = self._try_seed(seed, 2 * seed, _ENLARGEMENTS)
             is_conclusive |= first is not None and first.is_complete
+            findings.reorders_frames |= first is not None and first.reorders_frames
             if not first or (
                 first.parted <= findings.parted and first.unturned <= findings.unturned
             ):
@@ -168,7 +176,7 @@ class _Probe:
                 findings.parted |= first.parted & second.parted
                 findings.unturned |= first.unturned & second.unturned
         if not is_conclusive:
-            log.info("transform: cannot be checked: its results do not show where pixels went.")
+            findings.obstacle = "its results do not show where pixels went"
 
     def _try_seed(self, seed: int, layout: int, enlargements: Sequence[int]) -> Findings | None:
         """Return what the first patches show that survive the transform; None if none do."""
@@ -221,6 +229,8 @@ class _Trial:
         frames = changes.pop(reference)
         is_reversed = bool(flow_keys) and self._is_reversed(reference, frames)
         findings = Findings(reference)
+        if frames.frames and frames.shape[0] == self._scene.frames:
+            findings.reorders_frames = self._frame not in frames.frames
         for key, change in changes.items():
             # the flow of a reversed clip comes from a neighbouring frame
             is_timed = key in self._scene.keys and not (is_reversed and key in flow_keys)

@@ -3,11 +3,11 @@
 Shapes: T frames of a clip, H W rows and columns.
 """
 
-import ctypes
+import copy
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
-from multiprocessing import context, sharedctypes
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -20,42 +20,22 @@ from vsodpipe.stream.arguments import ADD_NORMALIZE
 from vsodpipe.stream.buffers import Buffers, view_as_tensor
 from vsodpipe.stream.collate import Batch
 from vsodpipe.stream.readers import Allocator, name_flag
+from vsodpipe.stream.transforms import isolation
+from vsodpipe.stream.transforms.clip_tensors import MASKS
+from vsodpipe.stream.transforms.once import Once, WarnOnce
 from vsodpipe.stream.transforms.random_state import RandomState, keep_random_state, seed_generators
 from vsodpipe.stream.transforms.state import TransformState
+from vsodpipe.stream.transforms.value_check import ValueCheck
 
 log = logging.getLogger(__name__)
 
 Transform = Callable[[dict[str, Any]], dict[str, Any]]
 
-
-class Once:
-    """Something that happens once, also if a DataLoader starts new workers in every epoch."""
-
-    def __init__(self, has_happened: bool = False) -> None:
-        self._has_happened = sharedctypes.RawValue(ctypes.c_bool, has_happened)
-
-    def __reduce_ex__(self, protocol: Any) -> Any:
-        if context.get_spawning_popen() is None:  # shared memory only goes to a new process
-            return type(self), (self._has_happened.value,)
-        return super().__reduce_ex__(protocol)
-
-    def claim(self) -> bool:
-        """Return True to the first caller in any process."""
-        is_first = not self._has_happened.value
-        self._has_happened.value = True
-        return is_first
-
-
-class WarnOnce:
-    """A warning that is logged once."""
-
-    def __init__(self, message: str) -> None:
-        self._message = message
-        self._once = Once()
-
-    def __call__(self, **details: str) -> None:
-        if self._once.claim():
-            log.warning(self._message.format(**details))
+PROBED_FRAMES = 16
+"""Frames of a longer clip, such as a whole video, on which a transform is tried."""
+_WARNING = "transform: {problem} If this is intended, pass VideoDataset(check_transform=False)."
+_SMALL_INTEGERS = (torch.uint8, torch.int8, torch.uint16, torch.int16, torch.int32)
+"""The dtypes in which labels come back from Pillow and OpenCV."""
 
 
 class TransformRunner:
@@ -76,6 +56,10 @@ class TransformRunner:
         self._clips = clips
         self._turn_flow = turn_flow
         self._normalize_flow = normalize_flow
+        self._label_keys = [key for key, array in maps.items() if array.role.name == "labels"]
+        self._message = _WARNING
+        self._first_batch = Once(has_happened=True)
+        self._value_check = ValueCheck((), (), self._message)
         self.take: Allocator = Buffers().take_output
         """Gives the memory of the transformed images."""
         self._warn_of_range = WarnOnce(
@@ -101,11 +85,21 @@ class TransformRunner:
             "frame of the original clip. With VideoDataset(frame_step=N) they fit the clip."
         )
 
+    def start_checks(self, message: str = _WARNING) -> None:
+        """Check the next transform that runs; `message` is the warning, with a field `problem`."""
+        masks = [key for key, array in self._maps.items() if array.role.name == "mask"]
+        self._message = message
+        self._first_batch = Once()
+        self._value_check = ValueCheck((*MASKS, *masks), self._label_keys, message)
+
     def check(self, transform: Transform, batch: Batch) -> None:
         """Warn if `transform` does not move the keys of samples like those of `batch` together."""
         from vsodpipe.stream.transforms import probe
 
-        sample = {key: value[0] for key, value in _select_images(batch).items()}
+        sample = {key: value[0] for key, value in select_images(batch).items()}
+        has_frame_index = "frame_names" in batch
+        if self._clips and has_frame_index:
+            sample = {key: value[:PROBED_FRAMES] for key, value in sample.items()}
         findings = probe.probe_transform(
             transform,
             sample,
@@ -113,8 +107,25 @@ class TransformRunner:
             self._create_state(),
             checks_colours=self._turn_flow is None or bool(self._turn_flow),
         )
-        if warning := findings.describe():
-            log.warning(warning)
+        if problem := findings.describe(has_frame_index=has_frame_index):
+            log.warning(self._message.format(problem=problem))
+
+    def run_on_video(self, transform: Transform, clip: Batch, dtype: torch.dtype) -> Batch:
+        """Return a batch of one clip of any length with `transform` applied, in new memory.
+
+        A transform of single frames gets them one by one, each with the same random numbers.
+        """
+        runner = copy.copy(self)
+        runner.take = np.empty
+        if self._clips:
+            return runner.run_all(transform, [clip], dtype, None)[0]
+        images = {key: value[0] for key, value in select_images(clip).items()}
+        valid = clip["valid"][0]
+        frames = {**images, "valid": valid, "video": clip["video"] * len(valid)}
+        seeds = [(int(torch.randint(2**62, ())),)] * len(valid)
+        (result,) = runner.run_all(transform, [frames], dtype, seeds)
+        tensors = {key: value[None] for key, value in result.items() if key != "video"}
+        return {key: value for key, value in clip.items() if key not in images} | tensors
 
     def run_all(
         self,
@@ -128,6 +139,8 @@ class TransformRunner:
         `seeds` has one seed per sample for the global generators of torch, numpy and Python. This
         makes random transforms reproducible.
         """
+        if self._first_batch.claim():
+            self.check(transform, batches[0])
         remaining = None if seeds is None else iter(seeds)
         with nullcontext() if seeds is None else keep_random_state():
             return [self.run(transform, batch, dtype, remaining) for batch in batches]
@@ -141,17 +154,13 @@ class TransformRunner:
     ) -> Batch:
         """Return the batch with `transform` applied to each sample; uint8 becomes `dtype`."""
         count = len(batch["video"])
-        images = _select_images(batch)
+        images = select_images(batch)
         out: Batch = {key: value for key, value in batch.items() if key not in images}
         for place in range(count):
             if seeds is not None:
                 seed_generators(next(seeds))
             sample = {key: value[place] for key, value in images.items()}
-            flags = {key: batch[name_flag(key)][place] for key in self._maps if self._clips}
-            is_traced = any(own.any() and not own.all() for own in flags.values())
-            generators = RandomState.capture() if is_traced else None
-            transformed = self._run_on_sample(transform, sample, batch["valid"][place])
-            transformed |= self._follow_flags(transform, sample, transformed, flags, generators)
+            transformed = self._run_and_follow(transform, sample, batch, place)
             if place == 0:
                 keys = transformed.keys()
             if transformed.keys() != keys:
@@ -171,7 +180,72 @@ class TransformRunner:
                 has_levels = tensor.dtype == torch.uint8 != dtype and tensor.ndim >= 3
                 is_image = has_levels and self._is_image(key, value, sample.get(key))
                 _copy_into(tensor, out[key][place], scale=is_image)
+        if "frame_names" in batch:
+            out["frame_names"] = _rename_frames(batch, out["frame_index"])
         return out
+
+    def _run_and_follow(
+        self, transform: Transform, sample: dict[str, Tensor], batch: Batch, position: int
+    ) -> dict[str, Tensor]:
+        """Return the transformed `sample` at a `position` of `batch`, with its keys by frame."""
+        flags = {key: batch[name_flag(key)][position] for key in self._maps if self._clips}
+        has_mixed_flags = any(flag.any() and not flag.all() for flag in flags.values())
+        checked_keys = self._value_check.choose_keys(sample)
+        may_repeat = has_mixed_flags or checked_keys or "frame_names" in batch
+        generators = RandomState.capture() if may_repeat else None
+        # the transform may work in place
+        before = {key: value.clone() for key, value in sample.items()} if checked_keys else {}
+        result = self._run_on_sample(transform, sample, batch["valid"][position])
+        for key in self._label_keys:
+            if key in result and result[key].dtype in _SMALL_INTEGERS:
+                result[key] = result[key].long()
+        for key in checked_keys:
+            trial = partial(self._run_trial, transform, generators)
+            self._value_check.compare(key, before, _remove_types(result), trial)
+        tracing = generators if has_mixed_flags else None
+        result |= self._follow_flags(transform, sample, result, flags, tracing)
+        if "frame_names" in batch and generators is not None:
+            indices = batch["frame_index"][position]
+            result["frame_index"] = self._follow_indices(
+                transform, sample, indices, len(result["valid"]), generators
+            )
+        return result
+
+    def _run_trial(
+        self, transform: Transform, generators: RandomState | None, sample: Mapping[str, Tensor]
+    ) -> dict[str, Tensor]:
+        """Return what a copy of `transform` makes of `sample` with these random `generators`."""
+        from vsodpipe.stream.transforms import typed_call
+
+        assert generators is not None
+        with keep_random_state():
+            generators.restore()
+            with isolation.isolate(transform) as duplicate:
+                types = self._choose_types(sample)
+                result = typed_call.call_with_types(duplicate, sample, types, self._create_state())
+        return _remove_types(result)
+
+    def _follow_indices(
+        self,
+        transform: Transform,
+        sample: dict[str, Tensor],
+        indices: Tensor,
+        frame_count: int,
+        generators: RandomState,
+    ) -> Tensor:
+        """Return the `indices` of the `frame_count` frames that a transform has kept of a clip.
+
+        If it has picked frames, each bit of their positions is traced like `valid`.
+        """
+        if frame_count == len(indices):
+            return indices
+        positions = torch.zeros(frame_count, dtype=torch.int64)
+        for bit in range((len(indices) - 1).bit_length()):
+            has_bit = (torch.arange(len(indices)) >> bit) & 1
+            with keep_random_state():
+                generators.restore()
+                positions += self._trace_valid(transform, sample, has_bit, frame_count) * 2**bit
+        return indices[positions]
 
     def _is_image(self, key: str, value: Tensor, original: Tensor | None) -> bool:
         """Return whether a uint8 result has levels of 0 to 255, and not the labels of a mask.
@@ -308,13 +382,26 @@ class TransformRunner:
         return view_as_tensor(array).movedim(-1, -3)
 
 
-def _select_images(batch: Batch) -> dict[str, Tensor]:
+def select_images(batch: Batch) -> dict[str, Tensor]:
     """Return the keys that a transform gets: all (B, ..., C, H, W) but a recipe's references."""
     return {
         key: value
         for key, value in batch.items()
         if isinstance(value, Tensor) and value.ndim >= 4 and not key.startswith("ref_")
     }
+
+
+def _remove_types(sample: Mapping[str, Tensor]) -> dict[str, Tensor]:
+    return {key: value.as_subclass(Tensor) for key, value in sample.items()}
+
+
+def _rename_frames(batch: Batch, kept_indices: Tensor) -> list[list[str]]:
+    """Return the `frame_names` of a batch for the frames that a transform has kept, (B, T)."""
+    kept_names = []
+    for position, names in enumerate(batch["frame_names"]):
+        name_by_index = dict(zip(batch["frame_index"][position].tolist(), names, strict=True))
+        kept_names.append([name_by_index[index] for index in kept_indices[position].tolist()])
+    return kept_names
 
 
 def _count_frames(result: dict[str, Tensor], channels: dict[str, int]) -> int | None:

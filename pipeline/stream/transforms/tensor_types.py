@@ -265,7 +265,10 @@ def _register_kernel(name: str, adapt: Adapt) -> None:
             _note_distortion(name, original)
         if "fill" in parameters:
             is_constant = arguments.get("padding_mode", "constant") == "constant"
-            arguments["fill"] = _choose_fill(original, is_flow) if is_constant else None
+            if not is_constant:
+                arguments["fill"] = None
+            elif is_flow or not _fits_channels(arguments.get("fill"), original):
+                arguments["fill"] = _choose_fill(original, is_flow)
         if is_flow and not is_vectors(original) and _crops_outside(name, original, arguments):
             # crops pad with zeros, which are white in the negative
             white = original.new_tensor(_choose_fill(original, is_flow)).view(3, 1, 1)
@@ -296,6 +299,11 @@ def _crops_outside(name: str, image: Tensor, arguments: Arguments) -> bool:
     return bool(
         min(top, left, height - top - arguments["height"], width - left - arguments["width"]) < 0
     )
+
+
+def _fits_channels(fill: object, image: Tensor) -> bool:
+    """Return whether the user's `fill` can apply to a map; an RGB colour cannot to a scalar one."""
+    return len(fill) in (1, image.shape[-3]) if isinstance(fill, Sequence) else fill is not None
 
 
 def _choose_fill(image: Tensor, is_flow: bool) -> list[float] | None:

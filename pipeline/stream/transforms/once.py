@@ -1,0 +1,38 @@
+"""Checks and warnings that happen once, however many worker processes load a dataset."""
+
+import ctypes
+import logging
+from multiprocessing import context, sharedctypes
+from typing import Any
+
+log = logging.getLogger(__name__)
+
+
+class Once:
+    """Something that happens once, also if a DataLoader starts new workers in every epoch."""
+
+    def __init__(self, has_happened: bool = False) -> None:
+        self._has_happened = sharedctypes.RawValue(ctypes.c_bool, has_happened)
+
+    def __reduce_ex__(self, protocol: Any) -> Any:
+        if context.get_spawning_popen() is None:  # shared memory only goes to a new process
+            return type(self), (self._has_happened.value,)
+        return super().__reduce_ex__(protocol)
+
+    def claim(self) -> bool:
+        """Return True to the first caller in any process."""
+        is_first = not self._has_happened.value
+        self._has_happened.value = True
+        return is_first
+
+
+class WarnOnce:
+    """A warning that is logged once."""
+
+    def __init__(self, message: str) -> None:
+        self._message = message
+        self._once = Once()
+
+    def __call__(self, **details: str) -> None:
+        if self._once.claim():
+            log.warning(self._message.format(**details))

@@ -1,0 +1,88 @@
+"""The `sample_transform` of a network, between the augmentation and normalisation of its recipe.
+
+Shapes: B samples of a batch, N reference frames, C channels, H W rows and columns.
+"""
+
+from collections.abc import Mapping, Sequence
+
+import torch
+from torch import Tensor
+
+from vsodpipe.arrays import Array
+from vsodpipe.errors import UsageError
+from vsodpipe.models.recipe import Stage
+from vsodpipe.stream.collate import Batch
+from vsodpipe.stream.transforms import clip_tensors
+from vsodpipe.stream.transforms.once import WarnOnce
+from vsodpipe.stream.transforms.runner import Transform, TransformRunner, select_images
+
+REFERENCES = "reference frames"
+"""The key under which a batch holds its reference frames, as a batch, until the transform."""
+_RANGE_MARGIN = 0.75
+"""By how much frames may leave 0..1, as with added noise, before they count as normalised."""
+
+
+class TrainingTransform:
+    """Applies the `transform` of a network to uint8 batches of a `stage` with the sparse `maps`."""
+
+    def __init__(self, transform: Transform, stage: Stage, maps: Mapping[str, Array]) -> None:
+        self._transform = transform
+        self._data = stage.data
+        self._runner = TransformRunner(
+            clips=stage.data.sample != "frame",
+            turn_flow=stage.augment.turn_flow,
+            normalize_flow=False,
+            maps=maps,
+        )
+        self._runner.start_checks("sample_transform: {problem}")
+        self._warn_of_range = WarnOnce(
+            "sample_transform: returns frames outside 0..1, but validation and test do not run it. "
+            "Keep the range, and normalise with the recipe keys data.mean and data.std."
+        )
+
+    def apply(self, batch: Batch, seeds: Sequence[Sequence[int]] | None) -> Batch:
+        """Return the transformed and normalised batch; `seeds` has a seed for each sample."""
+        samples = dict(batch)
+        references = samples.pop(REFERENCES, None)
+        result = self._transform_and_normalise(samples, seeds)
+        if references is None:
+            return result
+        sample_count = len(samples["video"])
+        if seeds is not None:
+            numbers = range(1, 1 + len(references["video"]) // sample_count)
+            seeds = [(*seed, number) for seed in seeds for number in numbers]
+        references = self._transform_and_normalise(references, seeds)
+        for key in ("img", "flow"):
+            if key in references:
+                frames = references[key].flatten(0, -4)
+                result[f"ref_{key}"] = frames.unflatten(0, (sample_count, -1))  # (B, N, C, H, W)
+        return result
+
+    def _transform_and_normalise(
+        self, batch: Batch, seeds: Sequence[Sequence[int]] | None
+    ) -> Batch:
+        images = select_images(batch)
+        images |= {key: mask.byte() for key, mask in images.items() if mask.dtype == torch.bool}
+        if self._data.masks == "soft" and "gt" in images:
+            images["gt"] = images["gt"] / 255
+        (result,) = self._runner.run_all(self._transform, [batch | images], torch.float32, seeds)
+        for key, original in images.items():
+            _check_result(key, result.get(key), original)
+        lowest, highest = result["img"][0].aminmax()
+        if lowest < -_RANGE_MARGIN or highest > 1 + _RANGE_MARGIN:
+            self._warn_of_range()
+        for key, original in images.items():
+            if original.dtype != torch.int64:
+                result[key] = clip_tensors.normalise(key, result[key].float(), self._data)
+        return result
+
+
+def _check_result(key: str, result: Tensor | None, original: Tensor) -> None:
+    """Raise UsageError unless a transformed key has the axes and channels that training needs."""
+    if result is None:
+        raise UsageError(f"sample_transform: does not return {key}. Return every key that it gets.")
+    if result.ndim != original.ndim or result.shape[-3] != original.shape[-3]:
+        raise UsageError(
+            f"sample_transform: turns {key} of shape {tuple(original.shape[1:])} into "
+            f"{tuple(result.shape[1:])}. Keep its axes and channels."
+        )

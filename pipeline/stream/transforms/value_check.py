@@ -1,0 +1,128 @@
+"""Comparing the masks and labels of the first real samples before and after a transform.
+
+`probe` checks where pixels go; this module checks what becomes of their values.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+
+import torch
+from torch import Tensor
+
+from vsodpipe.stream.transforms.once import WarnOnce
+
+CHECKED_SAMPLES = 12
+"""Samples with foreground that each process checks. A step that runs for half of all samples is
+missed once in 4,096 trainings."""
+_MAX_DIVIDED = 1.5 / 255
+"""The highest value in a mask of 0 and 1 after a division by 255; bicubic resizing overshoots."""
+_LOWEST_OVERSHOOT = -0.35
+"""The lowest value that interpolation gives a mask of 0 and 1."""
+_HIGHEST_TRIAL_LABEL = 250
+"""Labels are spread up to this value in a trial, so that they still fit into uint8."""
+
+Sample = Mapping[str, Tensor]
+Trial = Callable[[Sample], Sample]
+"""Runs a copy of the transform, with the random numbers of the real sample."""
+
+
+class ValueCheck:
+    """Warns once for each key whose values a transform destroys.
+
+    Args:
+        masks: The keys that hold 0 and 1.
+        labels: The keys that hold integer labels, such as object IDs.
+        message: The warning, with a field for the `problem`.
+    """
+
+    def __init__(self, masks: Sequence[str], labels: Sequence[str], message: str) -> None:
+        self._labels = labels
+        self._remaining = dict.fromkeys((*masks, *labels), CHECKED_SAMPLES)
+        self._warnings = {key: WarnOnce(message) for key in self._remaining}
+
+    def choose_keys(self, sample: Sample) -> list[str]:
+        """Return the keys of `sample` that are still to be checked, and have foreground."""
+        return [key for key in sample if self._remaining.get(key) and sample[key].any()]
+
+    def compare(self, key: str, before: Sample, after: Sample, trial: Trial) -> None:
+        """Warn if `key` has lost its meaning between the samples `before` and `after`."""
+        self._remaining[key] -= 1
+        new_keys = [name for name in after if name not in before]
+        find_problem = _find_label_problem if key in self._labels else _find_mask_problem
+        for result_key in [key] if key in after else new_keys:  # the transform may rename a key
+            result = after[result_key]
+            if result.ndim < 2 or not result.numel():
+                continue
+            if problem := find_problem(key, result_key, before, result, trial):
+                self._warnings[key](problem=problem)
+                self._remaining[key] = 0
+
+
+def _find_mask_problem(
+    key: str, result_key: str, before: Sample, result: Tensor, trial: Trial
+) -> str | None:
+    """Return what has gone wrong with a mask of 0 and 1, with the remedy; None if nothing has."""
+    lowest, highest = _measure_range(result)
+    if lowest < _LOWEST_OVERSHOOT and result_key == key and not (result == 0).any():
+        return (
+            f"changes the mask {key} from 0 and 1 to {lowest:.3g} and {highest:.3g}. Normalise "
+            "only the frames."
+        )
+    if highest > _MAX_DIVIDED or lowest < _LOWEST_OVERSHOOT:
+        return None
+    # A crop may have missed the object. It cannot miss a mask that is all foreground.
+    full_mask = _try_values(trial, before, key, torch.ones_like(before[key]), result_key)
+    if full_mask is not None:
+        highest = _measure_range(full_mask)[1]
+    if 0 < highest <= _MAX_DIVIDED:
+        return (
+            f"turns the foreground of {key} from 1 into {highest:.3f}. Masks come as 0 and 1, and "
+            f"ToTensor divides by 255: multiply {key} by 255 before it, or use PILToTensor."
+        )
+    if highest == 0 and full_mask is not None and result_key == key:
+        return (
+            f"erases the foreground of {key}. Masks come as 0 and 1, not 0 and 255: multiply "
+            f"{key} by 255 first, or compare it with 0."
+        )
+    return None
+
+
+def _find_label_problem(
+    key: str, result_key: str, before: Sample, result: Tensor, trial: Trial
+) -> str | None:
+    """Return what has gone wrong with integer labels, with the remedy; None if nothing has."""
+    remedy = (
+        f"Resize and rotate {key} by nearest neighbour, as torchvision.transforms.v2 does, and "
+        "keep it from ToTensor and Normalize."
+    )
+    if result.is_floating_point() and result.frac().any():
+        return (
+            f"turns the integers of {key} into fractions. {remedy}" if result_key == key else None
+        )
+    labels, ranks = before[key].unique(return_inverse=True)
+    if not 1 < len(labels) <= _HIGHEST_TRIAL_LABEL // 2 or labels[-1] < 2:
+        return None  # no other integer lies between 0 and 1
+    # Between 0 and 2, interpolation gives 1, which may be the ID of another object. Between labels
+    # that lie far apart, it gives many new values, while a renumbering of objects gives none.
+    spread = ranks * (_HIGHEST_TRIAL_LABEL // (len(labels) - 1))
+    spread_result = _try_values(trial, before, key, spread, result_key)
+    if result_key != key and (spread_result is None or spread_result.equal(result)):
+        return None  # another key, such as the renamed frame
+    values = (result if spread_result is None else spread_result).unique()
+    if len(values[values > 0]) > len(labels):  # padding may add one label
+        return f"interpolates {key}, which gives objects a rim of other IDs. {remedy}"
+    return None
+
+
+def _try_values(
+    trial: Trial, sample: Sample, key: str, values: Tensor, result_key: str
+) -> Tensor | None:
+    """Return the `result_key` of a trial in which `key` has other `values`; None if that fails."""
+    copies = {name: value.clone() for name, value in sample.items()}
+    with suppress(Exception):  # of the user's code, which need not accept such values
+        return trial({**copies, key: values})[result_key]
+    return None
+
+
+def _measure_range(values: Tensor) -> tuple[float, float]:
+    return float(values.detach().min()), float(values.detach().max())
