@@ -6,9 +6,10 @@
 
 Frames of four videos come with flow image and mask, at 384x384, as float32. The transform flips
 them, crops them to 352, jitters their colours and normalises them. A batch has eight frames: single
-ones, or clips of four. Stores, MosaicML's shards and DALI's arrays were resized when they were
-written; image files are resized as they are read. Every process has one thread of torch and OpenCV,
-and DALI has a thread for each worker. Throughput is by the clock, so the machine has to be quiet.
+ones, or clips of four, which are consecutive or have random gaps. Stores, MosaicML's shards and
+DALI's arrays were resized when they were written; image files are resized as they are read. Every
+process has one thread of torch and OpenCV, and DALI has a thread for each worker. Throughput is by
+the clock, so the machine has to be quiet.
 """
 
 import argparse
@@ -34,6 +35,7 @@ from torchvision.io import decode_image
 from torchvision.transforms import v2
 
 import vsodpipe as vp
+from vsodpipe.stream.clip_samplers import Anchor
 
 VIDEOS = ("bear", "bus", "tennis", "train")
 SIZE = (384, 384)
@@ -42,6 +44,8 @@ JITTER = (0.4, 0.4, 0.4)
 MEAN = (0.485, 0.456, 0.406)
 STD = (0.229, 0.224, 0.225)
 BATCH_FRAMES = 8
+CLIP_FRAMES = 4
+MAX_GAP = 5
 TO_FLOAT = v2.ToDtype(torch.float32, scale=True)
 BASELINE = "`DataLoader`, image files, torchvision"
 COMPRESSIONS = ("raw", "lossless", "jpeg", "small", "video")
@@ -96,6 +100,30 @@ class TorchvisionFiles(Files):
     def __getitem__(self, index: int) -> dict[str, torch.Tensor]:
         img, flow, gt = self.geometry(*self.read_clip(index))
         return {"img": self.colours(img), "flow": TO_FLOAT(flow), "gt": gt / 255}
+
+
+def sample_random_gaps(anchor: Anchor, rng: np.random.Generator) -> np.ndarray:
+    """Return a clip whose frames are 1 to MAX_GAP apart; at the end of a shot, it moves back."""
+    offsets = np.cumsum([0, *rng.integers(1, MAX_GAP + 1, CLIP_FRAMES - 1)])
+    return min(anchor.frame, anchor.shot[-1] - offsets[-1]) + offsets
+
+
+class FilesWithGaps(TorchvisionFiles):
+    """Image files, of which each access takes another clip of `sample_random_gaps`."""
+
+    def __init__(self, folder: Path, augmentation: Augmentation) -> None:
+        super().__init__(folder, CLIP_FRAMES, augmentation)
+        self.frames = {video: sorted((folder / video / "RGB").glob("*.jpg")) for video in VIDEOS}
+        self.anchors = []
+        for video, files in self.frames.items():
+            shot = range(len(files))
+            self.anchors += [Anchor(video, frame, shot, shot, 0) for frame in shot[::CLIP_FRAMES]]
+
+    def read_clip(self, index: int) -> list[torch.Tensor]:
+        anchor = self.anchors[index]
+        frames = sample_random_gaps(anchor, np.random.default_rng())
+        self.clips[index] = [self.frames[anchor.video][frame] for frame in frames]
+        return super().read_clip(index)
 
 
 class MosaicShards(TorchvisionFiles):
@@ -289,11 +317,20 @@ def open_datasets(folder: Path, length: int, augmentation: Augmentation) -> dict
     }
     if HAS_MOSAIC:
         datasets["MosaicML Streaming, torchvision"] = MosaicShards(folder, length, augmentation)
+    return datasets | open_stores(folder, length, augmentation)
+
+
+def open_stores(
+    folder: Path, length: int, augmentation: Augmentation, clip_sampler: Any = None
+) -> dict[str, Any]:
+    """Return a dataset for the store of each compression."""
+    datasets = {}
     for name in COMPRESSIONS:
         datasets[f"store, `{name}`"] = vp.VideoDataset(
             folder.parent / name / f"{folder.name}.zarr",
             frames_per_clip=length if length > 1 else None,
             step_between_clips=length,
+            clip_sampler=clip_sampler,
             transform=None if augmentation == "none" else v2.Compose(make_transforms(augmentation)),
             turn_flow=False,
             normalize_flow=False,
@@ -360,6 +397,17 @@ def print_table(frames: dict[str, Any], clips: dict[str, Any], plain: dict[str, 
         )
 
 
+def report_random_gaps(folder: Path, workers: int, rounds: int) -> None:
+    """Measure clips with random gaps, with the transform, and print their table."""
+    datasets = {"image files, torchvision": FilesWithGaps(folder, "random")}
+    datasets |= open_stores(folder, CLIP_FRAMES, "random", sample_random_gaps)
+    times = measure_loaders(make_loaders(datasets, CLIP_FRAMES, workers), CLIP_FRAMES, rounds)
+    print("\n| clips with random gaps | frames/s | ratio | CPU ms a frame |")
+    print("| --- |" + " ---: |" * 3)
+    for name, (clock, _, total) in times.items():
+        print(f"| {name} | {1000 / clock:,.0f} | {times[BASELINE][0] / clock:.1f} | {total:.1f} |")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
@@ -388,6 +436,7 @@ def main() -> None:
             loaders |= make_dali_loaders(folder, length, augmentation, options.workers)
             results.append(measure_loaders(loaders, length, options.rounds))
         print_table(*results)
+        report_random_gaps(folder, options.workers, options.rounds)
 
 
 if __name__ == "__main__":

@@ -20,7 +20,6 @@ AXES = np.float32([[0, 0], [10, 0], [0, 10]])
 
 def augment(sample, pipeline=PIPELINE):
     """Transform a frame. Vectors follow any affine change; images flips, rotations and zooms."""
-    pipeline.set_random_seed(np.random.randint(2**31))  # VideoLoader seeds numpy for each sample
     img, flow, gt = (sample[key].permute(1, 2, 0).numpy() for key in ("img", "flow", "gt"))
     is_image = flow.shape[2] == 3
     # borders are filled with 0, while a flow image without motion is white
