@@ -279,3 +279,8 @@ def test_the_workers_of_all_epochs_check_once_together(source, tmp_path, monkeyp
     batches = kind(data, 2, num_workers=2, multiprocessing_context="fork")
     assert len([*batches, *batches]) == 10 and data[0]
     assert (tmp_path / "checks").read_text() == "x"
+
+
+def test_plain_v2_steps_get_no_warning_where_the_probe_sees_nothing(check):
+    assert not check(v2.Compose([FLIP, v2.Resize(2)]))
+    assert "cannot be checked" in check(v2.Compose([v2.RandAugment(), v2.Resize(2)]), "img gt")

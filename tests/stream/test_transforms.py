@@ -129,7 +129,7 @@ def test_open_flow_colours_are_told_once(source, method, caplog):
     mirrored = train(source)[0]["flow"].flip(-1)
     assert train(source, transform=flip, turn_flow=False)[0]["flow"].equal(mirrored)
     assert not train(source, transform=flip, turn_flow=True)[0]["flow"].equal(mirrored)
-    train(source, transform=v2.Resize(40))[0]
+    train(source, transform=v2.Resize(20))[0]
     assert not caplog.text
     data = train(source, transform=flip)
     assert data[0]["flow"].equal(mirrored) and pickle.loads(pickle.dumps(data))[1]

@@ -124,6 +124,8 @@ def probe_transform(
             _Probe(run, Scene(sample, types), checks_colours).try_seeds(findings)
     except Exception as error:  # of the user's code; real samples will show whether it matters
         findings.obstacle = " ".join(f"{type(error).__name__}: {error}".split())
+    if typed_call.follows_types(transform):  # such as a crop that is too small for the patches
+        findings.obstacle = ""
     return findings
 
 

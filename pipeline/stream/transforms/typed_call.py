@@ -26,6 +26,17 @@ _CONTAINERS = (
     nn.Sequential,
 )
 """The transforms that only call other transforms."""
+_MAY_PART_KEYS = (v2.Lambda, v2.AutoAugment, v2.RandAugment, v2.TrivialAugmentWide, v2.AugMix)
+"""The v2 transforms that may move a frame without its flow and its mask."""
+
+
+def follows_types(transform: Any) -> bool:
+    """Return whether `transform` has only v2 steps, whose kernels move all keys together."""
+    if _is_container(transform):
+        steps = transform if isinstance(transform, nn.Sequential) else transform.transforms
+        return all(map(follows_types, steps))
+    is_v2 = type(transform).__module__.startswith(f"{v2.__name__}.")
+    return is_v2 and not isinstance(transform, _MAY_PART_KEYS)
 
 
 def call_with_types(
