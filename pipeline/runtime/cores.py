@@ -7,11 +7,20 @@ their machine. Results never depend on the number of threads.
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
+
+import psutil
+
+from vsodpipe.runtime import cgroups
 
 MAX_POOL_BYTES = 2**31
 """Memory that the threads of one pool may need together; with large frames, there are fewer."""
 MIN_POOL_THREADS = 2
-"""Threads that a pool keeps however much memory they need, if the process has the cores."""
+"""Threads that a pool keeps beyond MAX_POOL_BYTES, if the process has the cores and the memory."""
+POOL_MEMORY_SHARE = 0.25
+"""Share of the memory limit of a process that one pool of threads may plan with."""
+PROCESS_MEMORY_SHARE = 0.75
+"""Share of the free memory that a pool of processes may plan with."""
 THREAD_BYTES_PER_PIXEL = 64
 """Memory of a thread that reads or writes frames, for each pixel of one: the image, its flow, their
 copies as float32, and the next frames in its queue."""
@@ -27,9 +36,35 @@ def count_cores() -> int:
 
     Counts its affinity and the quota of its container, such as `docker run --cpus 2`.
     """
-    from dask.system import CPU_COUNT
+    return _read_core_limit()
 
-    return int(CPU_COUNT)
+
+@cache
+def _read_core_limit() -> int:
+    try:
+        cores = len(psutil.Process().cpu_affinity())
+    except (AttributeError, psutil.Error):  # macOS has no affinity
+        cores = os.cpu_count() or 1
+    return max(1, min([cores, *cgroups.list_core_limits()]))
+
+
+@cache
+def _read_memory_limit() -> int:
+    """Return the bytes of memory of this machine, or of its container or batch job if less."""
+    limits = (limit.total for limit in cgroups.list_memory_limits())
+    return int(min([psutil.virtual_memory().total, *limits]))
+
+
+def measure_free_memory() -> int:
+    """Return the free bytes of this machine, or of its container or batch job if less."""
+    limits = (limit.free for limit in cgroups.list_memory_limits())
+    return int(max(0, min([psutil.virtual_memory().available, *limits])))
+
+
+def choose_processes(process_bytes: int) -> int:
+    """Return the processes for a pool, each of which needs `process_bytes` of memory."""
+    fitting = int(PROCESS_MEMORY_SHARE * measure_free_memory()) // process_bytes
+    return max(1, min(count_cores(), fitting))
 
 
 def share_cores(processes: int) -> int:
@@ -61,7 +96,11 @@ def choose_threads(thread_bytes: int = 1) -> int:
     ranks = os.environ.get("LOCAL_WORLD_SIZE", "")  # set by torchrun
     rank_cores = share_cores(max(1, int(ranks)) if ranks.isdecimal() else 1)
     cores = next(iter(_shares[-1:]), rank_cores)
-    return min(cores, max(MIN_POOL_THREADS, MAX_POOL_BYTES // thread_bytes))
+    # ranks and workers share the memory as they share the cores
+    memory = _read_memory_limit() * min(1, cores / count_cores())
+    fitting = int(POOL_MEMORY_SHARE * memory) // thread_bytes
+    worthwhile = max(MIN_POOL_THREADS, MAX_POOL_BYTES // thread_bytes)
+    return max(1, min(cores, worthwhile, fitting))
 
 
 def choose_loader_threads(device: str) -> int:

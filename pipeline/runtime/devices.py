@@ -12,6 +12,7 @@ import torch
 
 from vsodpipe.errors import UsageError
 from vsodpipe.runtime import cuda
+from vsodpipe.runtime.cores import count_cores
 
 log = logging.getLogger(__name__)
 
@@ -56,8 +57,10 @@ def find_best_device() -> str:
 def resolve_device(name: str | torch.device) -> str:
     """Return the torch device `name` as a string; `auto` selects a GPU if there is one.
 
+    All work with torch begins here, so this also keeps its threads within a container's quota.
     Raises UsageError for a device that this machine does not have, or that torch cannot use.
     """
+    _limit_threads()
     if name == "auto":
         name = find_best_device()
         if name == "cpu":
@@ -227,8 +230,14 @@ def _restore_precision(switch: Any, precision: str) -> None:
 
 
 def use_threads(pixels: int) -> None:
-    """Let torch use one CPU thread for a step with few `pixels`, else all."""
-    torch.set_num_threads(1 if pixels < ONE_THREAD_PIXELS else _THREADS)
+    """Let torch use one CPU thread for a step with few `pixels`, else all that it may use."""
+    torch.set_num_threads(1 if pixels < ONE_THREAD_PIXELS else min(_THREADS, count_cores()))
+
+
+def _limit_threads() -> None:
+    """Keep torch's default threads within the quota of a container, which torch does not read."""
+    if torch.get_num_threads() == _THREADS > count_cores():
+        torch.set_num_threads(count_cores())
 
 
 _thread_count_lock = threading.Lock()

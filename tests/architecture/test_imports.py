@@ -28,6 +28,7 @@ PLUG_INS = {
 """Packages of plug-ins, and their allowed imports besides `SHARED` and themselves."""
 SHARED = (
     "vsodpipe.errors",
+    "vsodpipe.runtime.cores",
     "vsodpipe.runtime.devices",
     "vsodpipe.runtime.downloads",
     "vsodpipe.io.torch_file",

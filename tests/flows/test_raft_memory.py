@@ -16,9 +16,9 @@ from helpers.slow import slow_except
 from vsodpipe import flows
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.flows.engines.raft import compile as raft_compile
-from vsodpipe.flows.engines.raft import free_memory, refinement, stream
 from vsodpipe.flows.engines.raft import memory as raft_memory
 from vsodpipe.flows.engines.raft import plan as raft_plan
+from vsodpipe.flows.engines.raft import refinement, stream
 from vsodpipe.flows.engines.raft import volume as raft_volume
 
 GIB = 2**30
@@ -186,7 +186,9 @@ def test_memory_limits_of_containers_are_used(monkeypatch: pytest.MonkeyPatch) -
         "/sys/fs/cgroup/memory.current": "500000000\n",
         "/sys/fs/cgroup/memory.stat": "anon 1\ninactive_file 100000000\n",
     }
-    monkeypatch.setattr(free_memory, "_read_text", lambda file: texts.get(file.as_posix(), ""))
+    monkeypatch.setattr(
+        "vsodpipe.runtime.cgroups._read_text", lambda file: texts.get(file.as_posix(), "")
+    )
     free = SimpleNamespace(available=8_000_000_000)
     monkeypatch.setattr(psutil, "virtual_memory", lambda: free)
     assert raft_memory.get_memory_budget("cpu", None) == 540_000_000

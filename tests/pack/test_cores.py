@@ -3,7 +3,6 @@
 import threading
 from pathlib import Path
 
-import dask.system
 import pytest
 
 from helpers.slow import slow_except
@@ -36,7 +35,7 @@ def read_files(folder, pattern):
 def test_a_store_does_not_depend_on_the_cores(clips, monkeypatch, compression):
     options = {"engine": "dis", "preset": "ultrafast", "size": "32x40", "compression": compression}
     for cores in (1, 16):
-        monkeypatch.setattr(dask.system, "CPU_COUNT", cores)
+        monkeypatch.setattr("vsodpipe.runtime.cores._read_core_limit", lambda n=cores: n)
         commands.pack("clips", out=f"{cores}.zarr", quiet=True, **options)
     assert read_store("1.zarr") == read_store("16.zarr")
 
@@ -46,7 +45,7 @@ def test_files_do_not_depend_on_the_cores(clips, monkeypatch):
     commands.pack("clips", out="a.zarr", size="32x40", quiet=True)
     checks = []
     for cores in (1, 16):
-        monkeypatch.setattr(dask.system, "CPU_COUNT", cores)
+        monkeypatch.setattr("vsodpipe.runtime.cores._read_core_limit", lambda n=cores: n)
         options = {"engine": "dis", "format": "flo", "gap": 2, "direction": "both"}
         commands.flow("clips", out=f"{cores}/flow", quiet=True, **options)
         checks.append(commands.store("a.zarr", check=True, quiet=True))
@@ -58,7 +57,7 @@ def test_files_do_not_depend_on_the_cores(clips, monkeypatch):
 
 
 def test_threads_work_on_several_shards_at_once(source, tmp_path, monkeypatch):
-    monkeypatch.setattr(dask.system, "CPU_COUNT", 16)
+    monkeypatch.setattr("vsodpipe.runtime.cores._read_core_limit", lambda: 16)
     use_small_shards(monkeypatch, frames=2)
     together = threading.Barrier(6, timeout=60)
     waiting = threading.Semaphore(6)
@@ -75,7 +74,7 @@ def test_threads_work_on_several_shards_at_once(source, tmp_path, monkeypatch):
 
 def test_threads_check_one_video_together(clips, monkeypatch):
     commands.pack("clips/0.mp4", out="a.zarr", size="32x40", quiet=True)
-    monkeypatch.setattr(dask.system, "CPU_COUNT", 16)
+    monkeypatch.setattr("vsodpipe.runtime.cores._read_core_limit", lambda: 16)
     monkeypatch.setattr(check, "FRAMES_PER_TASK", 3)
     together = threading.Barrier(4, timeout=60)
     check_frames = check._check_frames

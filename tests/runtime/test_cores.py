@@ -3,7 +3,6 @@
 import threading
 from concurrent.futures import CancelledError
 
-import dask.system
 import pytest
 
 from vsodpipe.runtime import background, cluster, cores
@@ -11,7 +10,8 @@ from vsodpipe.runtime import background, cluster, cores
 
 @pytest.fixture(autouse=True)
 def sixteen_cores(monkeypatch):
-    monkeypatch.setattr(dask.system, "CPU_COUNT", 16)
+    monkeypatch.setattr("vsodpipe.runtime.cores._read_core_limit", lambda: 16)
+    monkeypatch.setattr(cores, "_read_memory_limit", lambda: 2**36)
     monkeypatch.delenv("LOCAL_WORLD_SIZE", raising=False)
 
 
