@@ -7,7 +7,7 @@ atomic rename. A deleted file is downloaded again, and an open one stays readabl
 import hashlib
 import logging
 import os
-import tempfile
+import secrets
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -71,6 +71,8 @@ class ShardCache:
                 os.utime(path)  # modification time = last use, for eviction
             except FileNotFoundError:
                 self._download_once(url, path)
+            except PermissionError:  # another user has downloaded it, and it may be readable
+                pass
         return path
 
     def discard_file(self, url: str, tag: str = "") -> bool:
@@ -123,10 +125,11 @@ class ShardCache:
         with ExitStack() as stack:
             with self._lock:  # from here on, the partial file counts towards the limit
                 self._make_room(size)
-                handle, partial = tempfile.mkstemp(".partial", path.name, self.folder)
-                stack.callback(remove, Path(partial))
-                file = stack.enter_context(open(handle, "wb"))
-                stack.enter_context(locks.hold_lock(Path(partial)))  # marks it as in use
+                # not mkstemp, whose files ignore the umask, so that other users cannot read them
+                partial = path.with_name(f"{path.name}{secrets.token_hex(8)}.partial")
+                stack.callback(remove, partial)
+                file = stack.enter_context(open(partial, "xb"))
+                stack.enter_context(locks.hold_lock(partial))  # marks it as in use
                 file.truncate(size)
             if not (size and self._sends_parts and self._download_parts(url, file, size)):
                 remote.download_file(url, file, status)

@@ -157,3 +157,13 @@ def test_a_remote_store_gives_the_samples_of_the_local_one(
         system.rm("memory://far", recursive=True)
     unset = loader.Clips([reader], replace(stage, data=replace(data, window=None)))
     assert unset.shard_window.size == 8 and near.shard_window.size == 1
+
+
+@pytest.mark.skipif(IS_WINDOWS, reason="has no umask")
+def test_a_group_can_share_the_cache(bucket, tmp_path):
+    umask = os.umask(0o002)
+    try:
+        file = ShardCache(tmp_path / "cache", 5000).fetch_file(URL.format(0))
+    finally:
+        os.umask(umask)
+    assert file.stat().st_mode & 0o777 == 0o664
