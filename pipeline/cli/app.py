@@ -20,6 +20,7 @@ from vsodpipe import __version__, errors
 from vsodpipe.cli import choices, completion, help_page, local_paths, windows_arguments
 from vsodpipe.errors import UsageError
 from vsodpipe.redaction import redact
+from vsodpipe.runtime.global_state import pause_garbage_collection
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, escape_unprintable, is_main_process
 from vsodpipe.runtime.tables import print_tables
@@ -267,7 +268,8 @@ def _run_job(job: str, options: dict[str, Any], reporter: Reporter) -> Outcome:
 
         check_manifest_exists(manifest)  # before the job's imports, which take seconds
     module, _, name = job.partition(":")
-    run = getattr(import_module(f"vsodpipe.{module}"), name)  # imports torch, unlike --help
+    with pause_garbage_collection():  # it would take a sixth of the time of these imports
+        run = getattr(import_module(f"vsodpipe.{module}"), name)  # imports torch, unlike --help
     options_class = get_type_hints(run)["options"]
     values = {key: value for key, value in options.items() if value is not None}
     return run(options_class(**values), reporter)

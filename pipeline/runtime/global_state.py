@@ -1,5 +1,6 @@
 """Keeping the random generators and thread counts of a program that calls vsodpipe."""
 
+import gc
 import random
 import sys
 from collections.abc import Iterator
@@ -25,6 +26,18 @@ def keep_global_state() -> Iterator[None]:
         else:
             stack.callback(_reset_torch)
         yield
+
+
+@contextmanager
+def pause_garbage_collection() -> Iterator[None]:
+    """Keep the garbage collector from running during the block."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 def _restore_opencv_threads(count: int) -> None:
