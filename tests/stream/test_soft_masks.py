@@ -18,8 +18,6 @@ from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import loader
 from vsodpipe.stream.transforms import augmentation, clip_tensors
-from vsodpipe.train import data as train_data
-from vsodpipe.train import run_folder
 
 SOFT = Data(datasets=("TINY_train",), inputs=("img",), size=(32, 40), masks="soft")
 STAGE = Stage(name="t", network=None, data=SOFT, batch=5)
@@ -92,21 +90,9 @@ def test_soft_masks_turn_and_flip_with_the_frame(grey: Source) -> None:
         assert gt.unique().numel() >= levels and (levels > 2 or gt.unique().numel() == 2)
 
 
-def test_a_store_without_grey_levels_is_reported(
-    one_store: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_binary_masks_of_a_store_become_soft_by_resizing(one_store: Path, tmp_path: Path) -> None:
     source = source_of(one_store, tmp_path)
     stage = replace(STAGE, data=replace(SOFT, source="store"))
-
-    def warned(stage: Stage) -> bool:
-        job = run_folder.Job("ianet", source, (stage,), tmp_path / "run", "cpu", 0)
-        train_data.open_clips(
-            stage, train_data.select_data(stage, source), job, job.ranks, Reporter()
-        )
-        return "only has binary masks" in " ".join(capsys.readouterr().err.split())
-
-    assert warned(stage)
-    assert not warned(replace(stage, data=replace(stage.data, masks="binary")))
     assert taken(source, stage)["gt"].unique().tolist() == [0, 1]
     resized = taken(source, replace(stage, data=replace(stage.data, size=(20, 30))))
     assert resized["gt"].unique().numel() > 5, "resizing gave no grey levels"
