@@ -1,5 +1,6 @@
 """Plan the flow of a video: its output folders, and which of them are already complete."""
 
+import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -16,6 +17,7 @@ from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.formats import OUTPUT_FORMATS
 from vsodpipe.io import derived
 from vsodpipe.io import video as video_files
+from vsodpipe.io.files import is_being_made
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints, read_fingerprint
 
 
@@ -142,13 +144,19 @@ def plan_tasks(
     ):
         all_outputs = list_outputs(video, engine.fingerprint, options)
         is_complete = partial(is_done, video, force=force, made_from=digests_by_name, say=say)
-        todo = tuple(output for output in all_outputs if not is_complete(output))
+        todo = tuple(o for o in all_outputs if not is_complete(o) or _has_leftovers(o))
         frames = video_files.length(video.file) if video.file else len(video.frames)
         tasks.append(FlowTask(video, all_outputs, todo, count_entries(frames, options)))
     for task in tasks:
         if task.todo and task.video.file is None:  # only reading a video file tells its length
             check_length(task.video, len(task.video.frames), options)
     return tasks
+
+
+def _has_leftovers(output: Output) -> bool:
+    """Return whether a kill has come between sealing an output and cleaning up after it."""
+    path = output.record_file if output.shared_as else output.folder
+    return is_being_made(path) and os.access(path.parent, os.W_OK)
 
 
 def is_done(

@@ -25,7 +25,7 @@ from typing import Any
 from vsodpipe.errors import DataError, few
 from vsodpipe.io.files import (
     _use_partial_path,
-    get_partial_path,
+    is_being_made,
     is_free,
     lock_partial_folder,
     move_into_place,
@@ -136,7 +136,7 @@ def build_result_with(
             raise DataError(f"{path}: is the folder you are in. Choose another, such as ./results.")
         yield None
         return
-    if not get_partial_path(path).exists():  # else a process is working on it, or was killed
+    if not is_being_made(path):
         is_done = False
         with suppress(DataError):  # raised below, when no other process works on it
             is_done = fits(lambda _: None)  # first without a lock, which needs permission to write

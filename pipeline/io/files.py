@@ -133,31 +133,36 @@ def get_partial_path(path: Path) -> Path:
     return path.with_name(f".{path.name}.partial")
 
 
+def _get_lock_path(path: Path) -> Path:
+    """Return the lock file of a `path` that is being made; it stays put when that is renamed."""
+    return path.with_name(f".{path.name}{locks.SUFFIX}")
+
+
+def is_being_made(path: Path) -> bool:
+    """Return whether a process is in `lock_partial_folder` of `path`, or was killed there."""
+    return get_partial_path(path).exists() or _get_lock_path(path).exists()
+
+
 @contextmanager
 def lock_partial_folder(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
-    """Lock the temporary name of `path` as a folder, and yield it.
+    """Lock the temporary name of `path`, create it as a folder, and yield it.
 
     Other processes that write the same path wait, and report for whom with `say`. The folder may be
     renamed or deleted during the block.
     """
     partial = get_partial_path(path)
-    waits: list[str] = []
+    lock_file = _get_lock_path(path)
 
     def report_wait(_: str) -> None:
-        if not waits:  # once, though the lock may pass through several processes
-            waits.append(f"waiting for {locks.describe_holder(partial)}, which is making {path}")
-            say(waits[0])
+        say(f"waiting for {locks.describe_holder(lock_file)}, which is making {path}")
 
     with ExitStack() as stack:
-        while True:
-            try:
-                sync.make_folders(partial)
-                stack.enter_context(locks.hold_lock(partial, report_wait))
-                break
-            except FileNotFoundError:  # the process before has just renamed or deleted it
-                continue
-            except OSError as error:
-                raise unwritable(path, error) from error
+        try:
+            sync.make_folders(path.parent)
+            stack.enter_context(locks.hold_lock(lock_file, report_wait))
+            sync.make_folders(partial)
+        except OSError as error:
+            raise unwritable(path, error) from error
         yield partial
 
 
@@ -188,8 +193,8 @@ def is_free(folder: Path) -> bool:
 
 
 def is_leftover(name: str) -> bool:
-    """Return whether a file of this `name` is a leftover of a killed run."""
-    return name.startswith(".") and name.endswith((".partial", ".old"))
+    """Return whether a file of this `name` is temporary, and so may be left by a killed run."""
+    return name.startswith(".") and name.endswith((".partial", ".old", locks.SUFFIX))
 
 
 def remove_atomically(path: Path) -> None:

@@ -22,6 +22,7 @@ from vsodpipe.pack.journal import Note, PackJournal
 from vsodpipe.pack.layout import Shard, ShardLayout
 from vsodpipe.pack.source import Provenance
 from vsodpipe.pack.stored import SOURCES, StoredState
+from vsodpipe.runtime import locks
 from vsodpipe.store import features, hdf5_format, schema, spare_metadata, zarr_format
 from vsodpipe.store.reader import Store
 from vsodpipe.store.zarr_format import COMMIT, ROOT, STAGED
@@ -151,6 +152,8 @@ def _is_own_file(name: str) -> bool:
     """Return whether `pack` wrote a file in the store, other than its root and its journal."""
     if name == SOURCES:
         return True
+    if name == locks.SUFFIX:  # this job holds it
+        return False
     if ".." in name.split("/") or "\\" in name:  # a foreign journal may list any name
         return False
     folder, _, rest = name.partition("/")

@@ -15,6 +15,7 @@ from typing import Any
 from vsodpipe.errors import DataError, UsageError, unwritable
 from vsodpipe.io.files import (
     get_partial_path,
+    is_being_made,
     is_leftover,
     lock_partial_folder,
     remove,
@@ -100,7 +101,7 @@ def hold_destination(
                 yield Destination(name, url, OutputFolder(str(draft)))
                 remove(draft)
             return
-        if not path.is_dir() or get_partial_path(path).exists():
+        if not path.is_dir() or is_being_made(path):
             with _hold_draft(path, say) as draft:
                 if not os.path.lexists(path):
                     yield Destination(name, str(draft), OutputFolder(str(draft)))

@@ -1,33 +1,46 @@
-"""File locks between processes.
+"""Locks between processes, also on different nodes of a shared file system.
 
-They are released when the process ends, so there are no stale locks. On file systems without such
-locks, nothing is locked. Without `fcntl`, as on Windows, they hold among the processes of one user
-on one machine.
+Every lock is held on a file, because NFS and Lustre grant the lock of a folder on each node
+separately. A folder is locked through a hidden file in it, which is deleted on release. A lock ends
+with its process, so the file that a killed process leaves behind stops nobody.
 """
 
 import errno
 import hashlib
+import logging
 import os
 import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
-from functools import partial
+from contextlib import AbstractContextManager, contextmanager, suppress
+from functools import cache, partial
 from pathlib import Path
+
+log = logging.getLogger(__name__)
 
 Release = Callable[[], None]
 
+SUFFIX = ".vplock"
+"""The name of the lock file in a folder, and the end of the name of any other lock file."""
 _POLL_SECONDS = 0.05
 """Interval between attempts where the system cannot wait for a lock."""
+_READ_ONLY = (errno.EACCES, errno.EPERM, errno.EROFS)
 
 
 @contextmanager
 def hold_lock(path: Path, say: Callable[[str], None] = lambda _: None) -> Iterator[None]:
-    """Hold an exclusive lock on `path`, an existing folder or file, during the block.
+    """Hold an exclusive lock on `path` during the block.
 
-    While another process holds it, wait and name that process with `say`. If `path` is replaced in
-    the meantime, lock the new one. Raises FileNotFoundError if it does not exist.
+    Args:
+        path: An existing folder or file, or a lock file, whose name ends with SUFFIX and which
+            exists only while it is held. If `path` is replaced during the wait, the new one is
+            locked. A folder must not be renamed or deleted during the block. A read-only folder
+            needs no lock, as this process cannot change it.
+        say: Gets one line that names the holder, if this process has to wait.
+
+    Raises:
+        FileNotFoundError: If the folder or file does not exist.
     """
-    release = _acquire_lock(path)
+    release = _acquire_lock(path, wait=False)
     if release is None:
         say(f"waiting for {describe_holder(path)}, which is using {path}")
     while release is None:
@@ -49,71 +62,10 @@ def hold_lock_or_raise(
     return hold_lock(path, refuse)
 
 
-def _acquire_lock(path: Path, wait: bool = False) -> Release | None:
-    """Lock `path` and return what releases it; None if another process holds or replaced it."""
-    try:
-        import fcntl
-    except ImportError:
-        return _acquire_portable_lock(path, wait)
-    # NFS only locks what is open for writing
-    writable = not path.is_dir() and os.access(path, os.W_OK)
-    handle = os.open(path, os.O_RDWR if writable else os.O_RDONLY)
-    try:
-        fcntl.flock(handle, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
-        if os.path.samestat(os.fstat(handle), os.stat(path)):
-            return partial(os.close, handle)
-    except (BlockingIOError, FileNotFoundError):
-        pass
-    except OSError as error:
-        # NFS needs a handle that is open for writing, which a folder cannot have
-        if error.errno == errno.EBADF and path.is_dir() and (file := _create_lock_file(path)):
-            os.close(handle)
-            return _acquire_lock(file, wait)
-        return partial(os.close, handle)  # not supported by this file system
-    except BaseException:  # Ctrl-C while waiting
-        os.close(handle)
-        raise
-    os.close(handle)
-    return None
-
-
-def _acquire_portable_lock(path: Path, wait: bool) -> Release | None:
-    """Do the same as `_acquire_lock` without `fcntl`.
-
-    Windows cannot open a folder, nor rename a file that is open. So an empty temporary file stands
-    for the path.
-    """
-    import filelock
-
-    name = hashlib.sha256(os.fsencode(os.path.normcase(os.path.realpath(path)))).hexdigest()[:32]
-    file = Path(tempfile.gettempdir(), f"vsodpipe-{name}.lock")
-    lock = filelock.FileLock(file, thread_local=False)  # another thread may release it
-    try:
-        lock.acquire(blocking=wait, poll_interval=_POLL_SECONDS)
-    except filelock.Timeout:
-        return None
-    if not path.exists():
-        lock.release()
-        raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), str(path))
-    return lock.release
-
-
-def _create_lock_file(folder: Path) -> Path | None:
-    """Create the file that is locked instead of a folder; None if that is not possible."""
-    folder = folder.absolute()
-    # beside it, so that the folder can be deleted during the lock; named like a leftover
-    file = folder.with_name(f".{folder.name}.lock.partial")
-    try:
-        file.touch()
-    except OSError:
-        return None
-    return file
-
-
 def describe_holder(path: Path) -> str:
     """Return the process that holds the lock of `path`, if the system tells, as text."""
     try:
-        inode = os.stat(path).st_ino
+        inode = os.stat(_locate_locked_file(path)).st_ino
         with open("/proc/locks", encoding="ascii") as table:
             for words in map(str.split, table):
                 if words[1] == "FLOCK" and words[5].endswith(f":{inode}"):
@@ -121,3 +73,111 @@ def describe_holder(path: Path) -> str:
     except (OSError, ValueError, IndexError):
         pass
     return "another process"
+
+
+def _locate_locked_file(path: Path) -> Path:
+    return (path / SUFFIX if path.is_dir() else path).absolute()
+
+
+def _acquire_lock(path: Path, wait: bool) -> Release | None:
+    """Lock `path` and return what releases it; None if another process holds it."""
+    file = _locate_locked_file(path)
+    try:
+        import fcntl
+    except ImportError:
+        return _acquire_windows_lock(file, wait)
+    while (handle := _open_locked_file(file)) is not None:
+        try:
+            fcntl.flock(handle, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
+        except BlockingIOError:
+            os.close(handle)
+            return None
+        except OSError as error:
+            if error.errno != errno.EBADF:  # on NFS, a file that this process may only read
+                _warn_of_missing_locks()
+        except BaseException:  # Ctrl-C while waiting
+            os.close(handle)
+            raise
+        with suppress(FileNotFoundError):
+            if os.path.samestat(os.fstat(handle), os.stat(file)):
+                return partial(_release_lock, file, handle, os.getpid())
+        os.close(handle)  # the previous holder has deleted or replaced the file
+    return lambda: None
+
+
+def _open_locked_file(file: Path) -> int | None:
+    """Open a file to lock it; return None for an absent lock file in a read-only folder."""
+    is_lock_file = file.name.endswith(SUFFIX)
+    try:  # NFS only locks what is open for writing
+        return os.open(file, os.O_RDWR | (os.O_CREAT if is_lock_file else 0), 0o666)
+    except OSError as error:
+        if error.errno not in _READ_ONLY:
+            raise
+    try:
+        return os.open(file, os.O_RDONLY)
+    except FileNotFoundError:
+        if is_lock_file:
+            return None
+        raise
+
+
+def _release_lock(file: Path, handle: int, owner: int) -> None:
+    import fcntl
+
+    try:
+        if os.getpid() == owner:  # and not a forked child
+            with suppress(OSError):
+                is_current = os.path.samestat(os.fstat(handle), os.stat(file))
+                if is_current and file.name.endswith(SUFFIX):
+                    file.unlink()
+            with suppress(OSError):  # closing alone would leave the lock to forked children
+                fcntl.flock(handle, fcntl.LOCK_UN)
+    finally:
+        os.close(handle)
+
+
+@cache
+def _warn_of_missing_locks() -> None:
+    log.warning(
+        "a file system has no file locks, so do not run two commands on the same data at once. "
+        "Lustre has them with the mount option flock."
+    )
+
+
+def _acquire_windows_lock(file: Path, wait: bool) -> Release | None:
+    """Do the same as `_acquire_lock` without `fcntl`.
+
+    Windows cannot rename an open file. So a file with content, unlike a lock file, is represented
+    by an empty temporary file.
+    """
+    import filelock
+
+    is_lock_file = file.name.endswith(SUFFIX)
+    lock_file = file
+    if not is_lock_file:
+        name = hashlib.sha256(os.fsencode(os.path.normcase(os.path.realpath(file)))).hexdigest()
+        lock_file = Path(tempfile.gettempdir(), f"vsodpipe-{name[:32]}.lock")
+    elif not _is_writable(file.parent):
+        return lambda: None
+    lock = filelock.FileLock(lock_file, thread_local=False)  # another thread may release it
+    try:
+        lock.acquire(blocking=wait, poll_interval=_POLL_SECONDS)
+    except filelock.Timeout:
+        return None
+    if not file.exists():
+        lock.release()
+        raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), str(file))
+    return lock.release
+
+
+def _is_writable(folder: Path) -> bool:
+    """Return whether a file can be created in `folder`. On Windows, `os.access` does not tell."""
+    probe = folder / f".{os.urandom(8).hex()}{SUFFIX}"
+    try:
+        probe.touch()
+    except OSError as error:
+        if error.errno not in _READ_ONLY:
+            raise
+        return False
+    probe.unlink(missing_ok=True)
+    return True

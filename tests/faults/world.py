@@ -197,6 +197,8 @@ def tree(folder: Path) -> Tree:
     found: Tree = {}
     for path in sorted(folder.rglob("*")):
         name = path.relative_to(folder).as_posix()
+        if path.name.endswith(".vplock"):  # a kill after the last rename leaves this empty file
+            continue
         if path.is_symlink():
             found[name] = os.readlink(path)
         elif path.is_dir():

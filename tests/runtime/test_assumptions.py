@@ -3,34 +3,104 @@
 import errno
 import fcntl
 import os
+import stat
 import subprocess
 import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 
-import dask.system
+import psutil
 import pytest
+import torch
 from filelock import FileLock  # noqa: F401  (must be loaded before a test hides fcntl)
 
-from vsodpipe.runtime import locks
-from vsodpipe.runtime.cores import choose_loader_threads, count_cores
+from vsodpipe.runtime import cgroups, cores, devices, locks
 
 
-def test_the_quota_of_a_container_limits_the_cores(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(dask.system, "CPU_COUNT", 3)
-    assert count_cores() == 3 and choose_loader_threads("cuda") == 3
+@pytest.fixture
+def cgroup(monkeypatch):
+    """The files of a control group, on a machine with 64 cores and 256 GiB."""
+    texts = {}
+    monkeypatch.setattr(cgroups, "_read_text", lambda file: texts.get(file.as_posix(), ""))
+    monkeypatch.setattr(psutil.Process, "cpu_affinity", lambda _: range(64))
+    memory = SimpleNamespace(total=2**38, available=2**38)
+    monkeypatch.setattr(psutil, "virtual_memory", lambda: memory)
+    for name in ("_read_core_limit", "_read_memory_limit"):
+        monkeypatch.setattr(cores, name, getattr(cores, name).__wrapped__)
+    return texts
+
+
+def test_the_quota_of_a_container_limits_the_cores(cgroup):
+    cgroup["/sys/fs/cgroup/cpu.max"] = "max 100000\n"
+    assert cores.count_cores() == 64
+    cgroup["/proc/self/cgroup"] = "0::/job/step\n"
+    cgroup["/sys/fs/cgroup/job/cpu.max"] = "250000 100000\n"
+    assert cores.count_cores() == cores.choose_loader_threads("cuda") == 3
+    cgroup["/sys/fs/cgroup/cpu/cpu.cfs_quota_us"] = "200000\n"
+    cgroup["/sys/fs/cgroup/cpu/cpu.cfs_period_us"] = "100000\n"
+    assert cores.count_cores() == 2
+
+
+def test_the_quota_limits_torch(cgroup, monkeypatch, two_threads):
+    cgroup["/sys/fs/cgroup/cpu.max"] = "100000 100000\n"
+    monkeypatch.setattr(devices, "_THREADS", 2)
+    devices.resolve_device("cpu")
+    assert torch.get_num_threads() == 1
+    devices.use_threads(10**7)
+    assert torch.get_num_threads() == 1
+
+
+def test_the_memory_of_a_job_limits_threads_and_processes(cgroup):
+    assert (cores.choose_threads(2**26), cores.choose_processes(2**26)) == (32, 64)
+    cgroup["/sys/fs/cgroup/memory.max"] = str(2**30)
+    cgroup["/sys/fs/cgroup/memory.current"] = str(2**29)
+    assert (cores.choose_threads(2**26), cores.choose_processes(2**26)) == (4, 6)
+    assert cores.choose_threads(2**31) == cores.choose_processes(2**31) == 1
+
+
+def test_a_read_only_folder_needs_no_lock(tmp_path, monkeypatch):
+    open_file = os.open
+
+    def open_read_only(path, flags, *mode):
+        if flags & os.O_ACCMODE != os.O_RDONLY:
+            raise OSError(errno.EROFS, "Read-only file system")
+        return open_file(path, flags, *mode)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "open", open_read_only)
+        with locks.hold_lock_or_raise(tmp_path, BlockingIOError):
+            assert not list(tmp_path.iterdir())
+
+
+def test_the_lock_of_a_folder_is_held_by_one_at_a_time(tmp_path):
+    holders = []
+
+    def count_holders(_):
+        with locks.hold_lock(tmp_path):
+            holders.append(1)
+            time.sleep(0.001)
+            count = len(holders)
+            holders.pop()
+        return count
+
+    with ThreadPoolExecutor(4) as pool:
+        assert set(pool.map(count_holders, range(40))) == {1}
+    assert not list(tmp_path.iterdir())
 
 
 @pytest.mark.parametrize("kind", ["folder", "file"])
 def test_locks_on_a_network_file_system(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
-    """NFS refuses exclusive locks on what is not open for writing."""
+    """NFS grants the lock of a folder to every node, and locks files only for writers."""
     real = fcntl.flock
 
     def flock(handle: int, operation: int) -> None:
+        if stat.S_ISDIR(os.fstat(handle).st_mode):
+            return
         if fcntl.fcntl(handle, fcntl.F_GETFL) & os.O_ACCMODE == os.O_RDONLY:
             raise OSError(errno.EBADF, "Bad file descriptor")
         real(handle, operation)
@@ -62,7 +132,7 @@ def test_locks_without_fcntl(without_fcntl, tmp_path, kind):
     with locks.hold_lock(path):
         with pytest.raises(BlockingIOError), locks.hold_lock_or_raise(path, BlockingIOError):
             pass
-        path.rename(tmp_path / "finished")
+    path.rename(tmp_path / "finished")
     with pytest.raises(FileNotFoundError), locks.hold_lock(path):
         pass
 

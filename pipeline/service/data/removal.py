@@ -105,7 +105,7 @@ def remove_without_job(removal: Removal, settings: Settings) -> None:
             path, lambda holder: UsageError(f"{path}: is in use by {holder}. Wait for it.")
         ):
             _update_manifests(removal, None, settings)
-            remove_atomically(path)
+        remove_atomically(path)  # NFS and Windows delete no folder whose lock file is open
     _delete_upload(removal, settings)
 
 
