@@ -24,9 +24,10 @@ import large_store
 
 import vsodpipe as vp
 from timing import measure_variants
+from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.io import fingerprints
-from vsodpipe.pack.sources import changes, listing
+from vsodpipe.pack.sources import changes
 from vsodpipe.pack.sources.changes import Change, Warn
 from vsodpipe.pack.sources.scanned import compress
 from vsodpipe.pack.stored import SOURCES
@@ -59,7 +60,7 @@ def write_project(videos: int, masks: int) -> None:
     for entry in sources["attributes"]["videos"]:
         url = os.path.abspath(f"clips/{entry['name']}.mp4")
         Path(url).write_bytes(clip)
-        entry |= {"url": url, "stamp": listing.read_stamp(url), "frames": first["frames"]}
+        entry |= {"url": url, "stamp": locations.read_stamp(url), "frames": first["frames"]}
         if masks:
             files = _write_masks(Path("masks", entry["name"]).absolute(), mask, masks)
             by_kind = {"gt": [*files, *[None] * (LENGTH - masks)]}

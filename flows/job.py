@@ -17,9 +17,10 @@ from vsodpipe.datasets import (
     frame_names,
     manifest_commands,
     next_step,
-    select,
 )
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.datasets.discovery import local_videos
+from vsodpipe.datasets.discovery.search import discover_videos
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import counted, few, shell
 from vsodpipe.flows import Engine, advice, continuation, estimate
@@ -96,13 +97,13 @@ def _run_job(options: JobOptions, reporter: Reporter) -> Outcome:
     if options.cluster is not None:  # its workers may have another working directory
         root = root.absolute()
         out = out and out.absolute()
-    dataset = select.find_videos(options.names, root, reporter, takes_lists=True)
+    dataset = discover_videos(options.names, root, reporter, takes_frame_lists=True).dataset
     if out is not None:
         has_several_outputs = len(options.output_forms) * len(options.directions) > 1
         dataset = flow_video.redirect_flow(dataset, out, has_several_outputs)
     all_videos = dataset.videos
     if options.video:  # after --out, so that output paths do not depend on --video
-        dataset = select.keep_videos(dataset, options.video)
+        dataset = local_videos.keep_videos(dataset, options.video)
     if not options.force and not options.engine_arguments:
         others = all_videos if options.video else ()
         existing = continuation.inherit_engine([*dataset.videos, *others], options, reporter)

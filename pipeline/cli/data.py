@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Literal
 
 from rich.markup import escape
 from rich.table import Table
@@ -17,6 +17,14 @@ from vsodpipe.runtime.tables import make_table
 
 if TYPE_CHECKING:
     from vsodpipe.datasets.inventory import DatasetState
+
+UnlabelledOption = Annotated[
+    Literal["skip", "empty"] | None,
+    Option(
+        help="empty: in videos with masks, frames without one show no object, and get an empty "
+        "mask (default: skip)."
+    ),
+]
 
 
 @app.command(epilog="Example: vsodpipe datasets davsod")
@@ -97,13 +105,14 @@ def import_(
     own: Annotated[
         bool,
         Option(
-            "--own", help="Import your own videos: folders of frames, video files, globs, archives."
+            "--own", help="Import your own videos: folders, video files, globs, patterns, archives."
         ),
     ] = False,
     masks: Annotated[
         Path | None,
         Option(
-            help="With --own: folder, archive or export of masks (default: found near the videos)."
+            help="With --own: folder, archive, export, or pattern such as "
+            "'gt/{video}_{frame+1}.png' (default: found near the videos)."
         ),
     ] = None,
     classes: Annotated[
@@ -127,6 +136,7 @@ def import_(
             help="With --own: remove a video, which needs no SOURCE; repeatable, * is any text.",
         ),
     ] = None,
+    unlabelled: UnlabelledOption = None,
 ) -> None:
     """Check a downloaded dataset, or your own videos, and link it into the data root."""
 

@@ -7,6 +7,7 @@ from typing import Annotated, Literal
 from typer import Argument, Option
 
 from vsodpipe.cli import app, choices, completion
+from vsodpipe.cli.data import UnlabelledOption
 from vsodpipe.cli.engine import ENGINE_SECTION, add_engine_flags
 from vsodpipe.errors import check_suffix, counted, shell
 from vsodpipe.runtime.outcome import Outcome
@@ -24,7 +25,7 @@ SourceArgument = Annotated[
     str,
     Argument(
         metavar="SOURCE",
-        help="Dataset or manifest; or videos: a file, folder, glob, archive, URL or .txt list.",
+        help="Dataset or manifest; or videos: a file, folder, glob, pattern, archive, URL or list.",
         autocompletion=completion.suggest_datasets,
     ),
 ]
@@ -133,8 +134,8 @@ MasksOption = Annotated[
     str | None,
     Option(
         metavar="PATH",
-        help="Folder, archive or URL with a folder of masks for each video, or the export of a "
-        "labelling tool.",
+        help="Folder, archive or URL with a folder of masks for each video, the export of a "
+        "labelling tool, or a pattern such as 'gt/{video}_{frame+1}.png'.",
         rich_help_panel=VIDEO_SECTION,
     ),
 ]
@@ -192,6 +193,7 @@ def pack(
     device: app.DeviceOption = "auto",
     data: app.DataOption = None,
     force: app.ForceOption = False,
+    unlabelled: UnlabelledOption = None,
 ) -> None:
     """Pack videos or a dataset, with masks and flow, into a zarr or HDF5 store."""
 

@@ -5,10 +5,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from vsodpipe.curate import read_back
-from vsodpipe.datasets import catalogue, flow_hints, next_step, pixel_check
+from vsodpipe.datasets import catalogue, flow_hints, folders, next_step, pixel_check
 from vsodpipe.datasets.card import load_cards
 from vsodpipe.datasets.importing import update
-from vsodpipe.datasets.importing.data_folder import ImportCall, ImportSettings, lock_data_root
+from vsodpipe.datasets.importing.data_folder import (
+    ImportCall,
+    ImportSettings,
+    is_imported,
+    lock_data_root,
+)
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.own import import_own
 from vsodpipe.datasets.lists.videos import is_list
@@ -25,7 +30,7 @@ class ImportOptions(ImportSettings):
     name: str
     """A card, such as davis; with `own`, a new name."""
     source: Sequence[str] = ()
-    """The official download, or anything that `select.find_at_paths` takes; none to `remove`."""
+    """The official download, or anything that `discover_videos` takes; none to `remove`."""
     data: Path | None = None
     """The data root (default: `catalogue.data_root`)."""
     own: bool = False
@@ -50,6 +55,7 @@ def run(options: ImportOptions, reporter: Reporter) -> Outcome:
 def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter) -> Outcome:
     name = options.name
     card = None
+    is_first_import = not any(map(is_imported, folders.list_entries(root)))
     if options.own:
         if options.source:
             options = update.inherit_settings(options, root / name, options.source, reporter)
@@ -73,7 +79,7 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
         lines.append(f"{card.title}{terms}. {cite}.")
     value = {s.dataset: {"videos": s.videos, "frames": s.frames} for s in imported}
     datasets = [next_step.inspect_folder(name, root) for name in value]
-    if any(dataset.lacks_flow for dataset in datasets):
+    if is_first_import and any(dataset.lacks_flow for dataset in datasets):
         lines += filter(None, [flow_hints.describe_choice(datasets[0].name, root)])
     return Outcome(value, tuple(lines), next_step.propose_command(datasets))
 
@@ -128,6 +134,7 @@ def _check_official(options: ImportOptions) -> None:
     own = {
         "--masks": options.masks,
         "--class": options.classes,
+        "--unlabelled": options.unlabelled,
         "--map": options.maps,
         "--damaged": options.damaged,
         "--remove": options.remove,

@@ -81,6 +81,8 @@ class VideoFiles:
     """Its masks, if they are not to be matched to the frames yet."""
     is_flat: bool = False
     """Whether its flow images are directly in `flow_base`, with those of the other videos."""
+    pattern: str = ""
+    """The pattern that has named the video, if any."""
 
     @property
     def flow_folder(self) -> Path:

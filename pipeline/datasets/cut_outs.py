@@ -52,8 +52,14 @@ def is_lossy(encoding: object) -> bool:
 
 def read_cut_out(file: str | Path, frame: str | Path, encoding: masks.MaskEncoding) -> CutOut:
     """Return the mask in a cut-out of `frame`. Raises DataError if their sizes differ."""
+    return compare_with_frame(file, images.read_image(frame), encoding)
+
+
+def compare_with_frame(
+    file: str | Path, image: NDArray[np.uint8], encoding: masks.MaskEncoding
+) -> CutOut:
+    """Do the same as `read_cut_out` for a frame that is decoded, as RGB (H, W, 3)."""
     cut_out = images.read_image(file)
-    image = images.read_image(frame)
     images.check_size(file, cut_out.shape[:2], image.shape[:2], "like its frame", "Resize it.")
     background = np.array(list(encoding.background.to_bytes(3)), np.float32)
     is_grey = bool((cut_out == cut_out[..., :1]).all())
@@ -105,4 +111,5 @@ def measure_threshold_iou(
 def _sample_pairs(
     files: Sequence[str | Path], frames: Sequence[str | Path]
 ) -> Sequence[tuple[str | Path, str | Path]]:
-    return images.spaced(list(zip(files, frames, strict=True)), mask_values.CUT_OUT_SAMPLE_SIZE)
+    positions = images.spaced(range(len(files)), mask_values.CUT_OUT_SAMPLE_SIZE)
+    return [(files[position], frames[position]) for position in positions]

@@ -5,7 +5,7 @@ Hidden files are left out, and so is the folder that macOS adds to archives.
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets.folders import is_hidden
@@ -19,6 +19,8 @@ Tree = dict[str, list[str]]
 MAX_DEPTH = 16
 """Deeper folders are ignored; no dataset needs them."""
 _ANY_IMAGE = "|".join(suffix[1:] for suffix in sorted(images.IMAGE_SUFFIXES))
+_OUTSIDE_NUMBER = r"(?!(?<=[0-9])[0-9])"
+"""Matches anywhere but between two digits."""
 
 
 def scan_folder(folder: Path) -> Tree:
@@ -70,16 +72,9 @@ def match_pattern(
     the end matches any image extension, `*` any single folder; the case of extensions is ignored.
     The pattern begins at the folder `start`.
     """
-    stem, dot, suffix = pattern.rpartition(".")
-    if not dot or set("}/") & set(suffix):
-        stem = pattern
-        suffix_regex = ""
-    else:
-        suffix_regex = rf"\.(?i:{_ANY_IMAGE if suffix == '*' else re.escape(suffix)})"
-    folder_regex = re.compile(
-        re.escape(start) + _pattern_to_regex(pattern[: pattern.rfind("/") + 1], known)
-    )
-    file_regex = re.compile(re.escape(start) + _pattern_to_regex(stem, known) + suffix_regex)
+    folder_pattern = pattern[: pattern.rfind("/") + 1]
+    folder_regex = re.compile(re.escape(start) + pattern_to_regex(folder_pattern, known))
+    file_regex = re.compile(re.escape(start) + pattern_to_regex(pattern, known))
     for folder, names in tree.items():
         if not folder_regex.fullmatch(folder):
             continue
@@ -88,19 +83,40 @@ def match_pattern(
                 yield {**known, **values.groupdict()}, folder + name
 
 
-def _pattern_to_regex(pattern: str, known: Mapping[str, str]) -> str:
-    """Return the regular expression for a pattern without its extension."""
+def split_extension(pattern: str) -> tuple[str, str]:
+    """Return a pattern without its extension, and the extension without its dot, if it has one."""
+    parts = re.fullmatch(r"(.*)\.(\w+|\*)", pattern)
+    return (parts[1], parts[2]) if parts else (pattern, "")
+
+
+def pattern_to_regex(
+    pattern: str,
+    known: Mapping[str, str],
+    numeric: Container[str] = (),
+    *,
+    is_lazy: bool = False,
+    any_extension: str = _ANY_IMAGE,
+) -> str:
+    """Return the regular expression for a pattern; see `match_pattern`.
+
+    The placeholders in `numeric` match whole numbers. Others, and `*`, take the longest text, or
+    the shortest if `is_lazy`. `any_extension` is the expression for `.*` at the end.
+    """
+    stem, extension = split_extension(pattern)
+    laziness = "?" if is_lazy else ""
     parts = []
     named = set()
-    for part in re.split(r"(\{\w+\}|\*)", pattern):
+    for position, part in enumerate(re.split(r"(\{\w+\}|\*)", stem)):
         name = part[1:-1]
-        if part == "*":
-            parts.append("[^/]*")
-        elif not part.startswith("{"):
-            parts.append(re.escape(part))
+        if position % 2 == 0:
+            parts.append(re.escape(part) or (_OUTSIDE_NUMBER if numeric else ""))
+        elif part == "*":
+            parts.append(f"[^/]*{laziness}")
         elif name in known or name in named:
             parts.append(re.escape(known[name]) if name in known else f"(?P={name})")
         else:
-            parts.append(f"(?P<{name}>[^/]+)")
+            parts.append(f"(?P<{name}>{'[0-9]' if name in numeric else '[^/]'}+{laziness})")
             named.add(name)
+    if extension:
+        parts.append(rf"\.(?i:{any_extension if extension == '*' else extension})")
     return "".join(parts)

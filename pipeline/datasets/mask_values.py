@@ -187,10 +187,9 @@ def detect_cut_outs(
     """Return how to read `files` if they are cut-outs from `frames`, None if they are not."""
     is_lossy = str(files[0]).lower().endswith((*images.JPEG_SUFFIXES, ".webp"))
     backgrounds = set()
-    sample = slice(None, None, -(-len(files) // CUT_OUT_SAMPLE_SIZE))
-    for file, frame in list(zip(files, frames, strict=True))[sample]:
-        candidate = images.read_image(file)
-        frame_image = images.read_image(frame)
+    for position in range(0, len(files), -(-len(files) // CUT_OUT_SAMPLE_SIZE)):
+        candidate = images.read_image(files[position])
+        frame_image = images.read_image(frames[position])
         if candidate.shape != frame_image.shape:
             return None
         if (candidate == candidate[0, 0]).all():  # no object in this frame

@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.datasets import masks
 from vsodpipe.datasets.masks import MaskEncoding
+from vsodpipe.errors import few
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 
@@ -22,6 +23,8 @@ log = logging.getLogger(__name__)
 
 P = TypeVar("P", bound=PurePath)
 IDs = NDArray[np.uint16]
+Region = NDArray[np.intp]
+"""The pixels of an object, as indices into its flattened frame."""
 
 MAX_ID = 2**16 - 1
 FIRST_COLOUR_ID = 256
@@ -153,14 +156,39 @@ def number_names(names: Iterable[str]) -> dict[str, int]:
     return {name: n + (numbers[0] == 0) for name, n in zip(distinct, numbers, strict=True)}
 
 
+def paint_objects(regions: Iterable[tuple[int, Region]], size: tuple[int, ...]) -> IDs:
+    """Return an image of IDs of this (height, width), given the ID and the pixels of each object.
+
+    Where objects overlap, the smaller one keeps its pixels, so that a shirt survives its wearer.
+    """
+    ids = np.zeros(size, np.uint16)
+    for object_id, region in sorted(regions, key=lambda pair: (-len(pair[1]), pair[0])):
+        ids.put(region, object_id)
+    return ids
+
+
+def have_overlap(regions: Sequence[Region]) -> bool:
+    """Return whether a pixel belongs to several of the `regions`."""
+    return len(regions) > 1 and bool(np.bincount(np.concatenate(regions)).max(initial=0) > 1)
+
+
+def describe_overlap(names: Sequence[str]) -> str:
+    """Return the warning for the videos or frames with these `names`, whose objects overlap."""
+    return f"objects overlap in {few(names, 3)}. In object_ids, the smaller one keeps its pixels."
+
+
 def join_objects(files: Mapping[Any, int], encoding: MaskEncoding) -> Objects:
     """Return the objects in the masks of one frame, given the ID of the object in each file.
 
-    The ID 0 stands for those in the file itself. Where objects overlap, the higher ID is taken.
+    The ID 0 stands for the IDs in the file itself. See `paint_objects` for overlaps.
     """
-    parts = [(read_objects(file, encoding), number) for file, number in files.items()]
-    ids = np.max([np.uint16(n) * (p.object_ids > 0) if n else p.object_ids for p, n in parts], 0)
-    return Objects(ids, np.max([part.ignore for part, _ in parts], axis=0) * (ids == 0))
+    parts = [read_objects(file, encoding) for file in files]
+    if all(files.values()):
+        regions = [np.flatnonzero(part.object_ids) for part in parts]
+        ids = paint_objects(zip(files.values(), regions, strict=True), parts[0].object_ids.shape)
+    else:
+        ids = np.max([part.object_ids for part in parts], axis=0)
+    return Objects(ids, np.max([part.ignore for part in parts], axis=0) * (ids == 0))
 
 
 def colour_objects(ids: NDArray[Any]) -> NDArray[np.uint8]:

@@ -2,20 +2,17 @@
 
 import os
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from functools import cached_property
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
-from vsodpipe.datasets import array_files, file_tree, folders, frame_names
-from vsodpipe.errors import DataError, UsageError, few, shell
-from vsodpipe.io import images
-from vsodpipe.io.text import make_name_key
+from vsodpipe.datasets import array_files, folders
+from vsodpipe.datasets.discovery import patterns
+from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.runtime.progress import Reporter
 
-SUFFIXES = images.IMAGE_SUFFIXES | {array_files.NUMPY_SUFFIX}
 ROLE_WORDS = {
     "image": "RGB in 0..1",
     "mask": "0 and 1",
@@ -60,81 +57,25 @@ class MapName:
         return arrays.get_array(arrays.name_own_map(self.key, role))
 
 
+def is_present(source: str) -> bool:
+    """Return whether the folder of a map exists; for a pattern, the folder that it begins with."""
+    return folders.is_folder(Path(patterns.locate_base(source)))
+
+
 def parse_options(texts: Iterable[str]) -> dict[MapName, Path]:
-    """Return the folder of each map that `--map` names. Raises UsageError, and DataError."""
+    """Return the folder or pattern of each map of `--map`. Raises UsageError and DataError."""
     maps: dict[MapName, Path] = {}
     for text in texts:
         name, _, place = text.partition("=")
         if not place:
             raise UsageError(f"--map {text}: expected NAME=FOLDER, such as edge=edges.")
-        if "://" in place or not folders.is_folder(Path(place).expanduser()):
+        if "://" in place or not is_present(os.path.expanduser(place)):
             raise DataError(f"--map {text}: {place} is not a local folder. Check the path.")
         parsed = MapName.parse(name)
         if any(other.key == parsed.key for other in maps):
             raise UsageError(f"--map {parsed.key}: is given twice. Name one folder for each map.")
         maps[parsed] = Path(os.path.abspath(Path(place).expanduser()))
     return maps
-
-
-class MapFolder:
-    """The files of a map below a folder, by video.
-
-    A video's files are in a folder that has its name in its path, or begin with its name. The only
-    video needs neither. Of several such folders, the one that is called like the map is taken.
-
-    Raises DataError if no video has a file, or if one has files in several folders.
-    """
-
-    def __init__(self, name: MapName, root: Path, videos: Sequence[str]) -> None:
-        self.name = name
-        self.root = root
-        tree = {
-            PurePosixPath(folder): [root / folder / file for file in files if _is_map(file)]
-            for folder, files in file_tree.scan_folder(root).items()
-        }
-        tree = {folder: files for folder, files in tree.items() if files}
-        tree = {f: tree[f] for f in tree if name.key in map(make_key, f.parts)} or tree
-        by_name: dict[str, dict[PurePosixPath, list[Path]]] = {}
-        wanted = {make_name_key(video): video for video in videos}
-        for folder, files in tree.items():
-            named = [wanted[key] for key in map(make_name_key, folder.parts) if key in wanted]
-            for file in files:
-                stems = map(make_name_key, (frame_names.parse_video_name(file.stem), file.stem))
-                for video in named[-1:] or [wanted[stem] for stem in stems if stem in wanted][:1]:
-                    by_name.setdefault(video, {}).setdefault(folder, []).append(file)
-        if len(videos) == 1 and not by_name and PurePosixPath() in tree:
-            by_name = {videos[0]: {PurePosixPath(): tree[PurePosixPath()]}}
-        elif len(videos) == 1 and not by_name:  # such as VIDEO/EDGE, if VIDEO is named
-            own = {f: files for f, files in tree.items() if make_key(str(f)) == name.key}
-            by_name = {videos[0]: own} if own else {}
-        self.files = {video: self._choose_folder(video, own) for video, own in by_name.items()}
-        """The files of each video that has any."""
-
-    def require_files(self, videos: Sequence[str]) -> None:
-        """Raise DataError if none of the `videos` has a file."""
-        if not self.files:
-            raise DataError(
-                f"--map {self.name.key}={self.root}: no files found. Expected a folder of images "
-                f"or .npy files for each video ({few(videos)}), or those of the only video."
-            )
-
-    def _choose_folder(self, video: str, own: Mapping[PurePosixPath, list[Path]]) -> list[Path]:
-        if len(own) > 1:
-            raise DataError(
-                f"--map {self.name.key}: {video} has files in "
-                f"{few([str(self.root / folder) for folder in own])}. Call the right folders "
-                f"{self.name.key}, or move the others away."
-            )
-        return next(iter(own.values()))
-
-    @cached_property
-    def array(self) -> Array:
-        """What its files hold."""
-        return self.name.choose_array([file for files in self.files.values() for file in files])
-
-
-def _is_map(file: str) -> bool:
-    return os.path.splitext(file)[1].lower() in SUFFIXES
 
 
 def make_key(folder: str) -> str:

@@ -19,7 +19,8 @@ from vsodpipe import arrays
 from vsodpipe.datasets import card as dataset_card
 from vsodpipe.datasets import catalogue, own_maps
 from vsodpipe.datasets.catalogue import group_in as group_in
-from vsodpipe.datasets.importing import data_folder, own_masks
+from vsodpipe.datasets.discovery.nearby_masks import NearbyMasks
+from vsodpipe.datasets.importing import data_folder
 from vsodpipe.errors import DataError, UsageError, shell, unwritable, use_slashes
 from vsodpipe.flows import alignment, conversion
 from vsodpipe.flows import others as flow_others
@@ -275,7 +276,7 @@ def split_of(
                 f"{flow_record.format_remedy(dataset.name, root)}"
             )
     frame_folder = dataset.videos[0].frames[0].img.parent
-    if not files.paths("gt") and (unused := own_masks.find_mask_sources(frame_folder)):
+    if not files.paths("gt") and (unused := NearbyMasks().list_sources(frame_folder)):
         command = shell("vsodpipe", "import", "--own", "NAME", dataset.root)
         reporter.warn(f"{dataset.name} has no masks; {unused[0]} is not used. To use it: {command}")
     importing = ("import", "--own", "NAME", dataset.root)

@@ -48,6 +48,7 @@ class PackOptions(EngineOptions):
     device: str = "auto"
     data: Path | None = None
     force: bool = False
+    unlabelled: str | None = None
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -74,7 +75,7 @@ class PackOptions(EngineOptions):
     @property
     def needs_decoding(self) -> bool:
         """Whether an option is given that the files of a manifest cannot serve."""
-        choices = (self.masks, self.stride, self.fps, self.direction)
+        choices = (self.masks, self.unlabelled, self.stride, self.fps, self.direction)
         has_choice = any(value is not None for value in choices)
         return has_choice or self.occlusion or bool(self.more)
 

@@ -4,8 +4,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue, select
+from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.datasets.discovery.search import discover_videos
 from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io import video_writer
@@ -69,7 +70,7 @@ def _parse_forms(options: PredictOptions) -> list[str]:
 def _find_videos(options: PredictOptions, reporter: Reporter) -> Dataset:
     """Return the videos to predict. Raises UsageError for options that do not fit them."""
     root = catalogue.data_root(options.data)
-    dataset = select.find_videos(options.names, root, reporter)
+    dataset = discover_videos(options.names, root, reporter).dataset
     if options.fps is not None and all(video.file for video in dataset.videos):
         raise UsageError("--fps is only for folders of frames. Remove it for video files.")
     if options.out is None or not options.keep_flow:

@@ -88,6 +88,8 @@ def _path_beside(video: VideoFiles) -> Path:
     """Return the path of a video's results without their suffix."""
     if video.file is not None:
         return video.file.with_name(video.file.stem)
+    if video.pattern and video.flow_base.name == f"{video.name}_FLOW":
+        return video.flow_base.with_name(video.name)
     folder = video.frames[0].img.parent
     if video.flow_base != folder.with_name(f"{folder.name}_FLOW"):
         raise UsageError(

@@ -18,7 +18,7 @@ from vsodpipe.pack.sources import changes, dataset_changes, origin
 from vsodpipe.report.runs import compare_run_data, read_run_record
 from vsodpipe.report.trace import Step
 from vsodpipe.resolve import compact, source_files, store_names, stores
-from vsodpipe.resolve.differences import is_decoded
+from vsodpipe.resolve.differences import Difference, Kind, is_decoded
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved
 from vsodpipe.store.reader import Store
@@ -34,6 +34,8 @@ class Status:
     commands: list[str] = field(default_factory=list)
     outdated: set[str] = field(default_factory=set)
     """The real paths of the parts that these commands change."""
+    removed: dict[str, Sequence[str]] = field(default_factory=dict)
+    """The real path of a dataset -> the videos that these commands take out of it."""
 
     def add(
         self, what: str, path: Path, about: str, fault: str | None, commands: Sequence[str] = ()
@@ -126,7 +128,8 @@ def _add_dataset(status: Status, folder: Path) -> None:
             *change.commands,
             *(_format_flow(folder, n, own[0]) for n, own in flows.items()),
         ]
-        return status.add("dataset", folder, "", change.reason, commands)
+        status.removed[os.path.realpath(folder)] = change.removed
+        return status.add("dataset", folder, "", change.reason, commands if change.commands else ())
     videos = catalogue.find(folder.name, folder.parent).videos
     flows = _read_flow_records(
         {
@@ -181,7 +184,10 @@ def _add_store(status: Status, path: Path) -> None:
         fault, commands = change.reason, change.commands
     if status.outdated and (found := dataset_changes.compare_with_folder(store)):
         fault = fault or status.describe_dependence([found.folder])
-        commands = commands or dataset_changes.propose_update(store, (), found.folder.parent)
+        removed = set(status.removed.get(os.path.realpath(found.folder), ())) & set(store.videos)
+        differences = [Difference(Kind.MORE_FRAMES, tuple(sorted(removed)))] if removed else []
+        if differences or not commands:
+            commands = dataset_changes.propose_update(store, differences, found.folder.parent)
     if status.outdated and (packed := origin.compare_with_origin(store)):
         fault = fault or status.describe_dependence([packed.source.file])
         commands = commands or packed.update

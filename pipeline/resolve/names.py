@@ -16,7 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe.datasets import card, catalogue, folders, manifest_commands
-from vsodpipe.datasets.importing import data_folder
+from vsodpipe.datasets.importing import repair
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io import images
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key
@@ -223,10 +223,11 @@ def _open_group(
         try:
             manifest = build.describe_folders(group, [name], root, reporter, masks_as)
         except DataError as error:
-            if (changed := data_folder.describe_changes(root / name)) is None:
+            if (changed := repair.plan_repair(root / name)) is None:
                 raise
-            reason, commands = changed  # such as a link to a mask that was deleted
-            raise DataError(f"{root / name}: {reason}. Run: {' && '.join(commands)}") from error
+            # such as a link to a mask that was deleted
+            remedy = f". Run: {' && '.join(changed.commands)}" if changed.commands else ""
+            raise DataError(f"{root / name}: {changed.reason}{remedy}") from error
         parts.append(Source(manifest, root / name, manifest.root))
     source = subset.join_sources(parts, group)
     # relative, so that its hash is the same after the project has moved

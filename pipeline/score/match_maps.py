@@ -21,8 +21,8 @@ from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets import card, catalogue, file_tree, folders
 from vsodpipe.datasets.card import Card
+from vsodpipe.datasets.discovery.mask_folders import is_object_folder
 from vsodpipe.datasets.file_tree import Tree
-from vsodpipe.datasets.importing.mask_folders import is_object_folder
 from vsodpipe.errors import DataError, few
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source, Split

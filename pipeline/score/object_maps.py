@@ -8,7 +8,7 @@ import numpy as np
 
 from vsodpipe import arrays
 from vsodpipe.datasets import array_files, masks, objects
-from vsodpipe.datasets.importing.mask_folders import is_object_folder
+from vsodpipe.datasets.discovery.mask_folders import is_object_folder
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes

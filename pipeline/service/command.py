@@ -134,7 +134,7 @@ def _wrap_with_server_option(function: Callable[..., None]) -> Callable[..., Non
 
 def _find_local_files(names: list[str], reporter: Reporter) -> list[Path]:
     """Return the videos if they are files of this machine. Raises UsageError if only some are."""
-    from vsodpipe.datasets.select import drop_results_and_proxies
+    from vsodpipe.datasets.discovery.local_videos import drop_results_and_proxies
 
     paths = drop_results_and_proxies([Path(name) for name in names], reporter)
     files = [path for path in paths if path.is_file()]

@@ -28,7 +28,7 @@ from helpers.moving_discs import KeptLines, render_discs, save_image
 from vsodpipe import commands
 from vsodpipe.curate import job as manifest_job
 from vsodpipe.datasets import catalogue, frame_names
-from vsodpipe.datasets.importing import own_masks
+from vsodpipe.datasets.discovery import matching
 from vsodpipe.datasets.importing.data_folder import ImportSettings
 from vsodpipe.datasets.importing.own import import_own
 from vsodpipe.errors import DataError
@@ -85,7 +85,7 @@ def test_roboflow_clips_are_joined_in_order_with_their_masks(form: str) -> None:
         ]
         assert np.array_equal(list(read(video.name).values()), [mask * 255] * 4)
     assert list_videos() == ["cat_mp4", "horse_mp4"]
-    listed = listing.find_sources(["export"], Path("datasets"), KeptLines())
+    listed = listing.discover_sources(["export"], Path("datasets"), KeptLines()).videos
     assert [(v.name, len(v.frames)) for v in listed] == [("cat_mp4", 4), ("horse_mp4", 4)]
 
 
@@ -128,7 +128,7 @@ def test_numbers_of_objects_are_not_those_of_frames() -> None:
     assert len(match(padded, "00000_1", "00000_2", "00004_1")) == 3
     assert list(match(padded, *(f"00001_{n}" for n in range(6))).values()) == padded
     with pytest.raises(DataError, match="0_1.png: is ambiguous"):
-        own_masks.match_to_frames("clip", list("012345"), [Path("0_1.png"), Path("0_2.png")])
+        matching.match_to_frames("clip", list("012345"), [Path("0_1.png"), Path("0_2.png")])
 
 
 @pytest.mark.parametrize("prefix", ["", "mask_"])
@@ -274,7 +274,7 @@ def test_a_bad_dataset_does_not_stop_the_others() -> None:
 
 def test_a_caption_may_have_line_breaks() -> None:
     Path("videos.csv").write_text('path,caption\na.mp4,"One.\n\n""Two"", b.mp4"\nc.mp4,Three\n')
-    listed = listing.find_sources(["videos.csv"], Path("datasets"), KeptLines())
+    listed = listing.discover_sources(["videos.csv"], Path("datasets"), KeptLines()).videos
     assert [video.name for video in listed] == ["a", "c"]
 
 

@@ -9,7 +9,7 @@ import pytest
 from PIL import Image
 
 from vsodpipe.datasets import folders
-from vsodpipe.datasets import select as dataset_select
+from vsodpipe.datasets.discovery import local_videos
 from vsodpipe.errors import UsageError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.images import encode_jpeg
@@ -22,7 +22,7 @@ def clips(root: Path, *names: str) -> None:
 
 
 def found(names: list[str], root: Path) -> list[tuple[str, str]]:
-    dataset = dataset_select.find_videos(names, root)
+    dataset = local_videos.find_videos(names, root)
     return [(v.name, v.flow_folder.name) for v in dataset.videos]
 
 
@@ -85,12 +85,10 @@ def test_flow_folders_are_not_videos(tmp_path: Path) -> None:
 
 def test_nothing_matches(tmp_path: Path, data_root: Path) -> None:
     with pytest.raises(UsageError, match="none/\\*.mp4: no video or folder matches"):
-        dataset_select.find_videos(["none/*.mp4"], tmp_path)
+        local_videos.find_videos(["none/*.mp4"], tmp_path)
     with pytest.raises(UsageError, match="Did you mean ball?"):
-        dataset_select.keep_videos(dataset_select.find_videos(["TINY_train"], data_root), ["bal"])
-    only = dataset_select.keep_videos(
-        dataset_select.find_videos(["TINY_train"], data_root), ["cube"]
-    )
+        local_videos.keep_videos(local_videos.find_videos(["TINY_train"], data_root), ["bal"])
+    only = local_videos.keep_videos(local_videos.find_videos(["TINY_train"], data_root), ["cube"])
     assert [v.name for v in only.videos] == ["cube"]
 
 
@@ -119,14 +117,14 @@ def test_a_dataset_and_a_folder_with_the_same_name(
 def notes(paths: list[str], root: Path, capsys: pytest.CaptureFixture[str]) -> str:
     """Return what is said about the videos at `paths`."""
     capsys.readouterr()
-    dataset_select.find_videos(paths, root, Reporter())
+    local_videos.find_videos(paths, root, Reporter())
     return capsys.readouterr().err
 
 
 def test_jfif_images_are_read_as_jpeg(tmp_path: Path) -> None:
     for number in range(3):
         write_bytes(tmp_path / f"v/{number}.jfif", encode_jpeg(np.zeros((8, 8, 3), np.uint8)))
-    (video,) = dataset_select.find_videos([str(tmp_path / "v")], tmp_path).videos
+    (video,) = local_videos.find_videos([str(tmp_path / "v")], tmp_path).videos
     assert [frame.name for frame in video.frames] == ["0", "1", "2"]
 
 
@@ -136,7 +134,7 @@ def test_numbered_images_of_a_folder_are_one_video(
     clips(tmp_path, *(f"{name}/{n}.jpg" for name in "ab" for n in (9, 10, 11)), "c/beach.jpg")
     assert found([f"{tmp_path}/a/*.jpg"], tmp_path) == [("a", "a_FLOW")]
     each = [str(path) for path in sorted(tmp_path.glob("a/*.jpg"))]  # as shells expand a glob
-    (video,) = dataset_select.find_videos(each, tmp_path).videos
+    (video,) = local_videos.find_videos(each, tmp_path).videos
     assert [frame.name for frame in video.frames] == ["9", "10", "11"]
     assert [name for name, _ in found([f"{tmp_path}/?/*.jpg"], tmp_path)] == ["a", "b", "beach"]
     assert "3 images are read as one video" in notes([f"{tmp_path}/a/*"], tmp_path, capsys)
@@ -147,7 +145,7 @@ def test_an_archive_of_a_mac_with_a_text(tmp_path: Path) -> None:
     with zipfile.ZipFile(tmp_path / "all.zip", "w") as archive:
         for name in (*names, "README.txt"):
             archive.writestr(name, "any")
-    videos = dataset_select.find_videos([str(tmp_path / "all.zip")], tmp_path / "data").videos
+    videos = local_videos.find_videos([str(tmp_path / "all.zip")], tmp_path / "data").videos
     assert [video.name for video in videos] == ["cat", "dog"]
     assert all((tmp_path / "all.zip_FILES") in video.flow_base.parents for video in videos)
 
@@ -161,7 +159,7 @@ def test_a_folder_with_every_kind_of_video(
     for ending in ("tif", "webp"):
         stack[0].save(tmp_path / f"all/{ending}.{ending}", save_all=True, append_images=stack[1:])
     names = {
-        video.name for video in dataset_select.find_videos([str(tmp_path / "all")], tmp_path).videos
+        video.name for video in local_videos.find_videos([str(tmp_path / "all")], tmp_path).videos
     }
     assert names == {*endings, "tif", "webp"}
     clips(tmp_path, "all/song.mp3", "all/more/b.mp4", "all/masks.mp4")

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from vsodpipe import synthetic
-from vsodpipe.datasets.importing import data_folder
+from vsodpipe.datasets.importing import data_folder, repair
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 
@@ -50,10 +50,10 @@ def test_a_removed_video_leaves_nothing_and_stays_out(update: Callable[..., str]
     assert "2 videos, 8 frames" in update("--remove", "b*")
     assert list_videos() == ["ant", "cat"]
     shutil.copy("painted/ant/0.png", "painted/bee/0.png")
-    assert data_folder.describe_changes(DATASET) is None
+    assert repair.plan_repair(DATASET) is None
     assert "stays without bee" in update("clips")
     shutil.copy("painted/ant/0.png", "painted/cat/0.png")
-    changes = data_folder.describe_changes(DATASET)
+    changes = repair.plan_repair(DATASET)
     assert changes and changes[1] == [
         "vsodpipe import --own toy clips --masks painted --remove bee"
     ]
@@ -75,7 +75,7 @@ def test_a_video_that_has_left_its_source_is_named(update: Callable[..., str]) -
     update("clips/cat", "--masks", "painted")
     Path("files/bee.avi").unlink()
     update("--remove", "bee", "--remove", "cat")
-    assert data_folder.describe_changes(DATASET) is None
+    assert repair.plan_repair(DATASET) is None
     assert [call.videos for call in data_folder.read_calls(DATASET)] == [("ant",)]
     assert "painted" not in (DATASET / ".sources.json").read_text()
     Path("files/ant.avi").rename("files/dog.avi")

@@ -7,7 +7,8 @@ import pytest
 from PIL import Image
 
 from vsodpipe import flows
-from vsodpipe.datasets import catalogue, select
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.discovery import local_videos
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.files import read_flo
@@ -66,10 +67,10 @@ def test_masks_are_no_videos_and_no_ground_truth(vsodpipe, tmp_path, frames):
         write_frames(root / frames.format(video))
     command = ("flow", root / "S", "--engine", "dis", "--preset", "ultrafast", "--json")
     assert vsodpipe(*command)[0] == 0
-    before = select.find_videos([str(root / "S")], root), catalogue.present(root)
+    before = local_videos.find_videos([str(root / "S")], root), catalogue.present(root)
     code, out, _ = vsodpipe(*command, "--occlusion")
     assert code == 0 and sum("_OCCLUSION" in folder for folder in json.loads(out)["folders"]) == 2
-    assert (select.find_videos([str(root / "S")], root), catalogue.present(root)) == before
+    assert (local_videos.find_videos([str(root / "S")], root), catalogue.present(root)) == before
     assert json.loads(vsodpipe(*command, "--occlusion")[1])["computed"] == 0
     if before[1]:
         assert vsodpipe("manifest", "--data", root, "--out", tmp_path / "manifests")[0] == 0

@@ -9,7 +9,7 @@ import pytest
 
 from helpers.videos import SIZE, SPEED, render_shot
 from vsodpipe import VideoDataset
-from vsodpipe.datasets import select
+from vsodpipe.datasets.discovery import local_videos
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
@@ -100,7 +100,10 @@ def test_two_columns_become_three(run, columns):
 def test_a_list_and_its_folder_share_their_flow(columns):
     write_list(columns, "pairs.lst")
     listed, folder = (
-        {v.name: v.flow_folder for v in select.find_videos([n], Path("x"), takes_lists=True).videos}
+        {
+            v.name: v.flow_folder
+            for v in local_videos.find_videos([n], Path("x"), takes_lists=True).videos
+        }
         for n in ("pairs.lst", "./pets")
     )
     assert listed == folder

@@ -10,7 +10,8 @@ import pytest
 
 from helpers import write_video
 from helpers.systems import set_home
-from vsodpipe.datasets import catalogue, frame_names, select
+from vsodpipe.datasets import catalogue, frame_names
+from vsodpipe.datasets.discovery import local_videos
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.score import match_maps
@@ -51,7 +52,7 @@ def test_accents_however_they_are_composed(vsodpipe: Run, tmp_path: Path) -> Non
     found = match_maps.match_frames(tmp_path / "maps", split)
     assert {video for video, _ in found.files} == {typed}
     dataset = catalogue.find(f"{typed}_train", root)
-    assert len(select.keep_videos(dataset, [typed]).videos) == 1
+    assert len(local_videos.keep_videos(dataset, [typed]).videos) == 1
     assert frame_names.match_names([f"{mac}_1", f"{mac}_2"], [f"{typed}_1"]).frames == {
         f"{typed}_1": f"{mac}_1"
     }

@@ -8,10 +8,10 @@ import pytest
 
 import vsodpipe
 from helpers.label_files import FIRST, IDS, POLYGONS, SECOND, H, W, write_roboflow
-from helpers.moving_discs import KeptLines, render_discs, save_image
+from helpers.moving_discs import render_discs, save_image
 from helpers.videos import write_file
 from vsodpipe import commands
-from vsodpipe.pack.sources import changes, listing, mask_search
+from vsodpipe.pack.sources import changes
 from vsodpipe.store.reader import Store
 
 pytestmark = pytest.mark.slow
@@ -46,9 +46,8 @@ def test_a_video_of_masks_beside_its_video(source: str) -> None:
     write_file("clips/cat_mask.mp4", [np.dstack([FIRST * np.uint8(255)] * 3)] * 4)
     commands.pack(source, out="s.zarr", size="native")
     assert Store("s.zarr").videos == ["cat"] and np.array_equal(read_masks(0), [FIRST] * 4)
-    listed = listing.find_sources([source], Path("datasets"), KeptLines())
-    (video,) = mask_search.attach_masks(listed, "none", Path("datasets"), KeptLines())
-    assert video.mask_folder is None
+    commands.pack(source, masks="none", out="bare.zarr", size="native")
+    assert "gt" not in Store("bare.zarr").arrays
 
 
 def write_coco(labels: list[str]) -> None:
@@ -70,7 +69,7 @@ def test_a_corrected_export_is_noticed_and_packed_again() -> None:
     assert np.array_equal(sample["object_ids"].numpy().squeeze(), IDS)
     write_coco(["cat", "__ignore__"])
     change = changes.compare_store(Store("s.zarr"))
-    assert change and change.commands == ["vsodpipe pack clips/cat --masks drawn.json --out s.zarr"]
+    assert change and change.commands == ["vsodpipe pack clips/cat --out s.zarr --masks drawn.json"]
     commands.pack("clips/cat", masks="drawn.json", out="s.zarr")
     assert changes.compare_store(Store("s.zarr")) is None
     sample = vsodpipe.VideoDataset("s.zarr", keys=("img", "gt", "ignore"))[0]

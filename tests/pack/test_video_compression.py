@@ -138,7 +138,7 @@ def test_growth_and_removal_copy_frames_and_keep_features(pack, run, monkeypatch
     assert Path("s.zarr", features, "c").is_dir()
     pack(*VIDEO, "--flow-error", "0.1", out="once/s.zarr")
     assert Store("s.zarr").fingerprint == Store("once/s.zarr").fingerprint
-    monkeypatch.delattr(decode.DecodedRows, "read_rows")
+    monkeypatch.delattr(decode.ComputedRows, "read_rows")
     run("pack", "s.zarr", "--remove", "a")  # now a group of `b` lies in two shards
     store = Store("s.zarr")
     assert store.flow_error == 0.1

@@ -12,6 +12,7 @@ import pytest
 
 from helpers.systems import needs_posix
 from helpers.videos import read_store, render_shot, write_file, write_masks
+from vsodpipe.datasets.discovery import search
 from vsodpipe.pack import settings
 from vsodpipe.pack.sources import listing
 from vsodpipe.runtime.progress import Reporter
@@ -169,7 +170,7 @@ def test_two_splits_do_not_meet_unnoticed(pack):
 def test_lists_may_have_other_columns(tmp_path, name, text, expected):
     (tmp_path / "Surf, day 1.mp4").touch()
     (tmp_path / name).write_text(text, encoding="utf-8")
-    videos = listing.find_sources([str(tmp_path / name)], tmp_path, Reporter(quiet=True))
+    videos = listing.discover_sources([str(tmp_path / name)], tmp_path, Reporter(quiet=True)).videos
     assert [video.url for video in videos] == [str(tmp_path / file) for file in expected]
 
 
@@ -190,7 +191,7 @@ def test_a_wrong_list_is_refused(pack, monkeypatch, text, message):
 def test_an_archive_on_a_read_only_disk_is_unpacked_in_the_data_root(pack, monkeypatch):
     write_video("clips/a.mp4", 0)
     shutil.make_archive("shared/clips", "zip", "clips")
-    monkeypatch.setattr(listing, "_is_in_writable_folder", lambda _: False)
+    monkeypatch.setattr(search, "_is_in_writable_folder", lambda _: False)
     pack("shared/clips.zip")
     assert os.listdir("shared") == ["clips.zip"] and Store("s.zarr").videos == ["a"]
 
@@ -238,7 +239,7 @@ def test_a_path_that_the_locale_cannot_decode(pack):
 )
 def test_ignored_segments_are_named_once(tmp_path, capsys, rows, words):
     (tmp_path / "parts.csv").write_text(rows)
-    listing.find_sources([str(tmp_path / "parts.csv")], tmp_path, Reporter(quiet=True))
+    listing.discover_sources([str(tmp_path / "parts.csv")], tmp_path, Reporter(quiet=True))
     said = " ".join(capsys.readouterr().err.split())
     assert words in said and said.count("packed whole") == bool(words)
 

@@ -15,6 +15,7 @@ from sequences.model import Video
 from sequences.shell import refuse, succeed
 from vsodpipe import VideoDataset
 from vsodpipe.datasets import array_files, frame_names, objects
+from vsodpipe.datasets.discovery import video_lists
 from vsodpipe.datasets.lists import rows as list_rows
 from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError
@@ -22,7 +23,6 @@ from vsodpipe.flows import others
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.engines.raft import stream
 from vsodpipe.flows.pairs import FrameFlow
-from vsodpipe.pack.sources import listing
 from vsodpipe.pack.sources.decode import DecodedRows
 from vsodpipe.score import flow_folders
 from vsodpipe.score.frames import FrameToScore, Rules, evaluate_frame
@@ -43,7 +43,7 @@ def test_the_tolerance_of_occlusion_is_in_pixels_of_the_frame():
     flow = np.zeros((20, 60, 2), np.float32)
     reverse = flow.copy()
     reverse[:10, :, 0], reverse[10:, :, 0] = 0.6, 0.8  # it is the root of 0.5
-    rows = DecodedRows("", "", ("occlusion",), (), "", None)
+    rows = DecodedRows(("occlusion",), (), "", "", "", None)
     motion = FrameFlow("forward", 0, flow, reverse, 0)
     row = rows._make_row(np.zeros((20, 60, 3), np.uint8), motion, (20, 60))
     assert row["occlusion"].value.all(axis=1).tolist() == [False] * 10 + [True] * 10
@@ -80,7 +80,7 @@ def test_a_list_of_images_of_a_rare_format_loses_only_its_header():
 
 def test_a_list_of_videos_keeps_names_of_any_encoding():
     Path("videos.txt").write_bytes(b"caf\xe9.avi\n")
-    assert listing._read_rows("videos.txt") == [(1, "caf\udce9.avi")]
+    assert video_lists._read_rows("videos.txt") == [(1, "caf\udce9.avi")]
 
 
 def test_cut_outs_are_read_as_masks():

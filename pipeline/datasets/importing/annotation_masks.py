@@ -6,8 +6,7 @@ They are written to a temporary folder, as `VIDEO/FRAME.tif`, and then imported 
 import io
 import re
 from collections import Counter
-from collections.abc import Callable, Container, Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from itertools import chain, islice
 from pathlib import Path
@@ -18,14 +17,17 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from vsodpipe.datasets import file_tree, folders, frame_names, masks, objects, roboflow
+from vsodpipe.datasets import folders, frame_names, masks, objects
+from vsodpipe.datasets.discovery import roboflow
+from vsodpipe.datasets.discovery.footage import Footage
 from vsodpipe.datasets.importing import label_files, mask_rules, yolo
 from vsodpipe.datasets.importing.label_files import POSITION_NAME
-from vsodpipe.errors import DataError, few
-from vsodpipe.io import archive, images, numpy_files, stacks, text, video
-from vsodpipe.io.files import read_bytes, replace_atomically
-from vsodpipe.io.fingerprints import compute_digests
-from vsodpipe.runtime.progress import Reporter
+from vsodpipe.datasets.importing.label_review import LabelReview, normalise_label
+from vsodpipe.datasets.importing.labelled_frame import LabelledFrame, ObjectName
+from vsodpipe.errors import DataError
+from vsodpipe.io import images, numpy_files, stacks, text, video
+from vsodpipe.io.files import read_bytes
+from vsodpipe.io.text import make_name_key
 
 MAX_GREY_SPREAD = 16
 """A frame of a mask video is grey if its channels differ by at most this many levels."""
@@ -51,125 +53,92 @@ LABEL_STUDIO_NAME = re.compile(
 class NamedMask(NamedTuple):
     """A mask that is converted from an annotation."""
 
+    origin: Path
+    """The file that it is converted from."""
     name: str
     """Its path without a suffix."""
     pixels: NDArray[Any]
     """(H, W) or (H, W, 3)."""
     object_ids: objects.IDs | None = None
     """Those of an export, whose `pixels` are white on black."""
+    is_noisy: bool = False
+    """Whether the mask is a frame of a compressed video."""
 
 
 NamedMasks = Iterator[NamedMask]
 
 
-@dataclass(frozen=True)
-class Footage:
-    """What is known about the videos that get masks."""
-
-    places: Container[Path]
-    """Their files or folders, which are no masks."""
-    videos: Sequence[str]
-    frames: Container[str]
-    """The names of all frames that are files."""
-    find_size: Callable[[Path], tuple[int, int] | None]
-    """Returns (height, width) of the frame of a label file; None if that is of no video."""
-
-
-@dataclass(frozen=True)
-class ClassFilter:
-    """The classes that the user has chosen; all if there are none."""
-
-    chosen: Sequence[str] = ()
-    seen: set[str] = field(default_factory=set)
-    """Classes in the files."""
-    untracked: set[str] = field(default_factory=set)
-    """Those of which a frame has several shapes without the ID of a track."""
-    covered: list[str] = field(default_factory=list)
-    """Frames in which shapes of the background hide all objects."""
-
-    def __contains__(self, label: object) -> bool:
-        self.seen.add(str(label))
-        return not self.chosen or _normalise_label(str(label)) in map(_normalise_label, self.chosen)
-
-    def check(self, source: Path, reporter: Reporter) -> None:
-        """Report the classes in `source`. Raises DataError if none of the chosen ones is there."""
-        seen = sorted(self.seen - {""})
-        chosen = set(map(_normalise_label, self.chosen))
-        if chosen and chosen.isdisjoint(map(_normalise_label, seen)):
-            classes = f"only {few(seen)}" if seen else "no names of classes"
-            raise DataError(f"--class {' '.join(self.chosen)}: {source} has {classes}.")
-        if len(seen) > 1 and not self.chosen:
-            reporter.say(f"note: {source}: objects of {few(seen)}. To use only one, add --class.")
-        if self.covered:
-            reporter.warn(
-                f"{source}: shapes of the background hide all objects in {few(self.covered)}. "
-                "Move these shapes below the objects, or delete them."
-            )
-        if self.untracked:
-            reporter.say(
-                f"note: {source}: shapes of {few(sorted(self.untracked))} have no track or group, "
-                "so those of one class get one object ID."
-            )
-
-
-def _normalise_label(label: str) -> str:
-    return text.make_name_key(label).casefold()
-
-
 def convert_annotations(
     source: Path,
+    files: Sequence[Path],
     target: Path,
-    chosen: Sequence[str],
-    reporter: Reporter,
     footage: Footage,
-    beside: bool,
-) -> Path | None:
-    """Return a folder of mask images for `source`: a folder, an archive or a file.
+    review: LabelReview,
+    *,
+    is_beside: bool,
+) -> dict[Path, Path]:
+    """Convert the annotations among the `files` of `source` to mask images in the folder `target`.
 
-    That is a folder itself if it has such images, else `target`. Only objects of the `chosen`
-    classes are foreground; all if there are none. Unread label files are reported. In a folder
-    `beside` the frames, only exports of labelling tools are masks; the result is None if it has
-    none. Raises DataError for a damaged file, and for classes that `source` does not have.
+    Returns each new mask with the file that it comes from; nothing if the files are mask images
+    already, or no labels. Only the videos of `footage` are rendered. If `source` `is_beside` the
+    frames, only exports of labelling tools count. Raises DataError for a damaged file.
     """
-    if source.suffix.lower() not in ARRAY_SUFFIXES and archive.is_archive(source):  # npz is a zip
-        # imported masks may be links, so no other archive may take its place
-        name = f"masks-{archive.strip_suffixes(source)}-{compute_digests([source])[0][-8:]}"
-        archive.extract_archive(source, target.parent.with_name(name), reporter)
-        source = target.parent.with_name(name)
-    if source.is_file():
-        files = [source]
-    elif beside:
-        files = folders.list_entries(source)
-    else:
-        tree = file_tree.scan_folder(source)
-        files = [source / (folder + name) for folder, names in tree.items() for name in names]
-    files = sorted(file for file in files if file not in footage.places)
-    classes = ClassFilter(chosen)
-    unread: dict[Path, str] = {}
-    has_masks = not beside and any(map(_is_mask, files))
-    others = (_read_class_images, partial(_read_arrays, footage), _read_mask_videos)
-    readers: list[Callable[[Sequence[Path], Path, ClassFilter], NamedMasks]] = [
-        partial(_read_label_exports, footage, unread, not beside and not has_masks),
-        *(() if beside else others[:1] if has_masks else others),
-        *(() if has_masks else [partial(_read_yolo, footage, unread)]),
+    has_masks = not is_beside and any(map(is_mask_image, files))
+    are_labels = not is_beside and not has_masks
+    readers: list[Callable[[Sequence[Path], Path, LabelReview], NamedMasks]] = [
+        partial(_read_label_exports, footage, are_labels, has_masks)
     ]
+    if not is_beside:
+        readers.append(_read_class_images)
+    if are_labels:
+        readers += [partial(_read_arrays, footage), partial(_read_mask_videos, footage)]
+    if not has_masks:
+        readers.append(partial(_read_yolo, footage))
     for reader in readers:
-        named_masks = reader(files, source, classes)
-        if first := next(named_masks, None):
-            with replace_atomically(target) as draft:
-                draft.mkdir()
-                for mask in chain([first], named_masks):
-                    _write_mask(draft, mask, ".webp" if reader is _read_mask_videos else ".tif")
-                classes.check(source, reporter)
-            _report_unread(unread, reporter)
-            return target
-    if not beside and not has_masks:
+        if origins := write_masks(target, reader(files, source, review)):
+            return origins
+    if are_labels:
         tables = (file for file in files if file.suffix.lower() in TABLE_SUFFIXES)
-        unread |= {file: _explain_table(file) for file in tables}
-    _report_unread(unread, reporter)
-    if chosen:
-        classes.check(source, reporter)
-    return None if beside else source
+        review.unread |= {file: _explain_table(file) for file in tables}
+    return {}
+
+
+def read_frame_labels(
+    files: Sequence[Path], size: tuple[int, int], review: LabelReview
+) -> NamedMasks:
+    """Yield a mask for each label file of a video whose frames have this (height, width).
+
+    Each file has one frame, and its name does not matter. Raises DataError for other files.
+    """
+    names = {file: f"{position:06d}" for position, file in enumerate(files)}
+    numbers: _ObjectNumbers = {}
+    yolo_files = {file: name for file, name in names.items() if file.suffix.lower() == yolo.SUFFIX}
+    yield from _render_yolo(yolo_files, size, review)
+    for file, name in names.items():
+        suffix = file.suffix.lower()
+        if suffix in LABEL_SUFFIXES:
+            frames = (frame for _, frame in label_files.read_export(file, review))
+            found = [_render_frame(file, name, f, numbers, review) for f in islice(frames, 2)]
+            if not found:
+                review.unread[file] = label_files.explain_unread(file, is_label_file=True)
+        elif suffix in ARRAY_SUFFIXES:
+            arrays = (_array_to_levels(file, array) for array in _load_arrays(file).values())
+            found = [_join_layers(file, name, levels, review) for levels in arrays]
+        elif suffix in images.VIDEO_SUFFIXES:
+            decoded = islice(_decode_masks(file), 2)
+            found = [NamedMask(file, name, mask, is_noisy=True) for mask in decoded]
+        elif file in yolo_files:
+            continue
+        else:
+            raise DataError(f"{file}: not a known kind of mask; {label_files.OTHER_FORMAT_REMEDY}.")
+        if len(found) > 1:
+            raise DataError(f"{file}: has several frames. Remove {{frame}} from the pattern.")
+        yield from found
+
+
+def write_masks(folder: Path, named_masks: Iterable[NamedMask]) -> dict[Path, Path]:
+    """Write masks into `folder`; return each written file with the file that it comes from."""
+    return {_write_mask(folder, mask): mask.origin for mask in named_masks}
 
 
 def _explain_table(file: Path) -> str:
@@ -179,27 +148,22 @@ def _explain_table(file: Path) -> str:
             "a table of VIA, such as MoCA's, whose boxes are not masks; use MoCA-Mask, or draw "
             "polygons and export them as COCO"
         )
-    return "tables have no masks; export the labels as COCO, or save them as PNG"
+    return f"tables have no masks; {label_files.OTHER_FORMAT_REMEDY}"
 
 
-def _report_unread(reasons: dict[Path, str], reporter: Reporter) -> None:
-    for reason in filter(None, dict.fromkeys(reasons.values())):
-        files = [str(file) for file, own in reasons.items() if own == reason]
-        reporter.warn(f"{few(files, 3)}: not read: {reason}.")
-
-
-def _is_mask(file: Path) -> bool:
+def is_mask_image(file: Path) -> bool:
     """Return whether a file is a mask image, not a frame that an export also has."""
     is_image = file.suffix.lower() in images.IMAGE_SUFFIXES
     return is_image and folders.guess_kind(file.parent) != "img" and not stacks.is_stack(file)
 
 
-def _write_mask(folder: Path, named: NamedMask, suffix: str) -> None:
-    """Write a mask; several of the same frame are joined.
+def _write_mask(folder: Path, named: NamedMask) -> Path:
+    """Write a mask, and return its file; several of the same frame are joined.
 
     The import links PNG, but copies TIFF, so this file can be deleted afterwards. WebP is lossless
     here, but counts as lossy: the levels in compressed videos are noise.
     """
+    suffix = ".webp" if named.is_noisy else ".tif"
     file = folder / (named.name + suffix)
     file.parent.mkdir(parents=True, exist_ok=True)
     mask = named.pixels
@@ -213,78 +177,171 @@ def _write_mask(folder: Path, named: NamedMask, suffix: str) -> None:
     else:
         Image.fromarray(mask).save(buffer, "TIFF", compression="tiff_deflate")
     file.write_bytes(buffer.getvalue())
+    return file
 
 
-_ObjectNumbers = dict[str, dict[label_files.ObjectName, int]]
+_ObjectNumbers = dict[str, dict[ObjectName, int]]
 """Folder of a video -> the ID of each of its objects, in the order of their appearance."""
 
 
 def _read_label_exports(
     footage: Footage,
-    unread: dict[Path, str],
     are_labels: bool,
+    has_masks: bool,
     files: Sequence[Path],
     source: Path,
-    classes: ClassFilter,
+    review: LabelReview,
 ) -> NamedMasks:
-    """Yield the masks in the exports of labelling tools; `unread` gets the files without any."""
-    numbers: _ObjectNumbers = {}
+    """Yield the masks that the exports of labelling tools have for the videos of `footage`."""
+    names_of: dict[Path, list[str]] = {}
+    has_objects = False
     for file in (file for file in files if file.suffix.lower() in LABEL_SUFFIXES):
-        frame = None
-        for name, frame in label_files.read_export(file, classes):
-            if isinstance(name, int):
-                # every export is called annotations.xml, so its folder tells the video
-                inside = [] if file == source else _list_video_folders(source, file)
-                name = "/".join((*inside[-1:], file.stem, CVAT_POSITION_NAME.format(name)))
-            yield _number_objects(_prefix_video_folder(name, file, source), frame, numbers, classes)
-        if frame is None:
-            is_label_file = are_labels or file.stem in footage.frames
-            unread[file] = label_files.explain_unread(file, is_label_file)
+        for name, frame in _list_export(file, source, review):
+            names_of.setdefault(file, []).append(name)
+            has_objects |= frame.has_objects
+        if file not in names_of:
+            is_label_file = are_labels or file.stem in footage.frame_owners
+            review.unread[file] = label_files.explain_unread(file, is_label_file)
+    if not has_objects and (has_masks or any(review.unread.values())):
+        return  # empty frames alone would hide that the objects are elsewhere
+    wanted = footage.select_masks(list(chain.from_iterable(names_of.values())))
+    numbers: _ObjectNumbers = {}
+    for file in (file for file, names in names_of.items() if not wanted.isdisjoint(names)):
+        for name, frame in _list_export(file, source, review):
+            if name in wanted:
+                yield _render_frame(file, name, frame, numbers, review)
+
+
+def _list_export(
+    file: Path, source: Path, review: LabelReview
+) -> Iterator[tuple[str, LabelledFrame]]:
+    """Yield the frames of an export below `source`, each with the path of its mask."""
+    for name, frame in label_files.read_export(file, review):
+        if isinstance(name, int):
+            # every export is called annotations.xml, so its folder tells the video
+            inside = [] if file == source else _list_video_folders(source, file)
+            name = "/".join((*inside[-1:], file.stem, CVAT_POSITION_NAME.format(name)))
+        yield _prefix_video_folder(name, file, source), frame
 
 
 def _read_yolo(
-    footage: Footage,
-    unread: dict[Path, str],
-    files: Sequence[Path],
-    source: Path,
-    classes: ClassFilter,
+    footage: Footage, files: Sequence[Path], source: Path, review: LabelReview
 ) -> NamedMasks:
-    """Yield the masks in YOLO's label files; `unread` gets the files without any."""
-    numbers: _ObjectNumbers = {}
-    read_names = cache(yolo.read_class_names)
-    for file in (file for file in files if file.suffix.lower() == yolo.SUFFIX):
+    """Yield the masks in YOLO's label files."""
+    texts = [file for file in files if file.suffix.lower() == yolo.SUFFIX]
+    names = _name_ultralytics_files(texts, footage)
+    shared_folders = {file.parent for file in names}
+    for file in texts:
+        if file.parent not in shared_folders or file.stem in footage.frame_owners:
+            names[file] = _prefix_video_folder(file.stem, file, source)
+    wanted = footage.select_masks(list(names.values()))
+    groups: dict[tuple[str, tuple[int, int]], dict[Path, str]] = {}
+    for file, name in names.items():
+        if name not in wanted:
+            continue
         rows = yolo.read_rows(file)
-        if rows is None and file.stem in footage.frames:
-            read_names(file.parent)  # which may tell more
-            unread[file] = "expected YOLO's rows of a class and a polygon, with x and y in 0..1"
-        elif rows and not yolo.has_polygons(rows):
-            unread[file] = "only boxes; export YOLO's labels for segmentation"
-        elif rows and (size := footage.find_size(file)):
-            frame = yolo.render_rows(rows, size, read_names(file.parent), classes)
-            if not all(yolo.has_polygons([row]) for row in rows):
-                unread[file] = "the rows that are only boxes, so the masks lack these objects"
-            name = _prefix_video_folder(file.stem, file, source)
-            yield _number_objects(name, frame, numbers, classes)
+        is_numbered = any(map(str.isdecimal, file.stem))
+        if file.stem not in footage.frame_owners and (rows is None or not (rows or is_numbered)):
+            continue  # another text, such as the list of classes
+        folder = name.rpartition("/")[0]
+        if size := footage.find_size(file.stem, [*file.parts, folder]):
+            groups.setdefault((folder, size), {})[file] = name
         elif rows:
-            unread[file] = "named like no frame or video that is imported"
+            review.unread[file] = "named like no frame or video that is imported"
+    if review.chosen and len(wanted) < len(texts):  # a class may be in other videos only
+        review.seen.update(yolo.list_classes(texts))
+    for (_, size), group in groups.items():
+        yield from _render_yolo(group, size, review)
 
 
-def _number_objects(
-    name: str, frame: label_files.LabelledFrame, numbers: _ObjectNumbers, classes: ClassFilter
+def _name_ultralytics_files(files: Iterable[Path], footage: Footage) -> dict[Path, str]:
+    """Return the path of the mask for each label file that is called VIDEO_N after a video.
+
+    Ultralytics counts the frames of a video file from 1, and writes no leading zeros.
+    """
+    numbers_of: dict[tuple[Path, str], dict[Path, str]] = {}
+    for file in files:
+        alias, number = yolo.split_frame_name(make_name_key(file.stem))
+        if alias in footage.by_alias and file.stem not in footage.frame_owners:
+            numbers_of.setdefault((file.parent, alias), {})[file] = number
+    folder_counts = Counter(alias for _, alias in numbers_of)
+    names = {}
+    for (parent, alias), numbers in numbers_of.items():
+        # two runs on one video stay apart, so that the user is asked to choose one
+        folder = alias if folder_counts[alias] == 1 else "/".join((*parent.parts[-2:], alias))
+        is_video_file = not footage.by_alias[alias][0].frames
+        counts_from_one = is_video_file and not any(n.startswith("0") for n in numbers.values())
+        for file, number in numbers.items():
+            stem = POSITION_NAME.format(int(number) - 1) if counts_from_one else file.stem
+            names[file] = f"{folder.lstrip('/')}/{stem}"
+    return names
+
+
+def _render_yolo(
+    names: Mapping[Path, str], size: tuple[int, int], review: LabelReview
+) -> NamedMasks:
+    """Yield the masks of one video; `names` has the path of the mask for each of YOLO's files."""
+    has_tracks = yolo.detect_tracks(yolo.read_rows(file) or () for file in names)
+    if has_tracks is None:
+        has_tracks = True
+        review.assumptions.append(
+            "rows end with 1, which is read as the ID of a track, after a confidence. If it is "
+            "the y of a point, write it as 1.0."
+        )
+    read_class_names = cache(yolo.read_class_names)
+    numbers: _ObjectNumbers = {}
+    empty_files = []
+    has_polygons = False
+    for file, name in names.items():
+        rows = yolo.read_rows(file)
+        are_polygons = [row.is_polygon(has_tracks) for row in rows or ()]
+        if rows is None:
+            read_class_names(file.parent)  # which may tell more
+            review.unread[file] = (
+                "expected YOLO's rows of a class and a polygon, with x and y in 0..1"
+            )
+        elif not rows:
+            empty_files.append(file)
+        elif not any(are_polygons):
+            review.unread[file] = "only boxes; export YOLO's labels for segmentation"
+        else:
+            if not all(are_polygons):
+                review.unread[file] = (
+                    "the rows that are only boxes, so the masks lack these objects"
+                )
+            has_polygons = True
+            frame = LabelledFrame(*size, review)
+            yolo.add_rows(frame, rows, read_class_names(file.parent), has_tracks)
+            yield _render_frame(file, name, frame, numbers, review)
+    if has_polygons or len(empty_files) == len(names):  # else the objects are all unread
+        for file in empty_files:
+            yield _render_frame(file, names[file], LabelledFrame(*size, review), numbers, review)
+
+
+def _render_frame(
+    file: Path, name: str, frame: LabelledFrame, numbers: _ObjectNumbers, review: LabelReview
 ) -> NamedMask:
-    """Return the mask of a frame with the IDs that its objects have in their video."""
-    ids = numbers.setdefault(name.rpartition("/")[0], {})
-    table = [0, *(ids.setdefault(own, len(ids) + 1) for own in frame.names)]
-    if len(ids) >= mask_rules.SAVED_VOID:
-        raise DataError(f"{name}: its video has {len(ids)} objects, which are too many. Split it.")
-    classes.untracked.update(
-        own.label for own, count in Counter(frame.names).items() if count > 1 and not own.track
-    )
-    mask = frame.mask
-    if frame.names and frame.has_holes and not mask.any():
-        classes.covered.append(name)
-    table.append(mask_rules.SAVED_VOID)  # the last, as VOID_SHAPE is -1
-    return NamedMask(name, mask, np.array(table, np.uint16)[frame.shapes])
+    """Return the mask of a frame in `file`, with the IDs that its objects have in their video."""
+    with label_files.report_damage(file):
+        regions, is_void = frame.render_regions()
+    id_of = numbers.setdefault(name.rpartition("/")[0], {})
+    for object_name, count in Counter(frame.names).items():
+        id_of.setdefault(object_name, len(id_of) + 1)
+        if count > 1 and not object_name.track:
+            review.untracked.add(object_name.label)
+    if len(id_of) >= mask_rules.SAVED_VOID:
+        raise DataError(
+            f"{name}: its video has {len(id_of)} objects, which are too many. Split it."
+        )
+    review.omits_empty |= frame.omits_empty
+    if objects.have_overlap(list(regions.values())):
+        review.overlapping.append(file.name)
+    ids = objects.paint_objects([(id_of[key], regions[key]) for key in regions], frame.size)
+    mask = (ids > 0) * np.uint8(255)
+    if regions and frame.has_holes and not mask.any():
+        review.covered.append(name)
+    ids[is_void] = mask_rules.SAVED_VOID
+    return NamedMask(file, name, mask, ids)
 
 
 def _prefix_video_folder(name: str, file: Path, source: Path) -> str:
@@ -302,7 +359,7 @@ def _list_video_folders(source: Path, file: Path) -> list[str]:
     return [name for name in names if folders.KIND_OF.get(name.lower()) not in ("img", "gt")]
 
 
-def _parse_task_classes(files: Sequence[Path], classes: ClassFilter) -> dict[Path, str]:
+def _parse_task_classes(files: Sequence[Path], review: LabelReview) -> dict[Path, str]:
     """Return the class of each mask among `files` that Label Studio has named.
 
     Control and class may both contain hyphens. The name of the control ends at the first one,
@@ -315,59 +372,66 @@ def _parse_task_classes(files: Sequence[Path], classes: ClassFilter) -> dict[Pat
     for length in range(2, min(map(len, layers.values()), default=0)):
         if len({tuple(words[:length]) for words in layers.values()}) == 1:
             candidates.append({file: "-".join(words[length:]) for file, words in layers.items()})
-    chosen = set(map(_normalise_label, classes.chosen))
+    chosen = set(map(normalise_label, review.chosen))
     fitting = (
-        labels for labels in candidates if chosen & set(map(_normalise_label, labels.values()))
+        labels for labels in candidates if chosen & set(map(normalise_label, labels.values()))
     )
     return next(fitting, candidates[0])
 
 
-def _read_class_images(files: Sequence[Path], source: Path, classes: ClassFilter) -> NamedMasks:
+def _read_class_images(files: Sequence[Path], source: Path, review: LabelReview) -> NamedMasks:
     """Yield the masks of the chosen classes in images: by name, or by the colours of a list."""
     colours: dict[str, list[int]] = {}
-    for file in (file for file in files if file.name == "labelmap.txt" and classes.chosen):
+    for file in (file for file in files if file.name == "labelmap.txt" and review.chosen):
         rows = [row.split(":") for row in text.read_text(file).splitlines() if row[:1] != "#"]
         colours |= {row[0]: [int(n) for n in row[1].split(",")] for row in rows if len(row) > 1}
-    labels = _parse_task_classes(files, classes)
-    for file in filter(_is_mask, files if classes.chosen else ()):
+    labels = _parse_task_classes(files, review)
+    for file in filter(is_mask_image, files if review.chosen else ()):
         if file in labels:
             # a task with other classes only is labelled too, and keeps its place in the order
             levels = masks.read_soft_mask(file, masks.WHITE_ON_BLACK)
-            levels = levels * (labels[file] in classes)
-            yield NamedMask(_prefix_video_folder(file.stem, file, source), levels)
+            levels = levels * (labels[file] in review)
+            yield NamedMask(file, _prefix_video_folder(file.stem, file, source), levels)
         elif colours and file.parent.name != "SegmentationObject":
             with images.opened(file, io.BytesIO(read_bytes(file))) as image:
                 pixels = np.array(image.convert("RGB"))
-            chosen = [colour for label, colour in colours.items() if label in classes]
+            chosen = [colour for label, colour in colours.items() if label in review]
             ids = np.zeros(pixels.shape[:2], np.uint16)
             for number, colour in enumerate(chosen, 1):
                 ids[(pixels == colour).all(axis=2)] = number
             mask = (ids > 0).astype(np.uint8) * 255
-            yield NamedMask(_prefix_video_folder(file.stem, file, source), mask, ids)
+            yield NamedMask(file, _prefix_video_folder(file.stem, file, source), mask, ids)
 
 
 def _read_arrays(
-    footage: Footage, files: Sequence[Path], source: Path, classes: ClassFilter
+    footage: Footage, files: Sequence[Path], source: Path, review: LabelReview
 ) -> NamedMasks:
     """Yield the masks in files of numpy: (H, W) or (object, H, W) of a frame, or (frame, H, W)."""
-    labels = _parse_task_classes(files, classes)
+    labels = _parse_task_classes(files, review)
     files = [file for file in files if file.suffix.lower() in ARRAY_SUFFIXES]
     of_frames = _select_frame_files(files, footage)
     for file in files:
-        try:
-            arrays = numpy_files.load_arrays(file)
-        except (ValueError, OSError, EOFError, BadZipFile) as error:
-            raise DataError(f"{file}: not an array of numbers. Save it with numpy.save.") from error
+        arrays = _load_arrays(file)
         for key, array in arrays.items():
             stem = file.stem if len(arrays) == 1 else key
-            levels = _array_to_levels(file, array) * (file not in labels or labels[file] in classes)
-            if levels.ndim == 2:
-                yield NamedMask(_prefix_video_folder(stem, file, source), levels)
-            elif file in of_frames and len(arrays) == 1:
-                yield _join_layers(_prefix_video_folder(stem, file, source), levels)
-            else:
+            levels = _array_to_levels(file, array) * (file not in labels or labels[file] in review)
+            if levels.ndim == 2 or (file in of_frames and len(arrays) == 1):
+                yield _join_layers(file, _prefix_video_folder(stem, file, source), levels, review)
+            elif not _is_of_neighbour(stem, source, footage):
                 for position, mask in enumerate(levels):
-                    yield NamedMask(f"{stem}/{POSITION_NAME.format(position)}", mask)
+                    yield NamedMask(file, f"{stem}/{POSITION_NAME.format(position)}", mask)
+
+
+def _load_arrays(file: Path) -> Mapping[str, NDArray[Any]]:
+    try:
+        return numpy_files.load_arrays(file)
+    except (ValueError, OSError, EOFError, BadZipFile) as error:
+        raise DataError(f"{file}: not an array of numbers. Save it with numpy.save.") from error
+
+
+def _is_of_neighbour(name: str, source: Path, footage: Footage) -> bool:
+    """Return whether the masks called `name` in `source` are those of a video that is not read."""
+    return name in footage.neighbours and name != source.stem
 
 
 def _select_frame_files(files: Sequence[Path], footage: Footage) -> set[Path]:
@@ -379,21 +443,26 @@ def _select_frame_files(files: Sequence[Path], footage: Footage) -> set[Path]:
     for own in by_folder.values():
         stems = [file.stem for file in own]
         is_series = len(stems) > 1 and len(frame_names.parse_frame_numbers(stems)) == len(stems)
-        is_numbered = is_series or all(stem in footage.frames or stem.isdecimal() for stem in stems)
-        if is_numbered and not frame_names.match_names(footage.videos, stems, stills=True).frames:
+        is_numbered = is_series or all(
+            stem in footage.frame_owners or stem.isdecimal() for stem in stems
+        )
+        if is_numbered and not footage.match_videos(stems):
             chosen.update(own)
     return chosen
 
 
-def _join_layers(name: str, layers: NDArray[Any]) -> NamedMask:
-    """Return the mask of a frame that has one of `layers` (object, H, W) for each object."""
+def _join_layers(file: Path, name: str, layers: NDArray[Any], review: LabelReview) -> NamedMask:
+    """Return the mask of a frame whose `file` has the levels (H, W), or (object, H, W)."""
+    if layers.ndim == 2:
+        return NamedMask(file, name, layers)
     if len(layers) == 1 and 1 < layers.max() != 255:  # it has IDs itself
-        return NamedMask(name, layers[0])
-    ids = np.zeros(layers.shape[1:], np.uint16)
+        return NamedMask(file, name, layers[0])
     threshold = masks.THRESHOLD if layers.max(initial=0) > masks.THRESHOLD else 0
-    for number, layer in enumerate(layers, 1):
-        ids[layer > threshold] = number
-    return NamedMask(name, (ids > 0).astype(np.uint8) * 255, ids)
+    regions = [np.flatnonzero(layer > threshold) for layer in layers]
+    if objects.have_overlap(regions):
+        review.overlapping.append(file.name)
+    ids = objects.paint_objects(enumerate(regions, 1), layers.shape[1:])
+    return NamedMask(file, name, (ids > 0).astype(np.uint8) * 255, ids)
 
 
 def _array_to_levels(file: Path, array: NDArray[Any]) -> NDArray[Any]:
@@ -411,16 +480,25 @@ def _array_to_levels(file: Path, array: NDArray[Any]) -> NDArray[Any]:
     return np.rint(array).astype(np.uint8 if largest <= 255 else np.uint16)
 
 
-def _read_mask_videos(files: Sequence[Path], source: Path, _: ClassFilter) -> NamedMasks:
+def _read_mask_videos(
+    footage: Footage, files: Sequence[Path], source: Path, _: LabelReview
+) -> NamedMasks:
     """Yield the frames of videos that show masks."""
     suffixes = images.VIDEO_SUFFIXES | stacks.SUFFIXES
     for file in (file for file in files if file.suffix.lower() in suffixes):
-        frames = video.frames(file)
+        frames = _decode_masks(file)
         start = list(islice(frames, 2))
-        for position, frame in enumerate(chain(start, frames)):
-            is_grey = int(np.ptp(frame, axis=2).max()) <= MAX_GREY_SPREAD
-            mask = np.ascontiguousarray(frame[..., 1] if is_grey else frame)
-            if len(start) == 1:  # a GIF for each frame
-                yield NamedMask(_prefix_video_folder(file.stem, file, source), mask)
-            else:
-                yield NamedMask(f"{file.stem}/{POSITION_NAME.format(position)}", mask)
+        if len(start) == 1:  # a GIF for each frame
+            name = _prefix_video_folder(file.stem, file, source)
+            yield NamedMask(file, name, start[0], is_noisy=True)
+        elif not _is_of_neighbour(file.stem, source, footage):
+            for position, mask in enumerate(chain(start, frames)):
+                name = f"{file.stem}/{POSITION_NAME.format(position)}"
+                yield NamedMask(file, name, mask, is_noisy=True)
+
+
+def _decode_masks(file: Path) -> Iterator[NDArray[np.uint8]]:
+    """Yield the frames of a mask video: (H, W), or (H, W, 3) if they have colours."""
+    for frame in video.frames(file):
+        is_grey = int(np.ptp(frame, axis=2).max()) <= MAX_GREY_SPREAD
+        yield np.ascontiguousarray(frame[..., 1] if is_grey else frame)

@@ -8,12 +8,14 @@ from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
+import numpy as np
 from pydantic import TypeAdapter
 
 from vsodpipe import arrays
-from vsodpipe.datasets import array_files, catalogue, cut_outs, folders, objects
+from vsodpipe.datasets import array_files, cut_outs, folders, objects
+from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.importing import mask_rules, source_record
-from vsodpipe.errors import DataError, counted, few, shell
+from vsodpipe.errors import DataError, counted
 from vsodpipe.io import derived, images
 from vsodpipe.io.files import (
     link_or_copy,
@@ -30,7 +32,6 @@ from vsodpipe.runtime import locks
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.runtime.time_limit import NO_LIMIT, TimeLimit
 
 UNPACKED_FOLDER = ".sources"
 """Folder of the data root with unpacked archives, whose files the imported links point to."""
@@ -42,10 +43,12 @@ MASKS_RECORD = ".import.json"
 
 @dataclass(frozen=True, kw_only=True)
 class ImportSettings:
-    """How to import a dataset. The first five are only for own videos."""
+    """How to import a dataset. The first six are only for own videos."""
 
     masks: Path | None = None
-    """A folder, archive, video, array or export of a labelling tool."""
+    """A folder, archive, video, array, export of a labelling tool, or a pattern."""
+    unlabelled: str | None = None
+    """`empty` gives empty masks to the frames without one, in videos that have any; or `skip`."""
     classes: Sequence[str] = ()
     """Classes of these masks that are foreground (default: all)."""
     maps: Sequence[str] = ()
@@ -74,6 +77,17 @@ class ImportFrame:
     """One, or one for each object; in FBMS, the mask and the index of its regions."""
     maps: Mapping[str, Path] = field(default_factory=dict)
     """Its other files by kind, such as depth."""
+    name: str = ""
+    """Its name in the dataset; by default the stem of `img`."""
+    object_ids: tuple[int, ...] = ()
+    """The ID of the object in each of the `masks`, if a pattern gives it."""
+    is_empty: bool = False
+    """Whether it gets an empty mask, although it has no `masks`."""
+
+    @property
+    def stem(self) -> str:
+        """The name of its files in the dataset, without their suffix."""
+        return self.name or self.img.stem
 
     def describe_size_mismatch(self) -> str | None:
         """Describe a mask that differs in size from the frame; None if there is none."""
@@ -153,17 +167,22 @@ def import_video(
     frames: Sequence[ImportFrame],
     force: bool,
     say: Callable[[str], None],
-) -> None:
+) -> bool:
     """Write the folders of a video: `target`/GT and those of its maps if it has any, then RGB.
 
     Complete folders made from the same files are kept unless `force`. Raises DataError for a mask
-    that is damaged or has another size than its frame.
+    that is damaged or has another size than its frame. Returns what `import_masks` returns.
     """
-    import_masks(rule, target, frames, force, say)
+    has_overlap = import_masks(rule, target, frames, force, say)
     import_maps(target, frames, force)
     # frames last: without RGB, the folder does not count as a video
-    files = {frame.img.name: frame.img for frame in frames}
-    _place_files(arrays.TABLE["img"], target, files, force)
+    _place_files(arrays.TABLE["img"], target, name_images(frames), force)
+    return has_overlap
+
+
+def name_images(frames: Sequence[ImportFrame]) -> dict[str, Path]:
+    """Return the images of `frames` by their file names in the dataset."""
+    return {frame.stem + frame.img.suffix: frame.img for frame in frames}
 
 
 @contextmanager
@@ -203,7 +222,7 @@ def import_maps(target: Path, frames: Sequence[ImportFrame], force: bool) -> Non
     files_of: dict[str, dict[str, Path]] = {}
     for frame in frames:
         for kind, file in frame.maps.items():
-            files_of.setdefault(kind, {})[f"{frame.img.stem}{file.suffix}"] = file
+            files_of.setdefault(kind, {})[f"{frame.stem}{file.suffix}"] = file
     for kind, files in files_of.items():
         array = arrays.get_file_array(kind)
         _place_files(array, target, files, force)
@@ -231,20 +250,20 @@ def import_masks(
     frames: Sequence[ImportFrame],
     force: bool,
     say: Callable[[str], None],
-) -> None:
+) -> bool:
     """Write or link the masks of `frames` as `target`/GT, unless they already exist.
 
     If they have none, existing ones are kept unless `force`. Masks that have changed since the last
     import are reported to `say`. If they tell objects apart, their IDs and void pixels get folders
-    of their own.
+    of their own. Returns whether the files of different objects overlap.
     """
     gt = target / "GT"
-    masked = {f"{frame.img.stem}.png": frame for frame in frames if frame.masks}
+    masked = {f"{frame.stem}.png": frame for frame in frames if frame.masks or frame.is_empty}
     if not masked:
         if force:
             _remove_objects(target)
             remove_atomically(gt)
-        return
+        return False
 
     def fingerprint_inputs() -> dict[str, str]:
         files = ({str(n): file for n, file in enumerate(f.masks)} for f in masked.values())
@@ -257,24 +276,29 @@ def import_masks(
 
     def is_whole(_: derived.Record) -> bool:
         complete = {path.name for path in folders.list_images(gt)} == masked.keys()
-        return complete and all(_is_placed(gt / n, f.masks[0]) for n, f in masked.items())
+        sources = {gt / name: frame.masks[0] for name, frame in masked.items() if frame.masks}
+        return complete and all(map(_is_placed, sources, sources.values()))
 
-    _import_objects(rule, target, masked, fingerprint_inputs, force)
+    has_overlap = _import_objects(rule, target, masked, fingerprint_inputs, force)
     record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
     with derived.build_result(
         gt / MASKS_RECORD, record, fingerprint_inputs, anew=force, is_whole=is_whole, say=say
     ) as draft:
         if draft is None:
-            return
+            return has_overlap
 
         def place_mask(name: str, frame: ImportFrame) -> None:
-            if mask_rules.linked(rule, frame.masks):
+            if frame.is_empty:
+                blank = np.zeros(images.image_size(frame.img), np.uint8)
+                (draft / name).write_bytes(images.encode_png(blank))
+            elif mask_rules.linked(rule, frame.masks):
                 link_or_copy(frame.masks[0], draft / name, relative=True)
             else:
                 mask = mask_rules.read_for_frame(rule, frame.masks, frame.img)
                 (draft / name).write_bytes(images.encode_png(mask))
 
         _convert_frames(place_mask, masked)
+    return has_overlap
 
 
 def _convert_frames(
@@ -294,15 +318,20 @@ def _import_objects(
     masked: Mapping[str, ImportFrame],
     fingerprint_masks: Callable[[], dict[str, str]],
     force: bool,
-) -> None:
-    """Write the object IDs of the `masked` frames by name, and void pixels if any has some."""
-    frames = list(masked.values())
-    numbers = {} if rule == "fbms" else objects.number_files(frame.masks for frame in frames)
+) -> bool:
+    """Write the object IDs of the `masked` frames by name, and void pixels if any has some.
+
+    Returns whether the files of different objects overlap.
+    """
+    frames = [frame for frame in masked.values() if frame.masks]
+    numbers = {file: n for f in frames for file, n in zip(f.masks, f.object_ids, strict=False)}
+    if not numbers and rule != "fbms":
+        numbers = objects.number_files(frame.masks for frame in frames)
     id_array, void_array = (arrays.TABLE[name] for name in objects.Objects._fields)
     is_given = any(id_array.kind in frame.maps for frame in frames)
     if is_given or not (numbers or mask_rules.tells_objects_apart(rule, frames[0].masks[0])):
         _remove_objects(target)
-        return
+        return False
 
     def fingerprint_inputs() -> dict[str, str]:
         files = [mask_rules.locate_object_ids(frame.masks[0]) for frame in frames]
@@ -311,6 +340,8 @@ def _import_objects(
 
     def is_whole(record: derived.Record) -> bool:
         counts = [len(folders.list_images(target / own.folder)) for own in (id_array, void_array)]
+        if numbers and "overlaps" not in record.made:  # earlier, the higher ID won
+            return False
         return counts[0] == len(masked) and counts[1] >= record.made.get("void", 0)
 
     record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
@@ -319,23 +350,32 @@ def _import_objects(
         note, record, fingerprint_inputs, anew=force, is_whole=is_whole
     ) as ids:
         if ids is None:
-            return
+            return False
         void = {}
+        overlapping = []
 
         def write_objects(name: str, frame: ImportFrame) -> None:
-            found = mask_rules.read_objects(rule, frame.masks, numbers, frame.img)
-            (ids / name).write_bytes(array_files.encode_array(id_array, found.object_ids)[1])
-            if found.ignore.any():
-                void[name] = array_files.encode_array(void_array, found.ignore)[1]
+            if numbers or frame.is_empty:
+                regions = mask_rules.read_object_files(rule, frame.masks, frame.img)
+                numbered = zip(map(numbers.__getitem__, frame.masks), regions, strict=True)
+                object_ids = objects.paint_objects(numbered, images.image_size(frame.img))
+                if objects.have_overlap(regions):
+                    overlapping.append(name)
+            else:
+                object_ids, ignore = mask_rules.read_objects(rule, frame.masks)
+                if ignore.any():
+                    void[name] = array_files.encode_array(void_array, ignore)[1]
+            (ids / name).write_bytes(array_files.encode_array(id_array, object_ids)[1])
 
         _convert_frames(write_objects, masked)
-        record.made["void"] = len(void)
+        record.made.update(void=len(void), overlaps=len(overlapping))
         _remove_converted(target / void_array.folder)
         if void and not (target / void_array.folder).exists():  # or it is a map of the user
             with replace_atomically(target / void_array.folder) as partial:
                 partial.mkdir()
                 for name, data in {**void, MASKS_RECORD: record.dump()}.items():
                     (partial / name).write_bytes(data)
+    return bool(overlapping)
 
 
 def _remove_objects(target: Path) -> None:
@@ -387,6 +427,7 @@ class ImportCall:
     """The videos that it has written; None if they are unknown."""
     removed: tuple[str, ...] = ()
     """The videos of its sources that are left out."""
+    unlabelled: str | None = None
 
     @classmethod
     def from_settings(cls, sources: Sequence[str], settings: ImportSettings) -> "ImportCall":
@@ -398,6 +439,7 @@ class ImportCall:
             masks_as=settings.masks_as,
             stride=settings.stride,
             damaged=settings.damaged,
+            unlabelled=settings.unlabelled,
             maps=tuple(settings.maps or ()),
         )
         return call.convert_paths(lambda path: os.path.abspath(os.path.expanduser(path)))
@@ -410,7 +452,17 @@ class ImportCall:
         """Return whether it has read all that an `earlier` call has."""
         new, old = (call.convert_paths(os.path.realpath) for call in (self, earlier))
         has_videos = bool(old.sources) and set(old.sources) <= set(new.sources)
-        return has_videos and set(old.maps) <= set(new.maps) and old.masks in (None, new.masks)
+        new_maps = dict(text.split("=", 1) for text in new.maps)
+        old_maps = dict(text.split("=", 1) for text in old.maps)
+        has_maps = all(_supersedes(new_maps.get(key), path) for key, path in old_maps.items())
+        return has_videos and has_maps and _supersedes(new.masks, old.masks)
+
+    def replaces_moved(self, earlier: "ImportCall") -> bool:
+        """Return whether it has written all videos of an `earlier` call whose sources are gone."""
+        is_gone = not any(map(source_record.exists, earlier.sources))
+        return (
+            is_gone and earlier.videos is not None and {*earlier.videos} <= {*(self.videos or ())}
+        )
 
     def convert_paths(self, convert: Callable[[str], str]) -> "ImportCall":
         """Return the call with `convert` applied to each of its paths."""
@@ -435,9 +487,19 @@ class ImportCall:
         words += [] if short.masks is None else ["--masks", short.masks]
         words += [word for name in self.classes for word in ("--class", name)]
         words += [] if self.masks_as is None else ["--masks-as", self.masks_as]
+        words += [] if self.unlabelled is None else ["--unlabelled", self.unlabelled]
         words += [] if self.stride is None else ["--stride", self.stride]
         words += [word for name in self.removed for word in ("--remove", name)]
         return [*words, "--damaged"] if self.damaged else words
+
+
+def _supersedes(new: str | None, old: str | None) -> bool:
+    """Return whether a `new` source of masks or maps is the `old` one, or corrects its pattern."""
+    if old is None or old == new:
+        return True
+    if new is None or not patterns.is_pattern(new):
+        return False
+    return patterns.locate_base(new) == patterns.locate_base(old)
 
 
 def read_calls(folder: Path) -> list[ImportCall]:
@@ -457,18 +519,19 @@ def write_record(
 ) -> None:
     """Write the record of an import to the folder of the dataset; own videos add to the others.
 
-    `files` are those of a download that were read, besides its frames.
+    `files` were read besides the paths of `call`: the masks of a download, or the sources of masks
+    that were found near own videos.
     """
     calls = []
     videos = call.videos or ()
     for earlier in read_calls(folder) if card is None and is_imported(folder) else []:
         if call.repeats(earlier):  # its videos stay, also if they have left their source
             videos = tuple(dict.fromkeys([*videos, *(earlier.videos or ())]))
-        else:
+        elif not call.replaces_moved(earlier):
             removed = tuple(name for name in earlier.removed if name not in (call.videos or ()))
             calls.append(replace(earlier, removed=removed))
     if card is None:
-        source_record.record_places(folder, call.list_paths())
+        source_record.record_places(folder, [*call.list_paths(), *map(str, files)])
     else:
         source_record.record_files(folder, files, {})
     record = {"card": card, "source": str(Path(call.sources[0]).resolve()), "stride": stride}
@@ -484,29 +547,6 @@ def _write_calls(folder: Path, record: Mapping[str, object], calls: Sequence[Imp
     named = (call.convert_paths(lambda path: name_in_project(path, folder)) for call in calls)
     text = json.dumps({**record, "calls": list(map(asdict, named))}, indent=1)
     write_bytes(folder / RECORD, text.encode() + b"\n")
-
-
-def describe_changes(folder: Path, limit: TimeLimit = NO_LIMIT) -> tuple[str, list[str]] | None:
-    """Return which sources of an imported dataset have changed, and the commands that update it."""
-    changed = source_record.list_changed(folder, limit)
-    if not changed:
-        return None
-    card = None
-    with suppress(DataError, AttributeError):
-        card = read_json(folder / RECORD, "").get("card")
-    name = [card] if card else ["--own", folder.name]
-    data = catalogue.data_option(folder.parent)
-    calls = [call for call in read_calls(folder) if call.sources]
-    concerned = [
-        call
-        for call in calls
-        if any(path.is_relative_to(place) for path in changed for place in call.list_paths())
-    ]
-    commands = [
-        shell("vsodpipe", "import", *name, *c.list_arguments(), *data) for c in concerned or calls
-    ]
-    names = few([str(shorten_path(path)) for path in changed])
-    return f"its sources have changed since the import: {names}", commands
 
 
 def read_stride(folder: Path) -> int | None:

@@ -8,17 +8,20 @@ import base64
 import io
 import json
 from collections.abc import Container, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 from xml.etree import ElementTree
 
-import cv2
 import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from vsodpipe.datasets.importing import image_names, polygons
+from vsodpipe.datasets.discovery import roboflow
+from vsodpipe.datasets.importing import image_names
 from vsodpipe.datasets.importing.image_names import AmbiguousExportError
+from vsodpipe.datasets.importing.labelled_frame import LabelledFrame, ObjectName
 from vsodpipe.errors import DataError
 from vsodpipe.io import images, text
 from vsodpipe.io.files import summarise_error
@@ -28,85 +31,17 @@ MAX_BYTES = 2**30
 COCO_TRACK_KEYS = ("track_id", "instance_id", "object_id")
 """What tools add to an annotation, or to its attributes, to follow an object through a video."""
 CVAT_SHAPES = ("polygon", "ellipse", "mask")
-SUBPIXEL_BITS = 4
-"""Fractional bits of the coordinates when LabelMe's polygons are rasterised: 1/16 pixel."""
 MAX_COORDINATE = 2**20
 """Largest absolute coordinate of a polygon, in pixels."""
 ELLIPSE_VERTICES = 120
 """Vertices of the polygon that approximates an ellipse."""
-BACKGROUND_LABELS = ("background", "_background_", "__background__")
-"""Classes whose shapes cut holes into those below them."""
-VOID_LABEL = "__ignore__"
-"""The class of shapes that are neither object nor background."""
-VOID_SHAPE = -1
-"""The number of such pixels in `LabelledFrame.shapes`."""
 POSITION_NAME = "position-{:06d}"
 """Name of the mask for the frame at this position, from 0."""
+OTHER_FORMAT_REMEDY = (
+    "export the labels as COCO or PNG, or read them in Python and call vsodpipe.write_store"
+)
 SAV_STEP = 4
 """SA-V annotates every fourth frame."""
-
-
-class ObjectName(NamedTuple):
-    """What tells an object from the others in all frames of its video."""
-
-    label: str
-    track: str = ""
-    """The ID of its track or group; without one, all objects of a class are one."""
-
-
-class LabelledFrame:
-    """The objects of some `classes` in a frame with labels. Later ones cover earlier ones."""
-
-    def __init__(self, height: int, width: int, classes: Container[str]) -> None:
-        if height * width > images.MAX_PIXELS:
-            raise ValueError(f"{width}x{height} pixels are more than {images.MAX_PIXELS}")
-        self.shapes = np.zeros((height, width), np.int32)
-        """The background is 0, and the n-th of `names` is n."""
-        self.names: list[ObjectName] = []
-        self.classes = classes
-        self.has_objects = False
-        """Whether there are any objects, also of other classes."""
-        self.has_holes = False
-        """Whether it has shapes of the background."""
-
-    @property
-    def mask(self) -> NDArray[np.uint8]:
-        """The background is 0, and objects are 255."""
-        return np.where(self.shapes > 0, np.uint8(255), np.uint8(0))
-
-    def _begin_shape(self, name: ObjectName) -> int | None:
-        """Return the number of a new shape in `shapes`; None if its class is not chosen."""
-        self.has_objects = True
-        if name.label == VOID_LABEL or name.label.lower() in BACKGROUND_LABELS:
-            takes_any_class = "" in self.classes
-            if takes_any_class or name.label not in self.classes:  # else it is chosen by name
-                self.has_holes |= name.label != VOID_LABEL
-                return VOID_SHAPE if name.label == VOID_LABEL else 0
-        if name.label not in self.classes:
-            return None
-        self.names.append(name)
-        return len(self.names)
-
-    def add_polygons(self, name: ObjectName, *parts: NDArray[np.float64]) -> None:
-        """Add an object with the polygons (n, 2) of its parts; whole x and y are pixel corners."""
-        if (number := self._begin_shape(name)) is not None:
-            for points in parts:
-                polygons.fill_polygon(self.shapes, points, number)
-
-    def add_contour(self, name: ObjectName, points: NDArray[np.float64]) -> None:
-        """Add an object whose boundary pixels (n, 2) belong to it, as in LabelMe's own masks."""
-        if (number := self._begin_shape(name)) is not None:
-            fine = np.rint(points * 2**SUBPIXEL_BITS).astype(np.int32)
-            cv2.fillPoly(self.shapes, [fine], number, shift=SUBPIXEL_BITS)
-
-    def add_bitmap(
-        self, name: ObjectName, bitmap: NDArray[np.bool_], x: int = 0, y: int = 0
-    ) -> None:
-        """Add an object with a bitmap, whose upper left pixel is in column `x` and row `y`."""
-        if (number := self._begin_shape(name)) is not None:
-            part = self.shapes[max(y, 0) :, max(x, 0) :]
-            inside = bitmap[max(-y, 0) :, max(-x, 0) :][: part.shape[0], : part.shape[1]]
-            part[: inside.shape[0], : inside.shape[1]][inside] = number
 
 
 def _name_object(label: str, *tracks: object) -> ObjectName:
@@ -124,8 +59,15 @@ def read_export(file: Path, classes: Container[str]) -> Masks:
     Only objects of these `classes` are foreground. Raises DataError for a damaged export.
     """
     parsed = _parse_file(file)
-    try:
+    with report_damage(file):
         yield from _open_export(parsed, file, classes) or ()
+
+
+@contextmanager
+def report_damage(file: Path) -> Iterator[None]:
+    """Raise DataError if the block fails to read or to render the export `file`."""
+    try:
+        yield
     except AmbiguousExportError as error:
         raise DataError(f"{file}: {error}") from error
     except (KeyError, IndexError, TypeError, ValueError, AttributeError, OverflowError) as error:
@@ -164,13 +106,12 @@ def explain_unread(file: Path, is_label_file: bool) -> str:
     if _open_export(parsed, file, ()) is not None:
         if _has_manual_twin(file):
             return "the manual annotations of the video are used instead"
-        is_blank = isinstance(parsed, dict) and parsed.get("shapes") == []
-        return "" if is_blank else "no polygons or masks; boxes, points and lines are not read"
+        return "no polygons or masks; boxes, points and lines are not read"
     if not is_label_file:
         return ""
     if parsed is None:
         return "not valid JSON or XML"
-    return "not in the format of a known labelling tool; export the labels as COCO"
+    return f"not in the format of a known labelling tool; {OTHER_FORMAT_REMEDY}"
 
 
 def _has_manual_twin(file: Path) -> bool:
@@ -200,13 +141,13 @@ def _read_labelme(parsed: dict[str, Any], stem: str, classes: Container[str]) ->
         kind = shape.get("shape_type") or "polygon"
         if kind == "mask":
             x, y = (round(float(coordinate)) for coordinate in points[0])
-            frame.add_bitmap(label, decode_base64_png(shape["mask"]), x, y)
+            frame.add_bitmap(label, partial(decode_base64_png, shape["mask"]), x, y)
         elif kind == "circle":
             radius = float(np.hypot(*(points[1] - points[0])))
             frame.add_contour(label, _ellipse_to_polygon(points[0], (radius, radius)))
         elif kind == "polygon":
             frame.add_contour(label, points)
-    if frame.has_objects:
+    if frame.has_objects or not parsed["shapes"]:
         yield stem, frame
 
 
@@ -218,11 +159,15 @@ def _read_coco(parsed: dict[str, Any], classes: Container[str]) -> Masks:
         if entry.get("segmentation"):  # else it is only a box
             objects.setdefault(entry["image_id"], []).append(entry)
     names = image_names.name_frames(image["file_name"] for image in parsed["images"])
+    annotated = {entry["image_id"] for entry in parsed["annotations"]}
     for image in parsed["images"]:
-        if image["id"] not in objects:
+        # Roboflow exports only finished images. Other tools also list those that nobody has seen.
+        is_finished = roboflow.is_exported(names[image["file_name"]].rpartition("/")[2])
+        is_empty = is_finished and bool(objects) and image["id"] not in annotated
+        if image["id"] not in objects and not is_empty:
             continue
         frame = LabelledFrame(image["height"], image["width"], classes)
-        for entry in objects[image["id"]]:
+        for entry in objects.get(image["id"], ()):
             shape = entry["segmentation"]
             fields = {**entry, **(entry.get("attributes") or {})}
             label = _name_object(labels[entry["category_id"]], *map(fields.get, COCO_TRACK_KEYS))
@@ -233,9 +178,7 @@ def _read_coco(parsed: dict[str, Any], classes: Container[str]) -> Masks:
 def _add_coco_shape(frame: LabelledFrame, shape: Any, label: ObjectName) -> None:
     """Add an RLE, or a list of polygons, to `frame`."""
     if isinstance(shape, dict):
-        runs = shape["counts"]
-        runs = parse_coco_rle(runs) if isinstance(runs, str) else runs
-        frame.add_bitmap(label, _decode_rle(runs, *shape["size"], by_column=True))
+        frame.add_bitmap(label, partial(_decode_coco_rle, shape["counts"], *shape["size"]))
     else:
         frame.add_polygons(label, *map(_parse_polygon, shape))
 
@@ -251,7 +194,7 @@ def _read_youtube_vis(parsed: dict[str, Any], classes: Container[str]) -> Masks:
     names = image_names.name_frames(name for v in parsed["videos"] for name in v["file_names"])
     for video in (video for video in parsed["videos"] if video["id"] in tracks):
         for position, name in enumerate(video["file_names"]):
-            frame = LabelledFrame(video["height"], video["width"], classes)
+            frame = LabelledFrame(video["height"], video["width"], classes, omits_empty=False)
             for label, shapes in tracks[video["id"]]:
                 if shapes[position]:
                     _add_coco_shape(frame, shapes[position], label)
@@ -271,12 +214,15 @@ def _read_sav(parsed: dict[str, Any], classes: Container[str]) -> Masks:
     video = image_names.parse_path(str(parsed["video_id"])).name
     if video in ("", ".."):
         raise ValueError("no name of a video")
+    first = next((shape for shapes in annotated for shape in shapes if shape), None)
+    if first is None:
+        return
+    height, width = first["size"]
     for number, shapes in enumerate(annotated):
-        if first := next(filter(None, shapes), None):
-            frame = LabelledFrame(first["size"][0], first["size"][1], classes)
-            for track, shape in enumerate(shapes):
-                _add_coco_shape(frame, shape or [], _name_object("", track))
-            yield f"{video}/{POSITION_NAME.format(number * step)}", frame
+        frame = LabelledFrame(height, width, classes, omits_empty=False)
+        for track, shape in enumerate(shapes):
+            _add_coco_shape(frame, shape or [], _name_object("", track))
+        yield f"{video}/{POSITION_NAME.format(number * step)}", frame
 
 
 def _read_cvat(parsed: ElementTree.Element, classes: Container[str]) -> Masks:
@@ -341,14 +287,17 @@ def _add_cvat_shape(frame: LabelledFrame, shape: ElementTree.Element, label: Obj
     elif shape.tag == "mask":
         left, top, width, height = (int(values[k]) for k in ("left", "top", "width", "height"))
         runs = [int(run) for run in values["rle"].split(",")]
-        frame.add_bitmap(label, _decode_rle(runs, height, width, by_column=False), left, top)
+        decode = partial(_decode_rle, runs, height, width, by_column=False)
+        frame.add_bitmap(label, decode, left, top)
 
 
 def _read_label_studio(parsed: list[Any], classes: Container[str]) -> Masks:
     """Yield the frames of a JSON export; of several annotations of a task, the last one counts."""
     labelled = [(task, regions) for task in parsed if (regions := _list_task_regions(task))]
     locations = [_find_task_image(task, regions) for task, regions in labelled]
-    names = image_names.name_frames(locations)
+    empty_locations = _list_empty_tasks(parsed)
+    names = image_names.name_frames([*locations, *empty_locations])
+    video_sizes = {}
     for location, (_, regions) in zip(locations, labelled, strict=True):
         frame = None
         for result in regions:
@@ -359,7 +308,7 @@ def _read_label_studio(parsed: list[Any], classes: Container[str]) -> Masks:
             label = ObjectName(next(iter(shape.get(kind) or [""])))
             scale = (width / 100, height / 100)  # coordinates are percentages
             if shape.get("format") == "rle":
-                frame.add_bitmap(label, _decode_brush_rle(shape["rle"], height, width))
+                frame.add_bitmap(label, partial(_decode_brush_rle, shape["rle"], height, width))
             elif kind.startswith("polygon"):
                 frame.add_polygons(label, _parse_polygon(shape["points"]) * scale)
             else:
@@ -368,15 +317,34 @@ def _read_label_studio(parsed: list[Any], classes: Container[str]) -> Masks:
                 points = _ellipse_to_polygon((x, y), (radius_x, radius_y), shape.get("rotation", 0))
                 frame.add_polygons(label, points)
         if frame:
+            video_sizes[names[location].rpartition("/")[0]] = frame.size
             yield names[location], frame
+    for location in empty_locations:  # only regions have the size of their image
+        if size := video_sizes.get(names[location].rpartition("/")[0]):
+            yield names[location], LabelledFrame(*size, classes)
+
+
+def _list_empty_tasks(tasks: Iterable[dict[str, Any]]) -> list[str]:
+    """Return the image of each task whose last annotation was submitted without any region."""
+    locations = []
+    for task in tasks:
+        if _get_last_results(task) == []:
+            with suppress(AmbiguousExportError):  # the frame then counts as unlabelled
+                locations.append(_find_task_image(task, ()))
+    return locations
+
+
+def _get_last_results(task: dict[str, Any]) -> list[dict[str, Any]] | None:
+    """Return the results of the last annotation of a task; None if the task has no annotation."""
+    entries = [entry for entry in task["annotations"] if not entry.get("was_cancelled")]
+    return entries[-1]["result"] if entries else None
 
 
 def _list_task_regions(task: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the brush strokes, polygons and ellipses in the last annotation of a task."""
-    entries = [entry for entry in task["annotations"] if not entry.get("was_cancelled")]
     return [
         result
-        for result in (entries[-1]["result"] if entries else ())
+        for result in _get_last_results(task) or ()
         if result.get("value", {}).get("format") == "rle"
         or result.get("type", "").startswith(("polygon", "ellipse"))
     ]
@@ -431,6 +399,11 @@ def _decode_rle(
         raise ValueError(f"runs that do not fill {width}x{height} pixels")
     pixels = np.repeat(np.arange(len(runs)) % 2 == 1, runs)
     return pixels.reshape(width, height).T if by_column else pixels.reshape(height, width)
+
+
+def _decode_coco_rle(counts: str | Sequence[int], height: int, width: int) -> NDArray[np.bool_]:
+    runs = parse_coco_rle(counts) if isinstance(counts, str) else counts
+    return _decode_rle(runs, height, width, by_column=True)
 
 
 def parse_coco_rle(text: str) -> list[int]:

@@ -13,7 +13,6 @@ Source: documentation and public loaders of the datasets.
 
 import os
 import re
-from collections.abc import Mapping
 from pathlib import Path
 from typing import TypeVar
 
@@ -113,21 +112,13 @@ def tells_objects_apart(rule: Rule, mask: Path) -> bool:
     return rule == "fbms"
 
 
-def read_objects(
-    rule: Rule, files: tuple[Path, ...], numbers: Mapping[Path, int], frame: Path
-) -> objects.Objects:
-    """Return the objects in the masks of the image `frame`; see `read`.
-
-    `numbers` has the ID of each file if there is one for each object.
-    """
+def read_objects(rule: Rule, files: tuple[Path, ...]) -> objects.Objects:
+    """Return the objects of a frame whose mask tells them apart; see `read`."""
     if rule == "fbms":
         regions = _read_regions(files[0])
         ids = np.zeros(regions.shape, np.uint16)
         for number, region in enumerate(_read_foreground_regions(files[1]), 1):
             ids[regions == region] = number
-    elif numbers:
-        inside = {file: read_for_frame(rule, (file,), frame) > masks.THRESHOLD for file in files}
-        ids = np.max([np.uint16(numbers[file]) * mask for file, mask in inside.items()], axis=0)
     elif (saved := locate_object_ids(files[0])).exists():
         ids = objects.decode_labels(saved, read_bytes(saved))
         is_void = ids == SAVED_VOID
@@ -136,6 +127,12 @@ def read_objects(
         assert isinstance(rule, masks.MaskEncoding)
         return objects.join_objects(dict.fromkeys(files, 0), rule)
     return objects.Objects(ids, np.zeros(ids.shape, np.uint8))
+
+
+def read_object_files(rule: Rule, files: tuple[Path, ...], frame: Path) -> list[objects.Region]:
+    """Return the pixels of each object of the image `frame`, which has a file for each."""
+    levels = (read_for_frame(rule, (file,), frame) for file in files)
+    return [np.flatnonzero(level > masks.THRESHOLD) for level in levels]
 
 
 def _read_levels(encoding: masks.MaskEncoding, path: Path, size: tuple[int, int]) -> Levels:

@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe.datasets import card as dataset_cards
-from vsodpipe.datasets import file_tree, frame_names, mask_survey, own_maps
+from vsodpipe.datasets import file_tree, frame_names, mask_survey, objects, own_maps
 from vsodpipe.datasets.card import Card, CardSplit
 from vsodpipe.datasets.importing import data_folder, locate, mask_rules
 from vsodpipe.datasets.importing.data_folder import (
@@ -313,6 +313,7 @@ def _write_split(
 ) -> None:
     """Write the videos of a split to `folder`; their masks follow a `rule` of `mask_rules`."""
     surveys = []
+    overlapping = []
     are_stills = "" in videos
     sample_size = mask_survey.SAMPLE_SIZE if are_stills else MASKS_PER_VIDEO
     unit = "folder" if are_stills else "video"
@@ -336,6 +337,9 @@ def _write_split(
                     surveys.append(survey)
             target = folder / video
             with data_folder.drop_leftovers(target, reporter.say):
-                data_folder.import_video(encoding, target, frames, settings.force, reporter.say)
+                if data_folder.import_video(encoding, target, frames, settings.force, reporter.say):
+                    overlapping.append(video)
             counter.advance()
     mask_survey.report_surveys(folder.name, surveys, reporter)
+    if overlapping:
+        reporter.warn(f"{folder.name}: {objects.describe_overlap(overlapping)}")

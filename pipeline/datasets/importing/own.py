@@ -5,7 +5,6 @@ datasets/holiday/surf/RGB/00000.jpg
 datasets/holiday/surf/GT/00000.png
 """
 
-import collections
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -20,20 +19,23 @@ from vsodpipe.datasets import (
     array_files,
     catalogue,
     folders,
-    frame_names,
     mask_survey,
+    objects,
     own_maps,
-    select,
 )
 from vsodpipe.datasets import card as dataset_cards
-from vsodpipe.datasets.importing import annotation_masks, data_folder, own_masks, update
+from vsodpipe.datasets.discovery import search
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.map_folders import MapFolder
+from vsodpipe.datasets.discovery.mask_source import MaskRequest
+from vsodpipe.datasets.importing import annotation_masks, data_folder, update
 from vsodpipe.datasets.importing.data_folder import (
     DEFAULT_SETTINGS,
     ImportedDataset,
     ImportFrame,
     ImportSettings,
 )
-from vsodpipe.datasets.importing.own_masks import MaskFinder, OwnVideo
+from vsodpipe.datasets.importing.frame_labels import FrameLabeller
 from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.io import archive, derived, images
@@ -41,7 +43,6 @@ from vsodpipe.io import video as video_files
 from vsodpipe.io.files import read_link, remove, shorten_path
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.memory import Image
-from vsodpipe.io.stacks import is_stack
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
@@ -60,17 +61,10 @@ def import_own(
 ) -> ImportedDataset:
     """Import videos with their masks as dataset `name` of the data root.
 
-    A place is anything that `select.find_at_paths` takes; archives are unpacked below the data
-    root. Frames are linked; video files are decoded to JPEG (quality 95, full chroma), numbered
-    from 0.
-
-    Masks come from `settings.masks`, else from the layout, else from a folder or file `masks`, `GT`
-    or similar beside the videos. It has a folder per video, or the masks of the only video; exports
-    of labelling tools, videos and arrays are converted to mask images first (`annotation_masks`).
-    Masks are matched to frames by name or number (`frame_names`) and written as white on black.
-    Their encoding is detected for each video (`mask_survey`), or given by `settings.masks_as`.
-
-    The files of `settings.maps` are matched in the same way, and linked.
+    `discovery` finds the videos at `places`, with their masks and maps; archives are unpacked below
+    the data root. Frames and maps are linked; video files are decoded to JPEG (quality 95, full
+    chroma), numbered from 0. Masks are written as white on black. Their encoding is detected for
+    each video (`mask_survey`), or given by `settings.masks_as`.
 
     Existing videos are kept, except those of `settings.remove`; if one has other frames, this is an
     error unless `settings.force`. Returns the dataset as it then is. Raises UsageError for invalid
@@ -93,44 +87,62 @@ def _add_videos(
     """Write the videos at `places` to the dataset in `folder`; return their names, and notes."""
     name = folder.name
     mask_survey.check_choice(settings.masks_as)
-    if settings.masks is not None and not settings.masks.exists():
-        raise DataError(f"--masks {settings.masks}: no such file or folder. Check the path.")
+    if any(Path(place).resolve() == folder.resolve() for place in places):
+        raise UsageError(f"{folder}: is already in the data root, so there is nothing to import.")
     maps = own_maps.parse_options(settings.maps or ())
     work = folder.parent / data_folder.UNPACKED_FOLDER / name
     step = settings.stride or 1
     with _remove_afterwards(work / annotation_masks.FOLDER) as mask_folder:
-        offered = _find_videos(places, folder, work, reporter, settings.force)
-        names = [video.name for video in offered]
+        rules = search.ImportRules(work, settings.force)
+        discovery = search.discover_videos(places, folder.parent, reporter, rules)
+        names = [video.name for video in discovery.videos]
         removed = _choose_left_out(folder, places, names, settings, reporter)
-        # The finder knows all videos, so that it gives none the masks of one that is left out.
-        finder = MaskFinder(settings.masks, mask_folder, settings.classes, offered, reporter)
-        videos = [finder.attach_masks(video) for video in offered if video.name not in removed]
-        if videos:
-            _check_masks(videos, settings)
-        map_folders = _open_map_folders(maps, folder, names)
-        videos = [_subsample_video(_attach_maps(video, map_folders), step) for video in videos]
+        masks = None if settings.masks is None else str(settings.masks)
+        unpack = partial(_locate_unpacked_masks, work)
+        request = MaskRequest(masks, mask_folder.absolute(), unpack, settings.classes or ())
+        # Discovery knows all videos, so that it gives none the masks of one that is left out.
+        videos = [video for video in discovery.find_masks(request) if video.name not in removed]
+        _check_mask_options(videos, settings)
+        labeller = FrameLabeller(_open_map_folders(maps, folder, discovery), settings.unlabelled)
+        # before anything is written, as names that do not fit are the most common fault
+        linked = {
+            video.name: labeller.label_images(video, step) for video in videos if video.frames
+        }
         call = replace(
             data_folder.ImportCall.from_settings(places, settings),
             videos=tuple(video.name for video in videos),
             removed=tuple(video for video in names if video in removed),
         )
-        total = sum(len(v.frames) or video_files.length(v.place) for v in videos)
+        total = sum(len(v.frames) or video_files.length(v.path) for v in videos)
         with (
             data_folder.mark_unfinished(folder, settings.force),
             reporter.task(f"import {name}", total, "frame") as counter,
         ):
-            writer = _VideoImporter(settings, reporter, counter)
-            videos = [writer.import_video(video, folder / video.name) for video in videos]
+            writer = _VideoImporter(settings, labeller, reporter, counter)
+            for video in videos:
+                writer.import_video(video, linked.get(video.name, ()), folder / video.name)
             update.remove_videos(folder, removed, reporter)
             update.warn_of_differences(folder, call, reporter)
             if videos:
-                data_folder.write_record(folder, None, call, step)
+                data_folder.write_record(folder, None, call, step, _list_nearby_sources(videos))
     mask_survey.report_surveys(name, writer.surveys, reporter)
+    labeller.report(reporter)
+    if writer.overlapping:
+        reporter.warn(f"{name}: {objects.describe_overlap(writer.overlapping)}")
     for video in videos[:1]:
         _note_unused_folders(name, places, video, maps, reporter)
-    frames = [frame for video in videos for frame in video.frames.values()]
-    notes = [_describe_map(own, frames) for own in map_folders]
-    return call.videos or (), notes + [video.note for video in videos if video.note]
+    return call.videos or (), labeller.list_notes()
+
+
+def _locate_unpacked_masks(work: Path, file: Path) -> Path:
+    # imported masks may be links, so no other archive may take its place
+    return work / f"masks-{archive.strip_suffixes(file)}-{compute_digests([file])[0][-8:]}"
+
+
+def _list_nearby_sources(videos: Sequence[FoundVideo]) -> list[Path]:
+    """Return the files and folders with masks that discovery has found by itself."""
+    nearby = (video.masks for video in videos if video.masks and not video.masks.is_named)
+    return sorted({Path(source) for masks in nearby for source in masks.list_sources()})
 
 
 def _choose_left_out(
@@ -151,16 +163,6 @@ def _choose_left_out(
     return removed.union(earlier)
 
 
-def _subsample_video(video: OwnVideo, step: int) -> OwnVideo:
-    chosen = frame_names.subsample_frames([*video.frames], step)
-    return replace(video, frames={name: video.frames[name] for name in chosen})
-
-
-def _describe_map(folder: own_maps.MapFolder, frames: Sequence[ImportFrame]) -> str:
-    count = sum(folder.array.kind in frame.maps for frame in frames)
-    return own_maps.describe_map(folder.array, count, len(frames), folder.name.role is None)
-
-
 def _summarize_dataset(folder: Path, notes: Sequence[str]) -> ImportedDataset:
     """Count all videos of a dataset, with those of earlier imports."""
     names = update.list_videos(folder)
@@ -174,37 +176,27 @@ def _summarize_dataset(folder: Path, notes: Sequence[str]) -> ImportedDataset:
 
 
 def _open_map_folders(
-    maps: Mapping[own_maps.MapName, Path], dataset: Path, videos: Sequence[str]
-) -> list[own_maps.MapFolder]:
+    maps: Mapping[own_maps.MapName, Path], dataset: Path, discovery: search.Discovery
+) -> list[MapFolder]:
     """Return the files of each map. One that the folder `dataset` has already keeps its role."""
-    earlier = (folders.list_map_folders(video) for video in folders.list_entries(dataset) if maps)
-    known = {arrays.get_file_array(kind).name for own in earlier for kind, _ in own}
-    opened = [
-        own_maps.MapFolder(name.inherit_role(known), root, videos) for name, root in maps.items()
-    ]
-    for folder in opened:
-        folder.require_files(videos)
-    return opened
-
-
-def _attach_maps(video: OwnVideo, map_folders: Sequence[own_maps.MapFolder]) -> OwnVideo:
-    files = {f.array.kind: f.files[video.name] for f in map_folders if video.name in f.files}
-    video = replace(video, unmatched_maps=files)
-    return own_masks.match_maps(video) if video.frames else video
+    videos = folders.list_entries(dataset) if maps else []
+    kinds = {kind for video in videos for kind, _ in folders.list_map_folders(video)}
+    known = {arrays.get_file_array(kind).name for kind in kinds}
+    return [discovery.find_map(name.inherit_role(known), source) for name, source in maps.items()]
 
 
 def _note_unused_folders(
     name: str,
     places: Sequence[str],
-    video: OwnVideo,
+    video: FoundVideo,
     maps: Iterable[own_maps.MapName],
     reporter: Reporter,
 ) -> None:
-    folder = Path(os.path.abspath(video.place))
+    folder = Path(os.path.abspath(video.path))
     parents = (Path(place) for place in places if Path(os.path.abspath(place)) in folder.parents)
-    root = next(parents, video.place.parent)
+    root = next(parents, video.path.parent)
     command = ("import", "--own", name, *places)
-    own_maps.note_unused_folders(video.place, root, (own.key for own in maps), command, reporter)
+    own_maps.note_unused_folders(video.path, root, (own.key for own in maps), command, reporter)
 
 
 @contextmanager
@@ -219,21 +211,13 @@ def _remove_afterwards(folder: Path) -> Iterator[Path]:
                 above.rmdir()
 
 
-def _check_masks(videos: Sequence[OwnVideo], settings: ImportSettings) -> None:
-    """Raise an error if the user named masks, or classes in them, but no video has any."""
-    if any(video.list_masks() for video in videos):
+def _check_mask_options(videos: Sequence[FoundVideo], settings: ImportSettings) -> None:
+    """Raise UsageError for an option that reads masks, if no video has any."""
+    if not videos or any(video.masks or video.has_masks for video in videos):
         return
-    if settings.masks is not None:
-        remedy = folders.suggest_conversion(settings.masks)
-        raise DataError(
-            f"{settings.masks}: no masks found. Expected a folder of images for each video "
-            f"({few([video.name for video in videos])}), the images of the only video, or the "
-            f"export of a labelling tool with polygons or masks of these videos.{remedy}"
-        )
-    if settings.classes:
-        raise UsageError(
-            f"--class {' '.join(settings.classes)}: there are no masks. Name them with --masks."
-        )
+    if settings.classes or settings.unlabelled == "empty":
+        option = f"--class {' '.join(settings.classes)}" if settings.classes else "--unlabelled"
+        raise UsageError(f"{option}: there are no masks. Name them with --masks.")
 
 
 def check_name(name: str, root: Path) -> None:
@@ -257,104 +241,63 @@ def check_name(name: str, root: Path) -> None:
         )
 
 
-def _find_videos(
-    places: Sequence[str], target: Path, work: Path, reporter: Reporter, force: bool
-) -> list[OwnVideo]:
-    """Return the videos at `places`, with the masks of known layouts.
-
-    Archives are unpacked to the folder `work`. Raises UsageError for two videos with the same name,
-    and for `target` itself; DataError for a place without videos.
-    """
-    if any(Path(place).resolve() == target.resolve() for place in places):
-        raise UsageError(f"{target}: is already in the data root, so there is nothing to import.")
-    videos: dict[str, OwnVideo] = {}
-    datasets = select.find_at_paths(
-        places, reporter, lambda file: work / archive.strip_suffixes(file), force=force
-    )
-    found = [_to_own_video(video) for dataset in datasets for video in dataset.videos]
-    counts = collections.Counter(name for name, _ in {(video.name, video.place) for video in found})
-    for video in found:
-        is_named_by_place = video.name == video.place.stem and folders.is_inner_name(video.place)
-        if counts[video.name] > 1 and is_named_by_place:  # cat/video.mp4 and dog/video.mp4
-            video = replace(video, name=video.place.parent.name)
-        first = videos.setdefault(video.name, video)
-        if first.place != video.place:
-            raise UsageError(
-                f"two videos are called {video.name}: {first.place} and {video.place}. Rename "
-                "one, or import them as two datasets."
-            )
-    return list(videos.values())
-
-
-def _to_own_video(video: catalogue.VideoFiles) -> OwnVideo:
-    """Convert a video of the catalogue. Raises DataError for a single still image."""
-    if video.file is not None:
-        if video.file.suffix.lower() in images.IMAGE_SUFFIXES and not is_stack(video.file):
-            raise DataError(f"{video.file}: is a single image. Choose the folder with frames.")
-        return OwnVideo(video.name, video.file, {})
-    frames = {f.name: ImportFrame(f.img, (f.gt,) if f.gt else (), f.maps) for f in video.frames}
-    return OwnVideo(video.name, video.frames[0].img.parent, frames, video.masks)
-
-
 @dataclass
 class _VideoImporter:
     """Writes videos to the data root."""
 
     settings: ImportSettings
+    labeller: FrameLabeller
     reporter: Reporter
     counter: Counter
     surveys: list[mask_survey.Survey] = field(default_factory=list)
     """How the masks of each video are read."""
+    overlapping: list[str] = field(default_factory=list)
+    """The videos in which the files of different objects overlap."""
 
-    def import_video(self, video: OwnVideo, target: Path) -> OwnVideo:
-        """Write a video to the folder `target`; return it with its frames and a note on its masks.
+    def import_video(self, video: FoundVideo, frames: Sequence[ImportFrame], target: Path) -> None:
+        """Write a video to the folder `target`. A video file has no `frames` yet.
 
         Its masks there are kept if there are no new ones.
         """
-        if series := frame_names.find_series_boundary(list(video.frames)):
-            self.reporter.warn(
-                f"{video.place}: frame {series[0]} is followed by {series[1]}. If these are two "
-                "videos, put each into its own folder."
-            )
         with data_folder.drop_leftovers(target, self.reporter.say):
-            return (self._link_frames if video.frames else self._decode_video)(video, target)
+            if frames:
+                self._link_frames(video, frames, target)
+            else:
+                self._decode_video(video, target)
 
-    def _survey_masks(self, video: OwnVideo) -> MaskEncoding:
-        """Return how the masks of a video are encoded; they are matched to its frames."""
-        masks = video.list_masks()
-        frames = [frame.img for frame in video.frames.values() for _ in frame.masks]
-        survey = mask_survey.survey_masks(masks, choice=self.settings.masks_as, image_files=frames)
+    def _survey_masks(self, frames: Sequence[ImportFrame]) -> MaskEncoding:
+        """Return how the masks of the `frames` of a video are encoded."""
+        masks = [mask for frame in frames for mask in frame.masks]
+        files = [frame.img for frame in frames for _ in frame.masks]
+        survey = mask_survey.survey_masks(masks, choice=self.settings.masks_as, image_files=files)
         if masks:
             self.surveys.append(survey)
         return survey.reading
 
-    def _link_frames(self, video: OwnVideo, target: Path) -> OwnVideo:
+    def _link_frames(self, video: FoundVideo, frames: Sequence[ImportFrame], target: Path) -> None:
         """Import a folder of frames."""
-        encoding = self._survey_masks(video)
-        _check_sizes(video)
+        encoding = self._survey_masks(frames)
+        _check_sizes(video.name, frames)
         rgb = target / "RGB"
         force = self.settings.force
-        frames = list(video.frames.values())
-        is_linked = data_folder.has_exact_files(
-            rgb, {frame.img.name: frame.img for frame in frames}
-        )
+        is_linked = data_folder.has_exact_files(rgb, data_folder.name_images(frames))
         if not is_linked and not force and rgb.is_dir():
             links = [file for file in folders.list_images(rgb) if file.is_symlink()]
             places = set(map(os.path.realpath, {frame.img.parent for frame in frames}))
             if links and not any(file.exists() for file in links):
                 raise UsageError(
                     f"{rgb}: its frames were in {_locate_origin(links[0])}, which is "
-                    f"gone. To use those in {video.place}, add --force."
+                    f"gone. To use those in {video.path}, add --force."
                 )
             if not links or not places.issuperset(map(_locate_origin, links)):
                 raise _make_conflict_error(video, rgb)
             self.reporter.say(
-                f"{rgb}: recreating it, because frames in {video.place} were added or removed."
+                f"{rgb}: recreating it, because frames in {video.path} were added or removed."
             )
         if not is_linked or force or any(frame.masks or frame.maps for frame in frames):
-            data_folder.import_video(encoding, target, frames, force, self.reporter.say)
+            if data_folder.import_video(encoding, target, frames, force, self.reporter.say):
+                self.overlapping.append(video.name)
         self.counter.advance(len(frames))
-        return video
 
     def _save_frames(self, frames: Iterator[Image], folder: Path) -> int:
         """Write every `stride`-th frame as JPEG, in threads; return the number of all `frames`."""
@@ -371,7 +314,7 @@ class _VideoImporter:
                 self.counter.advance()
         return length
 
-    def _decode_video(self, video: OwnVideo, target: Path) -> OwnVideo:
+    def _decode_video(self, video: FoundVideo, target: Path) -> None:
         """Write the frames of a video file, and its masks."""
         rgb = target / "RGB"
         say = self.reporter.say
@@ -398,20 +341,17 @@ class _VideoImporter:
             length = 0
             if draft is None and earlier is not None:
                 length = earlier.made["length"]
-                self.counter.advance(video_files.length(video.place))
+                self.counter.advance(video_files.length(video.path))
             elif draft is not None:
                 warn = self.reporter.warn if settings.damaged else refuse
-                length = self._save_frames(video_files.frames(video.place, warn=warn), draft)
-            video = own_masks.match_maps(
-                _attach_decoded_frames(video, length, draft or rgb), length
-            )
-            record.made.update(frames=len(video.frames), length=length)
-            encoding = self._survey_masks(video)
-            _check_sizes(video)
-            frames = list(video.frames.values())
-            data_folder.import_masks(encoding, target, frames, settings.force, say)
+                length = self._save_frames(video_files.frames(video.path, warn=warn), draft)
+            frames = self.labeller.label_decoded(video, length, folders.list_frames(draft or rgb))
+            record.made.update(frames=len(frames), length=length)
+            encoding = self._survey_masks(frames)
+            _check_sizes(video.name, frames)
+            if data_folder.import_masks(encoding, target, frames, settings.force, say):
+                self.overlapping.append(video.name)
             data_folder.import_maps(target, frames, settings.force)
-        return video
 
 
 def _save_jpeg(image: Image, file: Path) -> None:
@@ -423,13 +363,13 @@ def _locate_origin(link: Path) -> str:
     return os.path.realpath((link.parent / read_link(link)).parent)
 
 
-def _check_sizes(video: OwnVideo) -> None:
+def _check_sizes(video: str, frames: Sequence[ImportFrame]) -> None:
     """Raise DataError if frames, masks or maps have different sizes."""
-    size = images.image_size(next(iter(video.frames.values())).img)
-    like = f"like the first frame of {video.name}"
+    size = images.image_size(frames[0].img)
+    like = f"like the first frame of {video}"
     card_file = f"{dataset_cards.PRIVATE_FOLDER}/NAME.toml"
     remedy = f"Resize it. Your own still images need a card: {card_file} in the data root."
-    for frame in video.frames.values():
+    for frame in frames:
         other = images.image_size(frame.img)
         images.check_size(frame.img, other, size, like, remedy)
         if mismatch := frame.describe_size_mismatch():
@@ -439,37 +379,31 @@ def _check_sizes(video: OwnVideo) -> None:
             images.check_size(file, actual, size, "like its frame", "Resize it.")
 
 
-def _make_conflict_error(video: OwnVideo, rgb: Path) -> UsageError:
+def _make_conflict_error(video: FoundVideo, rgb: Path) -> UsageError:
     return UsageError(
-        f"{rgb}: already exists, with other frames than {video.place}. Choose another name, or "
+        f"{rgb}: already exists, with other frames than {video.path}. Choose another name, or "
         "replace it with --force."
     )
 
 
-def _has_moved_with_project(video: OwnVideo, earlier: derived.Record | None, folder: Path) -> bool:
+def _has_moved_with_project(
+    video: FoundVideo, earlier: derived.Record | None, folder: Path
+) -> bool:
     """Return whether a video file is the recorded one, at its place in a copy of the project."""
     if earlier is None or not data_folder.is_imported(folder):
         return False
     calls = (call for call in data_folder.read_calls(folder) if video.name in (call.videos or ()))
-    inner = f"{os.sep}{shorten_path(video.place)}"
+    inner = f"{os.sep}{shorten_path(video.path)}"
     return any(name.endswith(inner) for name in earlier.inputs) and any(
-        Path(os.path.realpath(video.place)).is_relative_to(os.path.realpath(place))
+        Path(os.path.realpath(video.path)).is_relative_to(os.path.realpath(place))
         for call in calls
         for place in call.list_paths()
     )
 
 
-def _make_record(video: OwnVideo, stride: int, earlier: derived.Record | None) -> derived.Record:
+def _make_record(video: FoundVideo, stride: int, earlier: derived.Record | None) -> derived.Record:
     """Return the record of a video file; one that was only moved keeps its recorded path."""
-    (digest,) = compute_digests([video.place])
+    (digest,) = compute_digests([video.path])
     names = [name for name, old in earlier.inputs.items() if old == digest] if earlier else []
-    inputs = {(names or [str(video.place)])[0]: digest}
+    inputs = {(names or [str(video.path)])[0]: digest}
     return derived.Record("vsodpipe import", {"stride": stride}, inputs)
-
-
-def _attach_decoded_frames(video: OwnVideo, length: int, rgb: Path) -> OwnVideo:
-    """Return a video file of `length` frames with those in the folder `rgb`, and their masks."""
-    files, notes = own_masks.match_to_video_file(str(video.place), length, video.unmatched)
-    frames = {name: ImportFrame(img) for name, img in folders.list_frames(rgb).items()}
-    masks = {name: files.get(int(name), ()) for name in frames}
-    return own_masks.attach_matches(replace(video, frames=frames), masks, notes)

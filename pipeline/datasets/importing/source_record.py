@@ -2,7 +2,8 @@
 
 A linked file needs no digest, as the dataset shows its present content. So the record has the
 digests of the files that were converted, and the names of the files in their folders. A folder that
-is gone is no change: datasets are made to travel.
+is gone is no change, unless the dataset links to it: datasets are made to travel. A pattern is
+recorded like a folder that has its matches.
 """
 
 import glob
@@ -15,6 +16,7 @@ from pathlib import Path
 
 from pydantic import BaseModel, TypeAdapter, ValidationError
 
+from vsodpipe.datasets.discovery import patterns
 from vsodpipe.errors import DataError
 from vsodpipe.io import archive, images
 from vsodpipe.io.files import name_in_project, read_bytes, write_bytes
@@ -38,19 +40,23 @@ class _Folder(BaseModel):
     """Its folders, if it was named and has any; a further one may be a new video."""
     stamps: dict[str, str] = {}
     """Size and time of its video files, which are not read again while they keep these."""
+    sample: tuple[str, str] | None = None
+    """Name and digest of one linked file, by which the folder is recognised after a renaming."""
 
 
 _RECORD = TypeAdapter(dict[str, _Folder])
 
 
 def record_places(dataset: Path, places: Iterable[str]) -> None:
-    """Remember the files at `places`, which are files, folders and globs."""
+    """Remember the files at `places`, which are files, folders, globs and patterns."""
     files = []
     listed = []
     parents = {}
     outputs = {os.path.realpath(path) for path in (dataset.parent, *_OUTPUT_FOLDERS)}
     for place in places:
-        for path in [place] if os.path.exists(place) else glob.glob(place, recursive=True):
+        if patterns.is_pattern(place):
+            listed.append(Path(place))
+        for path in _expand(place):
             if os.path.isfile(path):
                 files.append(Path(path))
             for folder, inner, _ in os.walk(path):
@@ -60,11 +66,32 @@ def record_places(dataset: Path, places: Iterable[str]) -> None:
                 if names := _list_names(Path(folder)):
                     files += (Path(folder, name) for name in names)
                     listed.append(Path(folder))
-    record_files(dataset, files, {folder: _hash_names(_list_names(folder)) for folder in listed})
+    record_files(dataset, files, {folder: hash_names(_list_names(folder)) for folder in listed})
     record = _read_record(dataset)
     for parent, own in parents.items():
         record.setdefault(name_in_project(parent, dataset), _Folder()).inner = own
     _write_record(dataset, record)
+
+
+def exists(source: str) -> bool:
+    """Return whether a file or folder is there, or a glob or a pattern has a match."""
+    return bool(_expand(source))
+
+
+def _expand(source: str) -> list[str]:
+    if patterns.is_pattern(source):
+        return list(patterns.PathPattern(source).files)
+    return [source] if os.path.exists(source) else glob.glob(source, recursive=True)
+
+
+def read_samples(dataset: Path) -> dict[Path, str]:
+    """Return the path and the digest of one linked file of each source folder."""
+    start = os.path.realpath(dataset)
+    return {
+        Path(os.path.realpath(os.path.join(start, folder, entry.sample[0]))): entry.sample[1]
+        for folder, entry in _read_record(dataset).items()
+        if entry.sample is not None
+    }
 
 
 def record_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]) -> None:
@@ -75,8 +102,16 @@ def record_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]
         for name in own
         if os.path.islink(path := os.path.join(folder, name))
     }
-    converted = [file for file in files if os.path.realpath(file) not in linked and file.is_file()]
+    converted = []
+    samples: dict[Path, Path] = {}
+    for file in files:
+        if os.path.realpath(file) in linked:
+            samples.setdefault(file.parent, file)
+        elif file.is_file():
+            converted.append(file)
     fresh = {folder: _Folder(names=digest) for folder, digest in names.items()}
+    for file, digest in zip(samples.values(), compute_digests([*samples.values()]), strict=True):
+        fresh.setdefault(file.parent, _Folder()).sample = file.name, digest
     for file in (file for file in converted if file.suffix.lower() in images.VIDEO_SUFFIXES):
         fresh.setdefault(file.parent, _Folder()).stamps[file.name] = str(read_time_stamp(str(file)))
     for file, digest in zip(converted, compute_digests(converted), strict=True):
@@ -87,6 +122,7 @@ def record_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]
         if entry.names is None and name in record:
             record[name].digests |= entry.digests
             record[name].stamps |= entry.stamps
+            record[name].sample = entry.sample or record[name].sample
         else:
             record[name] = entry
     _write_record(dataset, record)
@@ -114,10 +150,10 @@ def forget_videos(
         digests = {f: digest for f, digest in entry.digests.items() if not is_forgotten(folder / f)}
         present = _list_names(folder)
         if is_forgotten(folder):
-            entry.names = entry.inner = None
-        elif entry.names == _hash_names({*present, *(entry.digests.keys() - digests.keys())}):
-            entry.names = _hash_names(present)  # the file of a video was deleted first
-        if digests or entry.names or entry.inner:
+            entry.names = entry.inner = entry.sample = None
+        elif entry.names == hash_names({*present, *(entry.digests.keys() - digests.keys())}):
+            entry.names = hash_names(present)  # the file of a video was deleted first
+        if digests or entry.names or entry.inner or entry.sample:
             stamps = {file: stamp for file, stamp in entry.stamps.items() if file in digests}
             record[name] = entry.model_copy(update={"digests": digests, "stamps": stamps})
     _write_record(dataset, record)
@@ -134,7 +170,7 @@ def list_changed(dataset: Path, limit: TimeLimit = NO_LIMIT) -> list[Path]:
         for name, entry in _validate_entries({name: entries[name] for name in part}).items():
             folder = os.path.normpath(os.path.join(start, name))
             names = _list_names(folder) if entry.names is not None else []
-            if names and _hash_names(names) != entry.names:
+            if names and hash_names(names) != entry.names:
                 folders.append(Path(folder))
             if entry.inner is not None:
                 folders += _list_new_folders(Path(folder), entry.inner, dataset)
@@ -157,7 +193,7 @@ def _list_suspects(prefix: str, entry: _Folder, limit: TimeLimit) -> dict[str, s
 
 def hash_record(dataset: Path) -> str:
     """Return a hash of the recorded names and contents."""
-    values = _RECORD.dump_python(_read_record(dataset), exclude={"__all__": {"stamps"}})
+    values = _RECORD.dump_python(_read_record(dataset), exclude={"__all__": {"stamps", "sample"}})
     return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:16]
 
 
@@ -202,7 +238,9 @@ def _is_left_out(folder: Path, outputs: set[str]) -> bool:
 
 
 def _list_names(folder: Path | str) -> list[str]:
-    """Return the names of the files in a folder that an import may read."""
+    """Return the names of the files in a folder that an import may read, or a pattern's."""
+    if patterns.is_pattern(folder):
+        return list(patterns.PathPattern(folder).files.values())
     with suppress(OSError), os.scandir(folder) as entries:
         files = (entry for entry in entries if entry.is_file() and entry.name[0] != ".")
         return sorted(
@@ -213,6 +251,7 @@ def _list_names(folder: Path | str) -> list[str]:
     return []
 
 
-def _hash_names(names: Iterable[str]) -> str:
+def hash_names(names: Iterable[str]) -> str:
+    """Return a hash of the `names` of files, whatever their order."""
     text = "/".join(sorted(names))
     return hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()[:16]

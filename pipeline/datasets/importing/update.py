@@ -24,7 +24,8 @@ def inherit_settings(
     """Return `settings` with those of the dataset in `folder` that are not given, and say which.
 
     The stride holds for all videos. Masks, maps and `--damaged` belong to the `places` that they
-    were given with, and `--class` and `--masks-as` to their masks. `--force` starts anew.
+    were given with, and `--class`, `--masks-as` and `--unlabelled` to their masks. `--force` starts
+    anew.
     """
     if settings.force or not data_folder.is_imported(folder):
         return settings
@@ -32,7 +33,7 @@ def inherit_settings(
     repeated = [call for call in calls if call.has_sources(places)]
     # Sources that are gone are no fault: the dataset keeps what it has of them.
     masks = next((call.masks for call in reversed(repeated) if call.masks), None)
-    masks = masks if settings.masks is None and masks and os.path.exists(masks) else None
+    masks = masks if settings.masks is None and masks and source_record.exists(masks) else None
     maps = {_get_map_key(text): text for call in repeated for text in call.maps}
     given = set(map(_get_map_key, settings.maps or ()))
     same_masks = [call for call in calls if _has_masks(call, settings.masks or masks, repeated)]
@@ -42,12 +43,13 @@ def inherit_settings(
         masks=masks,
         classes=() if settings.classes else reading.classes,
         masks_as=None if settings.masks_as else reading.masks_as,
+        unlabelled=None if settings.unlabelled else reading.unlabelled,
         stride=None if stride == 1 else stride,
         damaged=not settings.damaged and any(call.damaged for call in repeated),
         maps=tuple(
             text
             for key, text in maps.items()
-            if key not in given and os.path.isdir(text.partition("=")[2])
+            if key not in given and source_record.exists(text.partition("=")[2])
         ),
     )
     if words := kept.list_arguments():
@@ -57,6 +59,7 @@ def inherit_settings(
         masks=Path(masks) if masks else settings.masks,
         classes=settings.classes or kept.classes,
         masks_as=settings.masks_as or kept.masks_as,
+        unlabelled=settings.unlabelled or kept.unlabelled,
         stride=settings.stride or kept.stride,
         damaged=settings.damaged or kept.damaged,
         maps=(*kept.maps, *(settings.maps or ())),

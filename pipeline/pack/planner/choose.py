@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.datasets.discovery import found
 from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.flows import job as flow_job
 from vsodpipe.manifest import build
@@ -30,6 +31,7 @@ from vsodpipe.pack.planner.listed import (
     warn_of_cuts,
     wrap_split,
 )
+from vsodpipe.pack.planner.memory import open_stored_arrays
 from vsodpipe.pack.rows import ReadContext
 from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.source import PackSource
@@ -37,9 +39,10 @@ from vsodpipe.pack.sources import listing
 from vsodpipe.pack.sources.added_maps import read_stored_maps
 from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.sources.dataset_flow import Completion
+from vsodpipe.pack.sources.mask_choices import read_choices
 from vsodpipe.pack.sources.named_places import WatchedSource, choose_places
 from vsodpipe.pack.sources.remainder import RemainderSource
-from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
+from vsodpipe.pack.sources.settings import DecodeSettings, MemorySettings, parse_settings
 from vsodpipe.pack.sources.source_list import load_videos
 from vsodpipe.pack.sources.videos import DecodedSource
 from vsodpipe.runtime.progress import Reporter
@@ -84,11 +87,18 @@ def _plan_update(context: PlanContext, named: Store) -> PackPlan:
     store = Store(named.url)  # with the name of its dataset, not of its file
     settings = parse_settings(store.attributes, store.url)
     source: PackSource[Any] = RemainderSource(store, ReadContext(settings))
-    if isinstance(settings, DecodeSettings):
+    if isinstance(settings, MemorySettings):
+        source = open_stored_arrays(store, settings)
+    elif isinstance(settings, DecodeSettings):
         split = store.attributes.get("split")
         places = choose_places(store.url, store.attributes, ())
         source = WatchedSource(
-            dataset=store.dataset, split=split, videos=(), settings=settings, places=places
+            dataset=store.dataset,
+            split=split,
+            videos=(),
+            settings=settings,
+            places=places,
+            choices=read_choices(store.url, store.attributes),
         )
     return PackPlan(
         source=f"its videos without {few(options.remove)}" if options.remove else "its maps",
@@ -156,7 +166,10 @@ def _has_own_content(url: str, settings: DecodeSettings) -> bool:
         return True
     with suppress(DataError):  # packing reports it
         labels = (video.labels for video in load_videos(url))
-        return any("gt" in own.arrays and "gt" not in dict(own.fingerprints) for own in labels)
+        return any(
+            entry.is_filled or ("gt" in entry.arrays and "gt" not in dict(entry.fingerprints))
+            for entry in labels
+        )
     return False
 
 
@@ -182,7 +195,7 @@ def _plan_completed(context: PlanContext, options: PackOptions, completion: Comp
         return DecodedSource(
             dataset=options.name,
             split=None,
-            videos=list(listing.describe_local(dataset.videos)),
+            videos=listing.add_stamps(list(found.describe_local(dataset.videos))),
             settings=DecodeSettings(**vars(chosen), engine=engine.fingerprint),
             get_engine=lambda: engine,
         )

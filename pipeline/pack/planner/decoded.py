@@ -1,15 +1,19 @@
 """The plan for videos that are decoded, and get their flow without files in between."""
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path, PurePath, PurePosixPath
 from typing import Any
 
 from vsodpipe.datasets import card, catalogue, flow_hints, manifest_commands
+from vsodpipe.datasets.discovery import locations, patterns
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.search import Discovery
 from vsodpipe.datasets.lists.videos import FrameList, is_list
 from vsodpipe.errors import UsageError, few, shell
+from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES
 from vsodpipe.pack import plan
@@ -19,17 +23,14 @@ from vsodpipe.pack.planner import parts
 from vsodpipe.pack.planner.context import Place, PlanContext, inspect_place
 from vsodpipe.pack.planner.engine import attach_engine, choose_engine, warn_of_engine
 from vsodpipe.pack.planner.inherit import (
-    DECODE_KEYS,
     check_settings,
-    choose_direction,
-    choose_settings,
+    choose_decode_settings,
     serves_stage,
 )
-from vsodpipe.pack.settings import PackSettings, format_size
+from vsodpipe.pack.settings import format_size
 from vsodpipe.pack.source import PackSource
-from vsodpipe.pack.sources import listing, mask_search, naming
+from vsodpipe.pack.sources import label_exports, listing, mask_choices, naming
 from vsodpipe.pack.sources.labels import MaskSettings
-from vsodpipe.pack.sources.listing import ListedVideo
 from vsodpipe.pack.sources.named_places import WatchedSource, choose_places
 from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
 from vsodpipe.redaction import redact
@@ -45,20 +46,13 @@ def plan_decoding(context: PlanContext) -> PackPlan:
     """Return the plan that decodes videos and computes their flow, without files in between."""
     _check_decoding(context)
     is_dataset = context.options.is_dataset
-    list_videos = cache(partial(_list_videos, context))
-    usual = context.options.out or f"{context.root}/{_name_store(context, list_videos)}.zarr"
+    discover = cache(partial(_discover, context))
+    usual = context.options.out or f"{context.root}/{_name_store(context, discover)}.zarr"
     place = _choose_decoded_place(context, usual)
     stored = place.settings if isinstance(place.settings, DecodeSettings) else None
     options, engine_origin = choose_engine(context, stored, place.url)
     has_engine = options.engine is not None
-    inherited = {} if place.settings is None else plan.list_stored(place.settings)
-    if has_engine and not place.has_flow:
-        inherited.pop("flow", None)
-    inherited |= plan.list_stored(stored, DECODE_KEYS) if stored else {}
-    # the engine computes the vectors anyway
-    defaults = plan.list_stored(PackSettings(flow="both" if has_engine else "picture"))
-    settings = choose_settings(context, place, defaults, {}, inherited, lambda: has_engine)
-    settings = choose_direction(context, settings)
+    settings = choose_decode_settings(context, place, has_engine)
     chosen = DecodeSettings(**plan.list_values(settings), engine={} if has_engine else None)
     check_settings(context, chosen)
     dataset = options.name if is_dataset else naming.clean_name(PurePosixPath(usual).stem)
@@ -67,25 +61,31 @@ def plan_decoding(context: PlanContext) -> PackPlan:
         dataset = frame_list.name
         _protect_from_list(context, place, frame_list)
     elif is_dataset or stored is None:  # other videos are added to a store of decoded ones
-        _protect_whole(context, place, list_videos)
+        _protect_whole(context, place, discover)
 
     is_complete = is_dataset or frame_list is not None
 
     def open_source() -> PackSource[Any]:
         is_official = is_complete and card.find_card(dataset, context.root) is not None
-        masks = options.masks or (mask_search.NO_MASKS if frame_list else None)
+        stored_choices = mask_choices.read_choices(place.url, place.attributes)
+        sources = [str(context.root / dataset)] if is_dataset else options.names
+        choice, choices = mask_choices.update_choices(
+            stored_choices, sources, options.masks, options.unlabelled
+        )
         named = () if is_complete else options.names
         source = WatchedSource(
             dataset=dataset,
             split=catalogue.group_in(card.load_cards(context.root), dataset)[1],
-            videos=mask_search.attach_masks(list_videos(), masks, context.root, context.reporter),
+            videos=listing.add_stamps(_find_masks(context, discover(), choice)),
             settings=chosen,
-            masks=MaskSettings(options.masks_as, is_official),
+            masks=MaskSettings(options.masks_as, is_official, choice.unlabelled),
             keep_unlisted=not is_complete,
             skip_bad=options.skip_bad,
             unreadable=context.screened.unreadable if is_dataset else {},
             default_url=place.url if options.out is None and not is_dataset else None,
             places=choose_places(place.url, place.attributes, named),
+            choices=choices,
+            has_new_choices=choices != stored_choices,
         )
         return attach_engine(source, options, context.reporter) if has_engine else source
 
@@ -105,9 +105,7 @@ def plan_decoding(context: PlanContext) -> PackPlan:
     )
 
 
-def _protect_whole(
-    context: PlanContext, place: Place, list_videos: Callable[[], Sequence[ListedVideo]]
-) -> None:
+def _protect_whole(context: PlanContext, place: Place, discover: Callable[[], Discovery]) -> None:
     """Raise UsageError if a selection or some videos of a dataset are to replace its store."""
     options = context.options
     dataset = place.attributes.get("dataset")
@@ -119,7 +117,7 @@ def _protect_whole(
     is_namesake = len(paths) == 1 and paths[0].name == dataset
     if not is_inside and not (is_namesake and (options.is_dataset or paths[0].is_dir())):
         return
-    videos = list_videos()
+    videos = discover().videos
     folders = dict.fromkeys(video.frames[0].img.parent for video in videos if video.frames)
     marks = (inheritance.read_folder(folder).selections for folder in folders)
     selections = next(filter(None, marks), ())
@@ -160,13 +158,32 @@ def _warn_of_list(context: PlanContext, options: PackOptions) -> list[str]:
     return warnings
 
 
-def _list_videos(context: PlanContext) -> list[ListedVideo]:
+def _discover(context: PlanContext) -> Discovery:
     options = context.options
     if context.frame_list is not None:
-        return list(listing.describe_local(context.frame_list.describe_listed().videos))
+        return Discovery(context.frame_list.describe_listed(), context.reporter)
     if options.is_dataset and options.skip_bad:
-        return list(listing.describe_local(context.screened.dataset.videos))
-    return listing.find_sources(options.names, context.root, context.reporter, options.skip_bad)
+        return Discovery(context.screened.dataset, context.reporter)
+    return listing.discover_sources(options.names, context.root, context.reporter, options.skip_bad)
+
+
+def _find_masks(
+    context: PlanContext, discovery: Discovery, choice: mask_choices.MaskChoice
+) -> list[FoundVideo]:
+    """Return the videos with their masks, and say which options the store has supplied."""
+    options = context.options
+    kept = []
+    if options.masks is None and choice.pattern is not None:
+        kept += ["--masks", shorten_location(choice.pattern)]
+    if options.unlabelled is None and choice.unlabelled == "empty":
+        kept += ["--unlabelled", "empty"]
+    if kept:
+        context.reporter.say(f"note: the store keeps {shell(*kept)}")
+    source = options.masks or choice.pattern
+    if source is None and context.frame_list is not None:  # its rows name the masks
+        return discovery.videos
+    is_named = options.masks is not None
+    return label_exports.find_lasting_masks(discovery, source, context.root, is_required=is_named)
 
 
 def _check_decoding(context: PlanContext) -> None:
@@ -246,20 +263,22 @@ def _choose_decoded_place(context: PlanContext, usual: str) -> Place:
     return inspect_place(store_names.name_sized_store(stem, context.stage.data.size, "decoded"))
 
 
-def _name_store(context: PlanContext, list_videos: Callable[[], Sequence[ListedVideo]]) -> str:
+def _name_store(context: PlanContext, discover: Callable[[], Discovery]) -> str:
     """Return the name of the dataset, the archive, list or only video, or of their folder."""
     options = context.options
     if options.is_dataset:
         return options.name
     if context.frame_list is not None:
         return context.frame_list.name
+    if not options.more and patterns.is_pattern(options.name):
+        return naming.clean_name(locations.to_path(redact(patterns.locate_base(options.name))).name)
     if not options.more and not any(sign in options.name for sign in "*?["):
         name = redact(options.name).rstrip("/")
         return naming.clean_name(Path(name if "://" in name else os.path.abspath(name)).stem)
     if any(map(listing.is_archive, options.names)):  # listing would unpack them
         places = [name if "://" in name else os.path.abspath(name) for name in options.names]
     else:
-        places = [video.url for video in list_videos()]
+        places = [video.url for video in discover().videos]
     folders = [PurePath(redact(place)).parent.parts for place in places]
     shared = os.path.commonprefix([min(folders), max(folders)])
     return naming.clean_name(shared[-1] if len(shared) > 1 else "videos")

@@ -6,7 +6,6 @@ folder is gone stays as it is stored.
 
 import hashlib
 import json
-import os
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -16,9 +15,12 @@ from pydantic import BaseModel, TypeAdapter, ValidationError
 
 from vsodpipe.arrays import Array, find_array, get_array
 from vsodpipe.datasets import array_files, frame_names, own_maps
-from vsodpipe.datasets.importing import own_masks
+from vsodpipe.datasets.discovery import locations, matching, patterns
+from vsodpipe.datasets.discovery.found import FileSet, list_aliases
+from vsodpipe.datasets.discovery.map_folders import MapFolder
+from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.masks import WHITE_ON_BLACK
-from vsodpipe.datasets.own_maps import MapFolder, MapName
+from vsodpipe.datasets.own_maps import MapName
 from vsodpipe.errors import DataError
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.pack.rows import ReadContext, RowReader
@@ -51,6 +53,8 @@ class StoredMap(BaseModel):
     """A hash of the files of each video that has any."""
     files: str | None = None
     """A fingerprint of all files of the store's videos in its folders, matched or not."""
+    aliases: dict[str, list[str]] = {}
+    """What the files may call a video that has got a longer name to tell it from a namesake."""
 
 
 def read_stored_maps(attributes: Mapping[str, Any]) -> dict[str, StoredMap]:
@@ -81,11 +85,16 @@ def find_changed_folders(store: Store) -> list[str]:
     """Return the folders of `--map` whose files have changed since a store was packed."""
     changed = []
     relocator = Relocator(store.url)
+
+    def list_frames(video: str) -> Sequence[str]:
+        return store.frames(store.videos.index(video))
+
     for array, entry in read_stored_maps(store.attributes).items():
         name = MapName(get_array(array).key)
-        places = [place for place in map(relocator.locate, entry.folders) if os.path.isdir(place)]
+        places = list(filter(source_record.exists, map(relocator.locate_argument, entry.folders)))
         if entry.files is not None and len(places) == len(entry.folders):
-            folders = [MapFolder(name, Path(place), store.videos) for place in places]
+            aliases = {video: entry.aliases.get(video, [video]) for video in store.videos}
+            folders = [MapFolder(name, Path(place), aliases, list_frames) for place in places]
             if any(folder.files for folder in folders) and _fingerprint(folders) != entry.files:
                 changed += places
     return changed
@@ -95,8 +104,7 @@ def _fingerprint(folders: Sequence[MapFolder]) -> str:
     files = {
         f"{number}/{file.relative_to(folder.root).as_posix()}": file
         for number, folder in enumerate(folders)
-        for own in folder.files.values()
-        for file in own
+        for file in folder.list_files()
     }
     return compute_fingerprints([files])[0]
 
@@ -174,14 +182,21 @@ class MappedSource:
         self._folders: dict[MapName, list[str]] = {}
         """Where each map is looked for, in order."""
         earlier = {
-            get_array(name).key: list(map(relocator.locate, entry.folders))
+            get_array(name).key: list(map(relocator.locate_argument, entry.folders))
             for name, entry in stored.items()
         }
         for name, folder in given.items():
-            folders = dict.fromkeys([str(folder), *earlier.pop(name.key, ())])
+            others = earlier.pop(name.key, [])
+            if patterns.is_pattern(folder):  # it corrects how the same files were read
+                base = patterns.locate_base(str(folder))
+                others = [other for other in others if patterns.locate_base(other) != base]
+            folders = dict.fromkeys([str(folder), *others])
             self._folders[name.inherit_role(stored)] = list(folders)
         self._folders |= {MapName(key).inherit_role(stored): own for key, own in earlier.items()}
         self._record: dict[str, StoredMap] = {}
+        self._pairs: dict[str, str] = {}
+        """For the key of each map: a line that shows one frame with its file."""
+        self._doubts: list[str] = []
 
     @property
     def dataset(self) -> str:
@@ -214,9 +229,15 @@ class MappedSource:
         listing = self._source.list_videos(others)
         stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
         maps: list[dict[str, _VideoMap]] = [{} for _ in listing.videos]
-        names = [video.name for video in listing.videos]
+        by_name = {video.name: video for video in listing.videos}
+        aliases = {video.name: _list_aliases(video) for video in listing.videos}
+        given = set(map(str, self._given.values()))
         for name, places in self._folders.items():
-            folders = [MapFolder(name, Path(p), names) for p in places if os.path.isdir(p)]
+            folders = [
+                MapFolder(name, Path(place), aliases, lambda video: by_name[video].list_names())
+                for place in places
+                if place in given or source_record.exists(place)
+            ]
             array, found = self._find_map(name, folders, listing.videos, stored)
             if array is not None and any(found):
                 pairs = [(v.name, own) for v, own in zip(listing.videos, found, strict=True) if own]
@@ -225,6 +246,9 @@ class MappedSource:
                     folders=places,
                     videos=contents,
                     files=self._fingerprint_map(array, places, folders),
+                    aliases={
+                        video: aliases[video] for video in contents if len(aliases[video]) > 1
+                    },
                 )
                 for by_array, own in zip(maps, found, strict=True):
                     by_array |= {array.name: own} if own else {}
@@ -249,10 +273,9 @@ class MappedSource:
         stored: Mapping[str, MappedVideo],
     ) -> tuple[Array | None, list[_VideoMap | None]]:
         """Return the array of a map, and what each video has of it. Raises DataError."""
-        names = [video.name for video in videos]
         given = next((own for own in self._given if own.key == name.key), None)
         if given is not None:
-            folders[0].require_files(names)
+            folders[0].require_files(self._reporter)
         earlier = next((a for a in map(get_array, self._stored) if a.key == name.key), None)
         array = next((_choose_array(folder) for folder in folders if folder.files), earlier)
         may_keep = len(folders) < len(self._folders[name]) and array == earlier
@@ -278,7 +301,7 @@ class MappedSource:
         return len(hashes) == 1 and old.list_names() == new.list_names()
 
     def _match_or_keep(
-        self, key: str, video: PackVideo, files: Sequence[Path], stored: _VideoMap | None
+        self, key: str, video: PackVideo, files: FileSet, stored: _VideoMap | None
     ) -> _VideoMap | None:
         """Return the map of `files`; the `stored` one if they are of a newer version of `video`."""
         try:
@@ -293,22 +316,24 @@ class MappedSource:
         )
         return stored
 
-    def _match_files(self, key: str, video: PackVideo, files: Sequence[Path]) -> _VideoMap | None:
+    def _match_files(self, key: str, video: PackVideo, files: FileSet) -> _VideoMap | None:
         """Match the `files` of a map to the frames of a video, as masks are."""
         place = f"--map {key}, {video.name}"
         whole = self._source.list_whole_video(video)
-        if isinstance(whole, int):
-            by_position, notes = own_masks.match_to_video_file(place, whole, files)
-            matches = {f"{position:05d}": own for position, own in by_position.items()}
-        elif whole is not None and not _has_gaps(whole):
-            matches, notes = own_masks.match_to_frames(place, whole, files)
-        else:  # the other files are those of frames that are left out
-            match = frame_names.match_files(video.list_names(), files)
-            match.check_numbers("map")
-            matches, notes = match.files, []
-        for note in notes:
+        if isinstance(whole, int) or (whole is not None and not _has_gaps(whole)):
+            match = matching.Matcher(video.name, place, files, f"--map {key}=").match(whole)
+        elif files.placed:  # the other files are those of frames that are left out
+            match, _ = matching.place_files(files.placed, video.list_names())
+        else:
+            by_name = frame_names.match_files(video.list_names(), map(Path, files.files))
+            by_name.check_numbers("map")
+            match = matching.FrameMatch({n: tuple(map(str, f)) for n, f in by_name.files.items()})
+        for note in match.notes:
             self._reporter.say(f"note: {place}: {note}")
-        paired = frame_names.FileMatch(matches, (), 0).require_one_per_frame()
+        if match.files and key not in self._pairs:
+            self._pairs[key] = matching.describe_pair(video.name, match.files, files)
+        self._doubts.append(match.doubt)
+        paired = match.require_one_per_frame()
         paths = [str(paired[name]) if name in paired else None for name in video.list_names()]
         if not any(paths):
             return None
@@ -347,14 +372,28 @@ class MappedSource:
         provenance = self._source.describe(others)
         made = {key: value for key, value in provenance.record.made.items() if key != RECORD_KEY}
         if self._record:
-            made[RECORD_KEY] = {name: entry.model_dump() for name, entry in self._record.items()}
+            made[RECORD_KEY] = {
+                name: entry.model_dump(exclude=set() if entry.aliases else {"aliases"})
+                for name, entry in self._record.items()
+            }
         return replace(provenance, record=replace(provenance.record, made=made))
 
     def report_videos(self, videos: Sequence[MappedVideo], reporter: Reporter) -> None:
         self._source.report_videos([video.video for video in videos], reporter)
+        for name in (name for name in self._given if name.key in self._pairs):
+            reporter.say(self._pairs[name.key])
+        matching.report_doubts(dict.fromkeys(self._doubts), reporter)
 
     def take_sample(self, frames: int) -> SourceSample:
         return self._source.take_sample(frames)
+
+
+def _list_aliases(video: PackVideo) -> list[str]:
+    """Return what the files of a map may call a video, its own name first."""
+    if not isinstance(video, ScannedVideo):
+        return [video.name]
+    path = Path(locations.to_path(video.url))
+    return list_aliases(video.name, path, is_file=not video.frames.files)
 
 
 def _has_gaps(names: Sequence[str]) -> bool:
@@ -365,5 +404,4 @@ def _has_gaps(names: Sequence[str]) -> bool:
 
 def _choose_array(folder: MapFolder) -> Array:
     """Return the array of a store for the files in `folder`."""
-    files = (file for own in folder.files.values() for file in own)
-    return array_files.choose_stored_array(folder.array, files)
+    return array_files.choose_stored_array(folder.array, folder.list_files())

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from vsodpipe.datasets import catalogue, flow_hints, manifest_commands
-from vsodpipe.datasets.importing import data_folder
+from vsodpipe.datasets.importing import repair, source_record
 from vsodpipe.errors import DataError, few, shell, use_slashes
 from vsodpipe.flows import record as flow_record
 from vsodpipe.io.files import shorten_location
@@ -22,6 +22,8 @@ from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.sources import (
     added_maps,
     dataset_changes,
+    listing,
+    mask_choices,
     named_places,
     origin,
     video_changes,
@@ -47,9 +49,11 @@ class Change(NamedTuple):
     place: str
     reason: str
     commands: list[str]
-    """They bring it up to date; none if only the user knows them."""
+    """Shell commands that update it. Empty if the original command is unknown."""
     is_wrong: bool = False
     """Whether the store contradicts the dataset beside it, so that loading refuses it."""
+    removed: Sequence[str] = ()
+    """The videos that the commands take out of a dataset."""
 
     def __str__(self) -> str:
         return f"{self.place}: {self.reason}. {format_commands(self.commands)}"
@@ -91,8 +95,12 @@ def compare_dataset(folder: Path, on_timeout: Warn | None = None) -> Change | No
     """Return how the sources of an imported dataset have changed, if at all."""
     place = shorten_location(str(folder))
     with _limit_time(place, on_timeout) as limit:
-        found = data_folder.describe_changes(folder, limit)
-    return None if found is None else Change(place, *found)
+        found = repair.plan_repair(folder, limit)
+    return (
+        None
+        if found is None
+        else Change(place, found.reason, found.commands, removed=found.removed)
+    )
 
 
 def compare_flow(source: Source, split: Split) -> Change | None:
@@ -201,9 +209,14 @@ def _compare_sources(
     with _limit_time(place, on_timeout) as limit:
         maps = _find_changed_maps(store, limit)
         videos = video_changes.compare_videos(store, limit)
-    if videos.export_updates:
-        return Change(place, "its labels have changed since packing", [*videos.export_updates])
-    files = [*(file for video in videos.changed for file in video.files), *videos.added]
+    files = [
+        *dict.fromkeys(file for video in videos.changed for file in video.files),
+        *videos.added,
+    ]
+    if videos.outdated_exports:
+        return Change(
+            place, "its labels have changed since packing", _propose_videos(store, videos)
+        )
     if dataset is not None:
         roots = dict.fromkeys(video.masks for video in videos.changed if video.masks)
         with_masks = (
@@ -249,21 +262,46 @@ def _find_changed_maps(store: Store, limit: TimeLimit) -> list[str]:
 
 def _propose_videos(store: Store, videos: VideoComparison) -> list[str]:
     """Return the commands that give a store its changed videos and the added ones."""
-    by_masks: dict[str | None, list[str]] = {}
+    by_masks: dict[str | None, list[str]] = {
+        masks: sorted(arguments) for masks, arguments in videos.outdated_exports.items()
+    }
     for video in videos.changed:
-        by_masks.setdefault(video.masks, []).append(video.url)
+        by_masks.setdefault(video.masks, []).append(video.argument)
     for file in videos.added:
         roots = (root for root in videos.mask_roots if Path(root, Path(file).stem).is_dir())
         by_masks.setdefault(next(roots, None), []).append(file)
     commands = []
+    choices = mask_choices.read_choices(store.url, store.attributes)
     for masks, urls in by_masks.items():
+        # a pattern is given with all its videos, whose names may depend on each other
+        sources = [
+            s for choice in choices if masks and choice.pattern == masks for s in choice.sources
+        ]
+        urls = [s for s in sources if "://" in s or source_record.exists(s)] or urls
         if len(urls) > MAX_NAMED_VIDEOS and len(videos.mask_roots) <= 1:
             urls = named_places.replace_with_places(store.url, store.attributes, urls)
-        commands.append(_format_pack(shorten_location(store.url), urls, masks))
+        commands.append(_format_pack(store, list(dict.fromkeys(urls)), masks))
     return commands
 
 
-def _format_pack(store: str, urls: Sequence[str], masks: str | None) -> str:
-    name, *more = map(shorten_location, urls)
-    options = PackOptions(name, more, out=store, masks=masks and shorten_location(masks))
+def _format_pack(store: Store, arguments: Sequence[str], masks: str | None) -> str:
+    """Return the command that packs `arguments`, without the videos that the store leaves out."""
+    left_out = named_places.read_places(store.url, store.attributes)
+    unwanted = [
+        video
+        for argument in arguments
+        if (urls := set(left_out.get(argument, ())))
+        for video in listing.rediscover(argument)
+        if video.url in urls and video.name not in store.videos
+    ]
+    bad = {entry["video"] for entry in store.attributes.get("skipped") or ()}
+    name, *more = map(shorten_location, arguments)
+    options = PackOptions(
+        name,
+        more,
+        out=shorten_location(store.url),
+        masks=masks and shorten_location(masks),
+        remove=[video.name for video in unwanted if video.url not in bad],
+        skip_bad=any(video.url in bad for video in unwanted),
+    )
     return options.format_command()

@@ -1,12 +1,13 @@
 """What to refuse or to say when scanned videos join those of a store."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
-from vsodpipe.datasets import mask_survey
+from vsodpipe.datasets import mask_survey, objects
+from vsodpipe.datasets.discovery import locations, matching
+from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.masks import MaskEncoding
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
-from vsodpipe.pack.sources import listing
 from vsodpipe.pack.sources.scanned import ScannedVideo
 from vsodpipe.runtime.progress import Reporter
 
@@ -40,7 +41,7 @@ def check_masks(videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) 
         owner = owners.setdefault(first, video)
         is_new = any(before.get(v.name) != v.labels for v in (owner, video))
         if is_new and owner.frames.content != video.frames.content:
-            path = listing.to_path(video.url)
+            path = locations.to_path(video.url)
             raise DataError(
                 f"{owner.url} and {video.url} have the same name, and would share the masks "
                 f"({first}). Put masks into folders like those of their videos, such as "
@@ -106,10 +107,10 @@ def check_related(url: str, videos: Sequence[ScannedVideo], stored: Sequence[Sca
     """
     if not videos or not stored:
         return
-    folders = {listing.to_path(video.url).parent for video in stored}
+    folders = {locations.to_path(video.url).parent for video in stored}
     contents = {video.frames.content for video in stored}
     if any(
-        listing.to_path(v.url).parent in folders or v.frames.content in contents for v in videos
+        locations.to_path(v.url).parent in folders or v.frames.content in contents for v in videos
     ):
         return
     raise UsageError(
@@ -151,7 +152,7 @@ def report_changes(
 
 def _warn_of_splits(videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
     examples: dict[str, str] = {}
-    for folder in dict.fromkeys(listing.to_path(video.url).parent for video in videos):
+    for folder in dict.fromkeys(locations.to_path(video.url).parent for video in videos):
         if match := next(filter(None, map(_SPLIT.fullmatch, reversed(folder.parts))), None):
             examples.setdefault(match[1].lower(), str(folder))
     if len(examples) > 1:
@@ -190,3 +191,27 @@ def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporte
     unlabelled = [video.name for video in videos if "gt" not in video.labels.arrays]
     if labels and unlabelled:
         reporter.warn(f"no masks for {counted(len(unlabelled), 'video')}: {few(unlabelled)}.")
+
+
+def report_pairing(
+    videos: Sequence[ScannedVideo],
+    found: Mapping[str, FoundVideo],
+    unlabelled: str | None,
+    reporter: Reporter,
+) -> None:
+    """Show one frame with its mask, and what is doubtful, for the videos `found` now, by URL."""
+    labelled = [
+        (video, masks)
+        for video in videos
+        if "gt" in video.labels.arrays and video.url in found and (masks := found[video.url].masks)
+    ]
+    for video, masks in labelled[:1]:
+        pairs = zip(video.list_names(), video.labels.list_files()["gt"], strict=True)
+        files_of = {name: [file] if isinstance(file, str) else file for name, file in pairs if file}
+        reporter.say(matching.describe_pair(video.name, files_of, masks))
+    matching.report_doubts((video.labels.doubt for video, _ in labelled), reporter)
+    if overlapping := [video.name for video, _ in labelled if video.labels.has_overlap]:
+        reporter.warn(objects.describe_overlap(overlapping))
+    omitted = sum(v.list_present("gt").count(False) for v, masks in labelled if masks.omits_empty)
+    if omitted and unlabelled is None:
+        reporter.say(f"note: {matching.describe_unlabelled(omitted)}")

@@ -4,11 +4,11 @@ What is written has redacted URLs. What is read back gets the secrets of this jo
 that a video keeps its identity when its URL is signed anew.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from vsodpipe.pack.sources.listing import ListedVideo
+from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.pack.sources.scanned import ScannedVideo, compress, inflate
 from vsodpipe.redaction import redact
 
@@ -16,8 +16,9 @@ from vsodpipe.redaction import redact
 class Credentials:
     """The secrets in the URLs of the listed `videos` and of their masks."""
 
-    def __init__(self, videos: Iterable[ListedVideo]) -> None:
-        urls = [url for video in videos for url in (video.url, video.mask_folder) if url]
+    def __init__(self, videos: Sequence[FoundVideo]) -> None:
+        urls = [video.url for video in videos]
+        urls += (video.masks.folder or video.masks.source for video in videos if video.masks)
         self._urls = {redact(url): url for url in urls if "://" in url}
         origins = dict.fromkeys(map(_get_origin, self._urls.values()))
         self._origins = {redact(origin): origin for origin in origins if "@" in origin}

@@ -8,6 +8,7 @@ from itertools import islice
 
 import numpy as np
 
+from vsodpipe.datasets.discovery import locations
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Flow, Image
 from vsodpipe.flows.colour import flow_to_picture
@@ -18,7 +19,6 @@ from vsodpipe.io import images, video_index
 from vsodpipe.io.video_index import SeekPoint
 from vsodpipe.pack.rows import Cell, LazyRow, ReadContext, Row, RowReader, resize_frame, scale_flow
 from vsodpipe.pack.settings import Size
-from vsodpipe.pack.sources import listing
 from vsodpipe.pack.sources.scanned import Frames, ScannedVideo, compress, decompress
 from vsodpipe.runtime.background import map_in_threads
 from vsodpipe.runtime.cores import choose_threads
@@ -104,9 +104,9 @@ class DecodedRows(ComputedRows):
             with map_in_threads(images.read_image, numbers, threads) as frames:
                 yield from frames
             return
-        if "://" not in self.url and listing.read_stamp(self.url) != self.stamp:
+        if "://" not in self.url and locations.read_stamp(self.url) != self.stamp:
             raise DataError(f"{self.url}: has changed while it was packed. Run again.")
-        location = listing.locate_file(self.url, self.stamp)
+        location = locations.locate_file(self.url, self.stamp)
         yield from video_index.read_frames(location, numbers, self.seek_point)
 
 

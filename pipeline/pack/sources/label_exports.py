@@ -1,7 +1,7 @@
 """Masks that are no folder of images yet: exports of labelling tools, arrays and mask videos.
 
-They are converted as by `vsodpipe import`, and kept in the data root, since a store finds its masks
-again when it is updated or checked:
+Discovery converts them. They are kept in the data root, since a store finds its masks again
+when it is updated or checked:
 
     datasets/.sources/.labels/drawn/EXPORT/.sources.json      the digests of the export's files
     datasets/.sources/.labels/drawn/EXPORT/VIDEO/.origin.json
@@ -12,25 +12,37 @@ import hashlib
 import io
 import os
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from functools import cache
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import numpy as np
 from PIL import Image
 from pydantic import BaseModel, ValidationError
 
-from vsodpipe.datasets import folders, mask_siblings, objects, roboflow
-from vsodpipe.datasets.importing import annotation_masks, mask_rules, own_masks, source_record
-from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER, ImportFrame
-from vsodpipe.datasets.importing.own_masks import MaskFinder, OwnVideo
-from vsodpipe.errors import DataError, few, shell
-from vsodpipe.io.files import link_or_copy, name_in_project, read_bytes, shorten_path, write_bytes
-from vsodpipe.pack.sources.listing import ListedVideo
+from vsodpipe.datasets import folders, objects
+from vsodpipe.datasets.discovery import patterns, search
+from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
+from vsodpipe.datasets.discovery.mask_source import MaskRequest
+from vsodpipe.datasets.importing import annotation_masks, mask_rules, source_record
+from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER
+from vsodpipe.errors import DataError, counted, few
+from vsodpipe.io.files import (
+    link_or_copy,
+    name_in_project,
+    read_bytes,
+    shorten_location,
+    write_bytes,
+)
+from vsodpipe.pack.sources import listing
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 
+NO_MASKS = "none"
+"""The value of `--masks` with which none are looked for."""
 USE_IMPORT = "Use vsodpipe import --own, then pack its dataset."
 _FOLDER = Path(UNPACKED_FOLDER, ".labels", annotation_masks.FOLDER)
 _ORIGIN_FILE = ".origin.json"
@@ -49,86 +61,110 @@ class _Origin(BaseModel):
     """A hash of the record of the export's files at that time."""
 
 
-def convert_named(
-    videos: Sequence[ListedVideo], source: Path, root: Path, reporter: Reporter
-) -> dict[str, str]:
-    """Return the URL of a video -> a folder of its masks in `source`; `root` is the data root."""
-    return _convert_export(videos, source, root, reporter, is_named=True)
+def find_lasting_masks(
+    discovery: search.Discovery, source: str | None, root: Path, *, is_required: bool
+) -> list[FoundVideo]:
+    """Return the videos with their masks in `source`, as files that outlast this command.
 
-
-def convert_beside(videos: Sequence[ListedVideo], root: Path, reporter: Reporter) -> dict[str, str]:
-    """Do the same as `convert_named` for the labels that come with local `videos`.
-
-    These are an export of Roboflow, label files among the frames, and `NAME_mask.mp4`.
+    `root` is the data root; see `MaskRequest` for the rest.
     """
-    list_masked = cache(mask_siblings.list_masked_names)
-    by_source: dict[Path, list[ListedVideo]] = {}
-    for video in videos:
-        place = Path(video.url)
-        source = None
-        if video.frames and roboflow.is_exported(video.frames[0].name):
-            source = roboflow.locate_export(video.frames[0].img)
-        elif mask_siblings.strip_suffix(place).name in list_masked(place.parent):
-            source = mask_siblings.find_masks(place)
-        elif video.frames and own_masks.has_label_files(folders.list_entries(place)):
-            source = place
-        if source is not None:
-            by_source.setdefault(source, []).append(video)
-    chosen: dict[str, str] = {}
-    for source, own in by_source.items():
-        chosen |= _convert_export(own, source, root, reporter, is_named=False)
-    return chosen
-
-
-def _convert_export(
-    videos: Sequence[ListedVideo], source: Path, root: Path, reporter: Reporter, is_named: bool
-) -> dict[str, str]:
-    export = Path(os.path.abspath(root / _FOLDER / _hash_path(source, root)))
-    own = list(map(_to_own_video, videos))
-    chosen = {}
-    emptied = []
+    if source == NO_MASKS:
+        return discovery.videos
     with tempfile.TemporaryDirectory(prefix="vsodpipe-labels-") as temporary:
         work = Path(temporary, annotation_masks.FOLDER)
-        finder = MaskFinder(source if is_named else None, work, (), own, reporter)
-        for video, labelled in zip(videos, map(finder.attach_masks, own), strict=True):
-            folder = export / _hash_path(video.url, root) / video.name
-            if masks := _name_masks(labelled):
-                _write_masks(folder, masks, work)
-                chosen[video.url] = str(folder)
-            elif folders.list_images(folder):
-                emptied.append(video.name)
-            if labelled.note:
-                reporter.say(f"note: {labelled.note}")
+        unpack = partial(search.choose_unpacked_folder, root=root)
+        videos = discovery.find_masks(MaskRequest(source, work, unpack, is_required=is_required))
+        by_source: dict[str, list[tuple[FoundVideo, FileSet]]] = {}
+        for video in videos:
+            if video.masks is not None and _needs_folder(video.masks):
+                by_source.setdefault(video.masks.source, []).append((video, video.masks))
+        kept: dict[str, FileSet] = {}
+        for export, labelled in by_source.items():
+            kept |= _keep_export(export, labelled, root)
+    if source is None:
+        _note_nearby_masks(videos, discovery.reporter)
+    _warn_of_emptied(videos, by_source, root, discovery.reporter)
+    return [replace(v, masks=kept[v.url]) if v.url in kept else v for v in videos]
+
+
+def _needs_folder(masks: FileSet) -> bool:
+    """Return whether masks are converted, or were picked from a folder that other videos share."""
+    if masks.origins:
+        return True
+    is_local = bool(masks.source) and "://" not in masks.source
+    return is_local and masks.folder is None and not patterns.is_pattern(masks.source)
+
+
+def _note_nearby_masks(videos: Sequence[FoundVideo], reporter: Reporter) -> None:
+    counts = Counter(video.masks.source for video in videos if video.masks and video.masks.source)
+    if counts:
+        sources = few(list(map(shorten_location, counts)), 2)
+        reporter.say(
+            f"note: {sources} {'has' if len(counts) == 1 else 'have'} masks of "
+            f"{counted(counts.total(), 'video')}; --masks {NO_MASKS} ignores them"
+        )
+
+
+def _warn_of_emptied(
+    videos: Sequence[FoundVideo], sources: Collection[str], root: Path, reporter: Reporter
+) -> None:
+    """Warn of videos without masks that had some in their own folder, or in the only source."""
+    if not (root / _FOLDER).is_dir():
+        return
+    shared = list(sources) if len(sources) == 1 else []
+    emptied = [
+        video.name
+        for video in videos
+        if video.masks is None
+        and any(_locate_kept(source, video, root).is_dir() for source in (video.url, *shared))
+    ]
     if emptied:
         reporter.warn(
-            f"{source}: no longer has masks of {few(emptied)}. A store keeps those that it has; "
+            f"the labels no longer have masks of {few(emptied)}. A store keeps those that it has; "
             "to drop them, take these videos out with --remove, and pack them again."
         )
-    if chosen:
-        source_record.record_places(export, [str(source)])
-    for video in (video for video in videos if video.url in chosen):
-        folder = Path(chosen[video.url]).parent
+
+
+def _locate_kept(source: str, video: FoundVideo, root: Path) -> Path:
+    """Return the folder for the masks that a `video` has from a `source` of labels."""
+    export = root / _FOLDER / _hash_path(source, root)
+    return Path(os.path.abspath(export / _hash_path(video.url, root) / video.name))
+
+
+def _keep_export(
+    source: str, labelled: Sequence[tuple[FoundVideo, FileSet]], root: Path
+) -> dict[str, FileSet]:
+    """Keep the masks that videos have from one `source`; return them by the URL of their video."""
+    targets = {video.url: _locate_kept(source, video, root) for video, _ in labelled}
+    kept = {video.url: _keep_masks(masks, targets[video.url]) for video, masks in labelled}
+    export = next(iter(targets.values())).parents[1]
+    watched = {path for _, masks in labelled for path in masks.list_sources()}
+    source_record.record_places(export, sorted(watched))
+    version = source_record.hash_record(export)
+    for video, masks in labelled:
+        folder = targets[video.url].parent
         origin = _Origin(
-            video=_name_place(_locate_argument(video), folder),
-            masks=name_in_project(source, folder) if is_named else None,
-            version=source_record.hash_record(export),
+            video=_name_place(listing.locate_argument(video.url, video.pattern), folder),
+            masks=name_in_project(source, folder) if masks.is_named else None,
+            version=version,
         )
         write_bytes(folder / _ORIGIN_FILE, origin.model_dump_json().encode())
-    return chosen
+    return kept
 
 
-def _to_own_video(video: ListedVideo) -> OwnVideo:
-    place = video.frames[0].img.parent if video.frames else Path(video.url)
-    return OwnVideo(video.name, place, {f.name: ImportFrame(f.img) for f in video.frames})
-
-
-def _locate_argument(video: ListedVideo) -> str:
-    """Return the file or folder in which `pack` finds a video."""
-    if not video.frames or os.path.isdir(video.url):
-        return video.url
-    first = video.frames[0].img
-    is_exported = roboflow.is_exported(first.stem)
-    return str(roboflow.locate_export(first) if is_exported else first.parents[1])
+def _keep_masks(masks: FileSet, folder: Path) -> FileSet:
+    """Put the `masks` of a video into `folder`, and return them as they are there."""
+    stems = {file: Path(file).stem for file in masks.list_files()}
+    if len(set(stems.values())) < len(stems):  # objects have folders of their own
+        stems = {file: f"{stem}_{Path(file).parent.name}" for file, stem in stems.items()}
+    for entry in masks.placed:
+        stems[entry.file] = f"{entry.frame}_{entry.object}" if entry.object else entry.frame
+    copies = _write_masks(folder, stems, converted=masks.origins)
+    origins = {copy: masks.origins.get(file, file) for file, copy in copies.items()}
+    if masks.placed and patterns.is_pattern(masks.source):
+        placed = tuple(entry._replace(file=copies[entry.file]) for entry in masks.placed)
+        return replace(masks, placed=placed, origins=origins)
+    return replace(masks, folder=str(folder), files=(), placed=(), origins=origins)
 
 
 def _name_place(place: str, folder: Path) -> str:
@@ -139,27 +175,24 @@ def _hash_path(path: str | Path, root: Path) -> str:
     return hashlib.sha256(os.fsencode(_name_place(str(path), root))).hexdigest()[:12]
 
 
-def _name_masks(video: OwnVideo) -> dict[str, Path]:
-    """Return the masks of a video by the names of their frames, as far as these are known."""
-    pairs = [(name, mask) for name, frame in video.frames.items() for mask in frame.masks]
-    pairs += [(mask.stem, mask) for mask in video.unmatched]
-    if len(dict(pairs)) < len(pairs):
-        raise DataError(f"{video.name}: its labels have several files for a frame. {USE_IMPORT}")
-    return dict(pairs)
+def _write_masks(
+    folder: Path, stems: Mapping[str, str], converted: Collection[str]
+) -> dict[str, str]:
+    """Give `folder` just the masks in `stems`, under these names; return the new path of each.
 
-
-def _write_masks(folder: Path, masks: Mapping[str, Path], work: Path) -> None:
-    """Give `folder` just these `masks`: copies of those in `work`, and links to the others.
-
-    Unchanged files are left alone, so that a store does not read them again.
+    The `converted` masks are copied, and the others linked. Unchanged files are left alone, so that
+    a store does not read them again.
     """
     folder.mkdir(parents=True, exist_ok=True)
     stale = set(folders.list_images(folder))
-    for name, mask in masks.items():
+    copies = {}
+    for source, name in stems.items():
+        mask = Path(source)
         has_ids = mask_rules.locate_object_ids(mask).exists()
         file = folder / f"{name}{'.png' if has_ids else mask.suffix}"
         stale.discard(file)
-        if mask.is_relative_to(work):
+        copies[source] = str(file)
+        if source in converted:
             data = _encode_objects(mask) if has_ids else read_bytes(mask)
             if not file.is_file() or read_bytes(file) != data:
                 write_bytes(file, data)
@@ -168,6 +201,7 @@ def _write_masks(folder: Path, masks: Mapping[str, Path], work: Path) -> None:
             link_or_copy(mask, file, relative=True)
     for file in stale:
         file.unlink()
+    return copies
 
 
 def _encode_objects(mask: Path) -> bytes:
@@ -189,7 +223,10 @@ class ExportChanges:
 
     def __init__(self) -> None:
         self._versions: dict[Path, str | None] = {}
-        self._outdated: dict[tuple[str, ...], list[str]] = {}
+        self.outdated: dict[str | None, list[str]] = {}
+        """The value of `--masks` -> what names each of these videos to `pack`."""
+        self.named_exports: set[str] = set()
+        """The values of `--masks` of all videos, changed or not."""
 
     def add_video(self, folder: Path) -> None:
         """Compare the video with this result of `find_converted`."""
@@ -198,17 +235,11 @@ class ExportChanges:
             if (export := folder.parent) not in self._versions:
                 is_changed = source_record.list_changed(export)
                 self._versions[export] = None if is_changed else source_record.hash_record(export)
+            masks = origin.masks and _locate_place(origin.masks, folder)
+            if masks:
+                self.named_exports.add(masks)
             if origin.version != self._versions[export]:
-                options = ("--masks", _locate_place(origin.masks, folder)) if origin.masks else ()
-                self._outdated.setdefault(options, []).append(_locate_place(origin.video, folder))
-
-    def propose_updates(self, store: Path) -> list[str]:
-        """Return the commands that pack these videos into their `store` again."""
-        out = ("--out", shorten_path(store))
-        return [
-            shell("vsodpipe", "pack", *sorted(set(places)), *options, *out)
-            for options, places in self._outdated.items()
-        ]
+                self.outdated.setdefault(masks, []).append(_locate_place(origin.video, folder))
 
 
 def find_converted(mask: str) -> Path | None:
@@ -217,4 +248,4 @@ def find_converted(mask: str) -> Path | None:
 
 
 def _locate_place(name: str, folder: Path) -> str:
-    return name if "://" in name else str(shorten_path(Path(os.path.normpath(folder / name))))
+    return name if "://" in name else os.path.normpath(folder / name)

@@ -3,6 +3,7 @@
 import hashlib
 import json
 import os
+import tempfile
 import zlib
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -10,20 +11,26 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
 from vsodpipe.arrays import get_array, get_file_array, sort_names
 from vsodpipe.datasets import array_files, mask_survey, objects
-from vsodpipe.datasets.importing import own_masks
-from vsodpipe.datasets.importing.mask_folders import is_object_folder
-from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
-from vsodpipe.errors import DataError, counted
+from vsodpipe.datasets.discovery import locations, patterns
+from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
+from vsodpipe.datasets.discovery.locations import get_folder
+from vsodpipe.datasets.discovery.matching import FrameMatch, Matcher
+from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding, read_mask
+from vsodpipe.errors import DataError, counted, shell
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.pack.sources import listing, mask_search
+from vsodpipe.pack.sources import mask_rows
 from vsodpipe.pack.sources.file_rows import FrameFile
-from vsodpipe.pack.sources.listing import ListedVideo
-from vsodpipe.pack.sources.scanned import Frames, Labels, ScannedVideo, compress
+from vsodpipe.pack.sources.scanned import Frames, Labels, ScannedVideo, compress, decompress
 from vsodpipe.redaction import redact
+
+READING_VERSION = 2
+"""Rises when the same files give other masks, so that packing again corrects a store."""
 
 
 @dataclass(frozen=True)
@@ -34,10 +41,12 @@ class MaskSettings:
     """The value of `--masks-as`."""
     is_official: bool = False
     """Whether they belong to a published dataset, whose background is dark."""
+    unlabelled: str | None = None
+    """The value of `--unlabelled`; with None, each stored video stays as it is."""
 
 
 def scan_labels(
-    source: ListedVideo,
+    source: FoundVideo,
     frames: Frames,
     masks: MaskSettings,
     previous: ScannedVideo | None,
@@ -46,8 +55,8 @@ def scan_labels(
     """Return the labels of a video: those that the store has of it, `previous`, or `cached` ones.
 
     They are read anew if files have changed. Masks of another folder are added to the previous
-    ones. Raises DataError for masks that match no frame, have another size, cannot be decoded, or
-    are gone and would be lost.
+    ones, while a pattern replaces these. Raises DataError for masks that match no frame, have
+    another size, cannot be decoded, or are gone and would be lost.
     """
     known = previous.labels if previous else Labels()
     kinds = sort_names(["gt", *(kind for frame in source.frames for kind in frame.maps)])
@@ -55,24 +64,37 @@ def scan_labels(
         kind: {f.name: str(file) for f in source.frames if (file := f.files().get(kind))}
         for kind in kinds
     }
+    is_filled = masks.unlabelled == "empty" if masks.unlabelled else known.is_filled
     earlier = _list_matched_masks(previous)
-    earlier_folders = dict.fromkeys(_get_folder(urls[0]) for urls in earlier.values())
-    current = _list_masks(source, earlier_folders)
+    mask_set = _choose_masks(source, known, earlier)
+    current = mask_set.read_stamps()
     if current:
         files["gt"] = {}
     elif files["gt"]:
-        earlier, earlier_folders = {}, {}
-    stamps = {url: listing.read_stamp(url) for own in files.values() for url in own.values()}
+        earlier = {}
+    stamps = {url: locations.read_stamp(url) for urls in files.values() for url in urls.values()}
     if not stamps and not current:
         if not earlier:
             return Labels()
-        if previous and known.stamp and previous.frames.numbers == frames.numbers:
+        has_same_frames = previous is not None and previous.frames.numbers == frames.numbers
+        if has_same_frames and known.stamp and known.is_filled == is_filled:
             return known
-    current_folder = _get_folder(next(iter(current), ""))
-    listings = [_list_images(folder) for folder in earlier_folders if folder != current_folder]
-    listed = {url: stamp for own in (*listings, current) for url, stamp in own.items()}
+    if previous and known.pattern and earlier and not current:
+        mask_set = _recall_pattern(previous, frames)
+        current = mask_set.read_stamps()
+    pattern = redact(mask_set.source) if patterns.is_pattern(mask_set.source) else ""
+    if pattern or known.pattern:
+        earlier = {}
+    current_folders = set(map(get_folder, current))
+    earlier_folders = dict.fromkeys(get_folder(urls[0]) for urls in earlier.values())
+    listings = [locations.list_images(f) for f in earlier_folders if f not in current_folders]
+    listed = {url: stamp for listing in (*listings, current) for url, stamp in listing.items()}
 
     def hash_files(choice: str | None) -> str:
+        settings = [choice, pattern, is_filled, READING_VERSION]
+        return _hash_json([stamps, listed, frames.numbers, frames.size, settings])
+
+    def hash_as_released(choice: str | None) -> str:
         return _hash_json([stamps, listed, choice, frames.numbers, frames.size])
 
     choices = [masks.choice] if masks.choice else [None, *mask_survey.CHOICES]
@@ -80,41 +102,133 @@ def scan_labels(
         return known
     if cached.stamp == hash_files(masks.choice):
         return cached
-    notes: list[str] = []
-    for own in filter(None, listings):
-        files["gt"] |= _match_masks(source, frames, list(own))[0]
-    files["gt"] |= {
-        n: urls for n, urls in earlier.items() if n in files["gt"] and urls[0] in listed
-    }
+    released_choices = [choice for choice in choices if hash_as_released(choice) == known.stamp]
+    masks = replace(masks, choice=next(iter(released_choices), masks.choice))
+    match = FrameMatch({})
     if current:
-        matches, notes = _match_masks(source, frames, list(current))
-        if others := files["gt"].keys() - matches.keys():
-            notes.append(f"keeps {counted(len(others), 'mask')} of an earlier --masks folder")
-        files["gt"] = {**{name: files["gt"][name] for name in others}, **matches}
+        listed_set = (
+            mask_set if mask_set.placed else replace(mask_set, folder=None, files=(*current,))
+        )
+        match = _match_masks(source, frames, listed_set)
+    kept = _match_earlier(source, frames, earlier, listings)
     for name, urls in earlier.items():
-        if name not in files["gt"] and _get_folder(urls[0]) != current_folder:
-            raise DataError(
-                f"{source.url}: its stored masks would be lost, as {urls[0]} is gone. Restore it, "
-                "name its new place with --masks, or first take the video out with --remove."
-            )
-    labels = _read_labels(files, frames, masks, is_matched=bool(listed))
-    return replace(labels, stamp=hash_files(masks.choice), note="; ".join(notes))
+        if (
+            name not in kept
+            and name not in match.files
+            and get_folder(urls[0]) not in current_folders
+        ):
+            raise _make_loss_error(source.url, urls[0])
+    if current and (others := kept.keys() - match.files.keys()):
+        match.notes.append(f"keeps {counted(len(others), 'mask')} of an earlier --masks folder")
+    files["gt"] |= {name: list(urls) for name, urls in (kept | match.files).items()}
+    video = ScannedVideo(source.url, source.name, source.stamp or "", frames)
+    labels = _read_labels(files, video, masks, is_matched=bool(listed))
+    if "gt" in labels.arrays:
+        labels = _complete_masks(labels, frames, match.object_ids, is_filled)
+    if released_choices and labels.content == known.content and not pattern:
+        return known  # the store need not be written for a new stamp
+    note = "; ".join(match.notes)
+    stamp = hash_files(masks.choice)
+    return replace(labels, stamp=stamp, note=note, doubt=match.doubt, pattern=pattern)
+
+
+def _match_earlier(
+    source: FoundVideo,
+    frames: Frames,
+    earlier: Mapping[str, Sequence[str]],
+    listings: Sequence[Collection[str]],
+) -> dict[str, Sequence[str]]:
+    """Return frame -> its masks in the `listings` of folders that gave it the `earlier` ones."""
+    files: dict[str, Sequence[str]] = {}
+    for listing in filter(None, listings):
+        files |= _match_masks(source, frames, FileSet(files=tuple(listing))).files
+    for name, urls in earlier.items():
+        if name in files and any(urls[0] in listing for listing in listings):
+            files[name] = urls
+    return files
+
+
+def _make_loss_error(video: str, mask: str) -> DataError:
+    return DataError(
+        f"{video}: its stored masks would be lost, as {mask} is gone. Restore it, name its new "
+        "place with --masks, or first take the video out with --remove."
+    )
+
+
+def _recall_pattern(stored: ScannedVideo, frames: Frames) -> FileSet:
+    """Return the masks that a pattern gave a `stored` video. Raises DataError if some are gone."""
+    labels = stored.labels
+    if labels.left_out and stored.frames.numbers != frames.numbers:
+        raise DataError(
+            f"{stored.url}: other frames are stored now. Name the video with "
+            f"{shell('--masks', labels.pattern)} again."
+        )
+    placed = []
+    for name, masks in zip(stored.list_names(), number_masks(labels), strict=True):
+        for file, object_id in (masks or {}).items():
+            if "://" not in file and not os.path.exists(file):
+                raise _make_loss_error(stored.url, file)
+            placed.append(patterns.PatternFile(file, frame=name, object=str(object_id or "")))
+    return FileSet(placed=tuple(placed), source=labels.pattern)
+
+
+def _complete_masks(
+    labels: Labels, frames: Frames, object_ids: Mapping[str, int], is_filled: bool
+) -> Labels:
+    """Return `labels` with what their files alone do not tell: IDs, overlaps and empty frames."""
+    masks = [_wrap(files or ()) for files in labels.list_files()["gt"]]
+    encoding = MaskEncoding.parse(labels.reading)
+    has_overlap = any(
+        objects.have_overlap([np.flatnonzero(read_mask(file, encoding)) for file in files])
+        for files in masks
+        if len(files) > 1
+    )
+    ids = compress([[object_ids[file] for file in files] for files in masks]) if object_ids else ""
+    if not (ids or has_overlap or is_filled):
+        return labels
+    ends = labels.ends
+    if is_filled and frames.count < frames.total:
+        pairs = zip(frames.list_names(), frames.list_numbers(), strict=True)
+        ends = tuple(name for name, number in pairs if number in (0, frames.total - 1))
+    content = _hash_json([labels.content, ids, has_overlap, is_filled])
+    return replace(
+        labels,
+        content=content,
+        object_ids=ids,
+        has_overlap=has_overlap,
+        is_filled=is_filled,
+        ends=ends,
+    )
+
+
+def _survey_masks(
+    files: Sequence[str | list[str] | None], video: ScannedVideo, masks: MaskSettings
+) -> mask_survey.Survey:
+    """Detect the encoding of the masks of each stored frame, which may be cut out of that frame."""
+    positions = {url: position for position, urls in enumerate(files) for url in _wrap(urls or ())}
+    with tempfile.TemporaryDirectory(prefix="vsodpipe-frames-") as folder:
+        return mask_survey.survey_masks(
+            list(positions),
+            choice=masks.choice,
+            expected=WHITE_ON_BLACK if masks.is_official else None,
+            official=masks.is_official,
+            image_files=mask_rows.FramesOnDemand(video, list(positions.values()), Path(folder)),
+        )
 
 
 def _read_labels(
-    files: Mapping[str, Mapping[str, Any]], frames: Frames, masks: MaskSettings, is_matched: bool
+    files: Mapping[str, Mapping[str, Any]],
+    video: ScannedVideo,
+    masks: MaskSettings,
+    is_matched: bool,
 ) -> Labels:
     """Check the `files` of the stored frames: array -> frame -> a file, or a list of masks."""
+    frames = video.frames
     names = frames.list_names()
-    stored = {array: [_unwrap(own.get(name)) for name in names] for array, own in files.items()}
+    stored = {array: [_unwrap(urls.get(name)) for name in names] for array, urls in files.items()}
     stored = {array: urls for array, urls in stored.items() if any(urls)}
     mask_files = [file for file in stored.get("gt", ()) if file]
-    survey = mask_survey.survey_masks(
-        [url for file in mask_files for url in _wrap(file)],
-        choice=masks.choice,
-        expected=WHITE_ON_BLACK if masks.is_official else None,
-        official=masks.is_official,
-    )
+    survey = _survey_masks(stored.get("gt", ()), video, masks)
     checksums = {
         array: [
             file
@@ -156,7 +270,7 @@ def complete_arrays(videos: Sequence[ScannedVideo]) -> list[ScannedVideo]:
     added = {name for video in videos for name in video.labels.arrays}
     for labels in (video.labels for video in present):
         if "gt" in labels.arrays:
-            if any(isinstance(own, list) for own in labels.list_files()["gt"]):
+            if labels.object_ids or any(isinstance(f, list) for f in labels.list_files()["gt"]):
                 added.add("object_ids")  # a file for each object
             added.update(objects.list_arrays(MaskEncoding.parse(labels.reading)))
         for kind in set(labels.arrays) - {"gt"}:
@@ -179,15 +293,22 @@ def _has_files(labels: Labels) -> bool:
     return "://" in first or os.path.exists(first)
 
 
+def number_masks(labels: Labels) -> list[dict[str, int] | None]:
+    """Return the masks of each stored frame with the IDs of their objects; see `join_objects`."""
+    masks = [_wrap(files or ()) for files in labels.list_files().get("gt", ())]
+    if labels.object_ids:
+        ids = decompress(labels.object_ids)
+    else:
+        paths = [list(map(locations.to_path, files)) for files in masks]
+        id_of = objects.number_files(paths) if any(len(files) > 1 for files in masks) else {}
+        ids = [[id_of.get(path, 0) for path in files] for files in paths]
+    return [dict(zip(*pair, strict=True)) or None for pair in zip(masks, ids, strict=True)]
+
+
 def list_sources(labels: Labels) -> dict[str, list[FrameFile]]:
     """Return the file of each stored frame, for each array of the `labels`."""
     files = labels.list_files()
-    masks = [list(map(listing.to_path, _wrap(own or ()))) for own in files.get("gt", ())]
-    ids = objects.number_files(masks) if any(len(own) > 1 for own in masks) else {}
-    numbered = [
-        {url: ids.get(listing.to_path(url), 0) for url in _wrap(own)} if own else None
-        for own in files.get("gt", ())
-    ]
+    numbered = number_masks(labels)
     sources: dict[str, list[FrameFile]] = {}
     for array in map(get_array, labels.arrays):
         own = files.get(array.kind) or [None] * len(numbered)
@@ -207,10 +328,6 @@ def _unwrap(values: Any) -> Any:
     return values[0] if isinstance(values, list) and len(values) == 1 else values
 
 
-def _get_folder(url: str) -> str:
-    return url.rpartition("/")[0] if "://" in url else os.path.dirname(url)
-
-
 def _list_matched_masks(video: ScannedVideo | None) -> dict[str, list[str]]:
     """Return frame -> its stored masks, unless these are a part of the video's own layout."""
     if video is None or "gt" not in video.labels.arrays or "gt" in dict(video.labels.fingerprints):
@@ -219,53 +336,30 @@ def _list_matched_masks(video: ScannedVideo | None) -> dict[str, list[str]]:
     return {name: _wrap(file) for name, file in pairs if file}
 
 
-def _list_masks(source: ListedVideo, earlier_folders: Collection[str]) -> dict[str, str]:
-    """Return URL and stamp of each mask that has yet to be matched to a frame of `source`."""
-    folder = source.mask_folder
-    if folder is None:
-        return {str(mask): listing.read_stamp(str(mask)) for mask in source.masks}
-    known = {*earlier_folders, *map(_get_folder, earlier_folders)}  # or those of its objects
-    has_others = earlier_folders and folder not in known
-    if has_others and not source.is_mask_folder_named:  # those that the user has named stay
-        return {}
-    return _list_images(folder) or _list_object_images(folder)
+def _choose_masks(
+    source: FoundVideo, known: Labels, earlier: Mapping[str, Sequence[str]]
+) -> FileSet:
+    """Return the masks to match. Those found nearby do not displace the `earlier` ones."""
+    masks = source.masks
+    if masks is None or (known.pattern and not masks.is_named):
+        return FileSet()
+    if masks.is_named or masks.folder is None or not earlier:
+        return masks
+    folders = {get_folder(urls[0]) for urls in earlier.values()}
+    folders |= set(map(get_folder, folders))  # objects may have folders of their own
+    return masks if masks.folder in folders else FileSet()
 
 
-def _list_object_images(folder: str) -> dict[str, str]:
-    """Return the masks in the folders of the objects of a video."""
-    inner = (path.rstrip("/") for path in mask_search.list_image_folders(folder))
-    names = (name for name in inner if is_object_folder(name))
-    return {url: stamp for n in names for url, stamp in _list_images(f"{folder}/{n}").items()}
-
-
-def _list_images(folder: str) -> dict[str, str]:
-    paths = {
-        url: (listing.to_path(url), stamp) for url, stamp in listing.list_files(folder).items()
-    }
-    return {
-        url: stamp
-        for url, (path, stamp) in paths.items()
-        if path.suffix.lower() in images.IMAGE_SUFFIXES and not path.name.startswith(".")
-    }
-
-
-def _match_masks(
-    source: ListedVideo, frames: Frames, urls: Sequence[str]
-) -> tuple[dict[str, list[str]], list[str]]:
-    """Return frame name -> its masks, also for frames that are not stored, and what was assumed."""
-    by_path = {Path(listing.to_path(url)): url for url in urls}
-    if source.frames:
-        names = [frame.name for frame in source.frames]
-        matches, notes = own_masks.match_to_frames(source.url, names, list(by_path))
-        positions = [position for position, name in enumerate(names) if name in matches]
+def _match_masks(source: FoundVideo, frames: Frames, masks: FileSet) -> FrameMatch:
+    """Match `masks` to all frames of a video, also to those that are not stored."""
+    names = [frame.name for frame in source.frames]
+    match = Matcher(source.name, source.url, masks).match(names or frames.total, assume_zero=True)
+    if names:
+        positions = [position for position, name in enumerate(names) if name in match.files]
     else:
-        by_position, notes = own_masks.match_to_video_file(
-            source.url, frames.total, list(by_path), assume_zero=True
-        )
-        matches = {f"{position:05d}": paths for position, paths in by_position.items()}
-        positions = sorted(by_position)
+        positions = sorted(map(int, match.files))
     _check_numbering(source.url, positions, frames)
-    return {name: [by_path[path] for path in paths] for name, paths in matches.items()}, notes
+    return match
 
 
 def _check_numbering(url: str, positions: Sequence[int], frames: Frames) -> None:

@@ -1,4 +1,4 @@
-"""The folders and globs that a store's videos were named by, to notice videos that are added."""
+"""The folders, globs and patterns that named the videos of a store, to notice added videos."""
 
 import glob
 import os
@@ -11,8 +11,10 @@ from typing import Any
 from pydantic import TypeAdapter, ValidationError
 
 from vsodpipe.datasets import folders
+from vsodpipe.datasets.discovery import patterns
 from vsodpipe.io import images
 from vsodpipe.pack.source import ListContext, Listing, Provenance
+from vsodpipe.pack.sources import mask_choices
 from vsodpipe.pack.sources.relocation import Relocator
 from vsodpipe.pack.sources.scanned import ScannedVideo
 from vsodpipe.pack.sources.videos import DecodedSource
@@ -21,7 +23,7 @@ RECORD_KEY = "places"
 """Their entry in what the record of a store has `made`."""
 
 Places = Mapping[str, Sequence[str] | None]
-"""Folder or glob -> its video files that the store was packed without; None if yet unknown."""
+"""Folder, glob or pattern -> its videos that the store was packed without; None if unknown."""
 _SUFFIXES = tuple(images.VIDEO_SUFFIXES)
 
 
@@ -30,6 +32,8 @@ class WatchedSource(DecodedSource):
     """Videos to decode, whose store remembers the `places` that name them."""
 
     places: Places = field(default_factory=dict)
+    choices: Sequence[mask_choices.MaskChoice] = ()
+    has_new_choices: bool = False
     _removed: list[str] = field(default_factory=list, init=False, compare=False)
     """The files of the videos that `--remove` takes out, and that stay in their place."""
 
@@ -40,28 +44,38 @@ class WatchedSource(DecodedSource):
     def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
         """See `PackSource`."""
         removed = (video.url for video in context.stored if context.is_removed(video.name))
-        self._removed[:] = filter(os.path.isfile, removed)
-        return super().list_videos(context)
+        self._removed[:] = filter(os.path.exists, removed)
+        listing = super().list_videos(context)
+        return replace(listing, is_stored=listing.is_stored and not self.has_new_choices)
 
     def describe(self, listing: Listing[ScannedVideo]) -> Provenance:
         """See `PackSource`."""
         provenance = super().describe(listing)
-        if not self.places:
-            return provenance
+        made = dict(provenance.record.made)
         urls = {video.url for video in listing.videos}
-        places = {
-            place: _list_unpacked(place, urls) if left_out is None else [*left_out, *self._removed]
-            for place, left_out in self.places.items()
-        }
-        made = {**provenance.record.made, RECORD_KEY: places}
+        unpacked = {v.url for v in self.videos if v.frames or v.pattern} - urls
+        places = {}
+        for place, left_out in self.places.items():
+            if left_out is None:
+                places[place] = sorted(unpacked.union(_list_unpacked(place, urls)))
+            else:
+                places[place] = [*left_out, *self._removed]
+        if places:
+            made[RECORD_KEY] = places
+        if self.choices:
+            made[mask_choices.RECORD_KEY] = [choice.model_dump() for choice in self.choices]
         return replace(provenance, record=replace(provenance.record, made=made))
 
 
 def choose_places(url: str, attributes: Mapping[str, Any], names: Sequence[str]) -> Places:
     """Return the places of the store at `url`, and those among the `names` that are packed now."""
-    earlier = _read_places(url, attributes)
+    earlier = read_places(url, attributes)
     local = (name for name in names if "://" not in name and not os.path.isfile(name))
-    named = [os.path.abspath(name) for name in local if os.path.isdir(name) or glob.has_magic(name)]
+    named = [
+        os.path.abspath(name)
+        for name in local
+        if os.path.isdir(name) or glob.has_magic(name) or patterns.is_pattern(name)
+    ]
     return {**earlier, **dict.fromkeys(named)}
 
 
@@ -70,7 +84,7 @@ def find_added_videos(url: str, attributes: Mapping[str, Any], urls: Collection[
     stored = set(urls)
     added = (
         file
-        for place, left_out in _read_places(url, attributes).items()
+        for place, left_out in read_places(url, attributes).items()
         for file in set(_list_unpacked(place, stored)) - set(left_out)
     )
     return sorted({file for file in added if not folders.is_mask_or_result(Path(file))})
@@ -79,22 +93,21 @@ def find_added_videos(url: str, attributes: Mapping[str, Any], urls: Collection[
 def replace_with_places(url: str, attributes: Mapping[str, Any], files: Sequence[str]) -> list[str]:
     """Return video `files` of a store, or their folder or glob if no video of that was left out."""
     places = []
-    for place, left_out in _read_places(url, attributes).items():
+    for place, left_out in read_places(url, attributes).items():
         if not left_out and (covered := set(files).intersection(_list_files(place, files))):
             places.append(place)
             files = [file for file in files if file not in covered]
     return [*places, *files]
 
 
-def _read_places(url: str, attributes: Mapping[str, Any]) -> dict[str, list[str]]:
+def read_places(url: str, attributes: Mapping[str, Any]) -> dict[str, list[str]]:
+    """Return the `Places` of the store at `url`."""
     try:
         entry = attributes["packed_from"]["made"][RECORD_KEY]
         places = TypeAdapter(dict[str, list[str]]).validate_python(entry)
     except (KeyError, TypeError, ValidationError):
         return {}
-    locate = Relocator(url).locate
-    for place in filter(glob.has_magic, places):  # a glob does not exist, but its folder does
-        locate(os.path.dirname(place))
+    locate = Relocator(url).locate_argument
     return {locate(place): list(map(locate, files)) for place, files in places.items()}
 
 

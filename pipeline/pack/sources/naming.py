@@ -19,6 +19,7 @@ _IDENTITIES: tuple[Callable[[ScannedVideo], object], ...] = (
     lambda video: (video.frames.content, clean_name(video.name)),
     lambda video: video.frames.content,
     lambda video: video.url,
+    lambda video: (video.pattern, clean_name(video.name)) if video.pattern else video.url,
 )
 """What makes a listed video a stored one, the most certain first."""
 

@@ -45,7 +45,9 @@ class Originals:
         self._added_maps = added_maps.read_stored_maps(store.attributes).keys()
         self._files: FileSource | None = None
         self._videos: dict[str, ScannedVideo] = {}
-        if isinstance(parse_settings(store.attributes, store.url), DecodeSettings):
+        if store.is_from_arrays:
+            reporter.say("note: it was written from arrays, so no source files are compared")
+        elif isinstance(parse_settings(store.attributes, store.url), DecodeSettings):
             self._videos = _find_decoded_videos(store, reporter)
         elif is_copy(store):
             reporter.say("note: it was packed from another store, so no source files are compared")

@@ -4,6 +4,7 @@ A store records absolute paths. The project is the working directory.
 """
 
 import os
+import re
 from collections.abc import Iterable
 from dataclasses import replace
 from itertools import islice
@@ -39,6 +40,13 @@ class Relocator:
             return self._inside + path.removeprefix(self._earlier)
         return path
 
+    def locate_argument(self, path: str) -> str:
+        """Do the same as `locate` for a path that may be a glob or a pattern."""
+        # these do not exist themselves, but the folder that they begin with does
+        if wildcard := re.search(r"[*?\[{]", path):
+            self.locate(os.path.dirname(path[: wildcard.start()]))
+        return self.locate(path)
+
     def locate_videos(self, videos: list[ScannedVideo]) -> list[ScannedVideo]:
         """Return stored `videos` with the places of their files in this project."""
         labelled = (video for video in videos if video.labels.files)
@@ -72,7 +80,11 @@ class Relocator:
         if labels.files:
             by_kind = {kind: locate_files(files) for kind, files in labels.list_files().items()}
             labels = replace(labels, files=compress(by_kind))
-        return replace(video, url=self.locate(video.url), frames=frames, labels=labels)
+        url = self.locate(video.url)
+        if labels.pattern:
+            labels = replace(labels, pattern=self.locate_argument(labels.pattern))
+        pattern = video.pattern and self.locate_argument(video.pattern)
+        return replace(video, url=url, frames=frames, labels=labels, pattern=pattern)
 
     def _find_earlier_project(self, path: Path, store: Path) -> str | None:
         """Return the folder above `path` that has moved here, or that this project is a copy of."""

@@ -12,6 +12,8 @@ from typing import NamedTuple
 
 import numpy as np
 
+from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import shots
 from vsodpipe.io import images, video_index
@@ -23,9 +25,8 @@ from vsodpipe.manifest import inheritance
 from vsodpipe.pack.journal import PackJournal
 from vsodpipe.pack.settings import MAX_VIDEO_FRAMES
 from vsodpipe.pack.source import BadVideo
-from vsodpipe.pack.sources import labels, listing
+from vsodpipe.pack.sources import labels
 from vsodpipe.pack.sources.credentials import redact_video
-from vsodpipe.pack.sources.listing import ListedVideo
 from vsodpipe.pack.sources.scanned import (
     VIDEOS,
     Frames,
@@ -46,7 +47,7 @@ THREAD_BYTES = 2**28
 class ScanRequest(NamedTuple):
     """A video to scan."""
 
-    source: ListedVideo
+    source: FoundVideo
     known: ScannedVideo | None
     """What an earlier scan has found."""
     stored: ScannedVideo | None
@@ -83,23 +84,24 @@ class Scanner:
         return results
 
     def _scan_video(
-        self, source: ListedVideo, known: ScannedVideo | None, stored: ScannedVideo | None
+        self, source: FoundVideo, known: ScannedVideo | None, stored: ScannedVideo | None
     ) -> ScannedVideo:
-        stamp = source.stamp or listing.read_stamp(source.url)
+        stamp = source.stamp or locations.read_stamp(source.url)
         if known is not None and known.stamp == stamp and _has_same_files(known, source):
             frames = known.frames
         elif source.frames:
             frames = _scan_folder(source, self.settings)
         else:
-            frames = _scan_file(listing.locate_file(source.url, stamp), self.settings)
+            frames = _scan_file(locations.locate_file(source.url, stamp), self.settings)
         if stored and stored.stamp != stamp and stored.frames.content != frames.content:
             stored = None  # another video has taken its name, but not its masks
         cached = known.labels if known else Labels()
+        source = replace(source, stamp=stamp)
         scanned_labels = labels.scan_labels(source, frames, self.masks, stored, cached)
-        return ScannedVideo(source.url, source.name, stamp, frames, scanned_labels)
+        return ScannedVideo(source.url, source.name, stamp, frames, scanned_labels, source.pattern)
 
 
-def _has_same_files(known: ScannedVideo, source: ListedVideo) -> bool:
+def _has_same_files(known: ScannedVideo, source: FoundVideo) -> bool:
     """Return whether a video and its frames have kept their names, which no stamp covers."""
     if known.url != source.url:
         return False
@@ -110,7 +112,9 @@ def _has_same_files(known: ScannedVideo, source: ListedVideo) -> bool:
 def list_files(batch: Sequence[ScanRequest]) -> Iterator[object]:
     """Yield the files and folders that a scan reads; None for what a video does not have."""
     for source, _, stored in batch:
-        yield from (source.url, source.mask_folder, *source.masks)
+        yield source.url
+        if source.masks is not None:
+            yield from [source.masks.folder] if source.masks.folder else source.masks.list_files()
         for frame in source.frames:
             yield from frame.files().values()
         for files in stored.labels.list_files().get("gt", ()) if stored else ():
@@ -152,7 +156,7 @@ def _scan_file(location: Location, settings: DecodeSettings) -> Frames:
     return _describe_frames(hash_file(location), index, numbers)
 
 
-def _scan_folder(source: ListedVideo, settings: DecodeSettings) -> Frames:
+def _scan_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
     if settings.fps is not None:
         raise UsageError(
             f"--fps: {source.url} is a folder of frames, without a frame rate. Use --stride."

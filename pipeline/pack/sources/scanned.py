@@ -95,6 +95,16 @@ class Labels:
     """If there are such masks: the stored frames that have the video's first or last mask."""
     doubtful_levels: tuple[int, ...] = ()
     """See `mask_survey.Survey`."""
+    pattern: str = ""
+    """The pattern that has named the masks, if any; redacted."""
+    object_ids: str = ""
+    """If that has {object}: the ID for each mask of each stored frame, compressed."""
+    is_filled: bool = False
+    """Whether the frames without a file have an empty mask, by `--unlabelled empty`."""
+    has_overlap: bool = False
+    """Whether the files of different objects overlap."""
+    doubt: str = ""
+    """A warning, if the names of the masks can be read in two ways."""
 
     def list_files(self) -> dict[str, list[str | list[str] | None]]:
         """Return kind -> the file of each stored frame, the masks of its objects, or None."""
@@ -110,6 +120,8 @@ class ScannedVideo:
     stamp: str
     frames: Frames
     labels: Labels = Labels()
+    pattern: str = ""
+    """The local pattern that has named the video, if any."""
 
     @property
     def size(self) -> Size:
@@ -147,6 +159,8 @@ class ScannedVideo:
         files = self.labels.list_files()
         own = get_array(array)
         kinds = {own.kind, "gt" if own.origin == "objects" else own.kind} & files.keys()
+        if self.labels.is_filled and "gt" in kinds:
+            return [True] * self.count
         return list(map(any, zip(*(files[kind] for kind in kinds), strict=True)))
 
 

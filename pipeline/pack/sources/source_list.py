@@ -17,11 +17,19 @@ _STRING = rb'"[^"\\]*(?:\\.[^"\\]*)*"'
 # JSON escapes the quotes within a string, so no path or name can match these
 _HEAD = re.compile(rb'\{"url": (%b), "name": %b, "stamp": (%b)' % (_STRING, _STRING, _STRING))
 _SOME_FILES = re.compile(rb'"files": "[^"]')
+_RARE_KEYS = {"pattern", "object_ids", "is_filled", "has_overlap", "doubt"}
+"""Fields that are written only if they are set, since every check reads the whole list."""
 
 
 def encode_videos(videos: Sequence[ScannedVideo]) -> bytes:
     """Return the content of the list."""
-    attributes = {"videos": VIDEOS.dump_python(list(videos))}
+    entries = VIDEOS.dump_python(list(videos))
+    for entry in entries:
+        for values in (entry, entry["labels"]):
+            for key in _RARE_KEYS & values.keys():
+                if not values[key]:
+                    del values[key]
+    attributes = {"videos": entries}
     return json.dumps({"zarr_format": 3, "node_type": "group", "attributes": attributes}).encode()
 
 

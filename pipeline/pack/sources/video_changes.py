@@ -13,7 +13,7 @@ import json
 import os
 import time
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from itertools import chain, islice
 from pathlib import Path
@@ -23,6 +23,7 @@ from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import fingerprints
 from vsodpipe.io.files import read_json, write_bytes
 from vsodpipe.pack.sources import label_exports, named_places
+from vsodpipe.pack.sources.rediscovery import Rediscovery
 from vsodpipe.pack.sources.relocation import PROBED_VIDEOS, Relocator
 from vsodpipe.pack.sources.source_list import SourceList
 from vsodpipe.pack.sources.video_sources import ChangedVideo, VideoSources
@@ -44,8 +45,8 @@ class VideoComparison(NamedTuple):
     changed: Sequence[ChangedVideo] = ()
     added: Sequence[str] = ()
     """The video files that have appeared in the folders and globs that it was packed from."""
-    export_updates: Sequence[str] = ()
-    """The commands for the videos whose masks were converted from an export that has changed."""
+    outdated_exports: Mapping[str | None, Sequence[str]] = {}
+    """See `ExportChanges.outdated`."""
 
 
 def compare_videos(store: Store, limit: TimeLimit) -> VideoComparison:
@@ -99,9 +100,19 @@ class _Check:
             self._find_first_masks()
         self._cache.save()
         changed = [self._changed[number] for number in sorted(self._changed)]
-        updates = self._exports.propose_updates(Path(self._store.url))
-        roots = list(self._mask_roots)
-        return VideoComparison(roots, changed, added, updates)
+        if self._compared == len(pending):
+            rediscovery = Rediscovery(self._store, self._urls, self._load_video, self._limit)
+            changed += rediscovery.compare_patterns()
+            changed += rediscovery.compare_frames(added, self._choose_masks)
+            if not self._mask_roots and not self._exports.named_exports:
+                changed += rediscovery.find_nearby_masks(self._with_masks)
+        return VideoComparison(list(self._mask_roots), changed, added, self._exports.outdated)
+
+    def _choose_masks(self, name: str) -> str | None:
+        """Return the value of `--masks` for a new video: where the others have their masks."""
+        roots = (root for root in self._mask_roots if os.path.isdir(os.path.join(root, name)))
+        exports = list(filter(os.path.exists, self._exports.named_exports))
+        return next(roots, exports[0] if len(exports) == 1 else None)
 
     def _find_touched(self) -> dict[int, str]:
         """Return the videos whose file has another stamp than the recorded one, with both."""
@@ -173,7 +184,9 @@ class _Check:
             if added := video.find_added_masks(folders[names[number]]):
                 files = self._changed[number].files if number in self._changed else []
                 root = os.path.dirname(added[0])
-                self._changed[number] = ChangedVideo(names[number], video.url, files + added, root)
+                self._changed[number] = ChangedVideo(
+                    names[number], video.argument, files + added, root
+                )
 
 
 class _Cache:

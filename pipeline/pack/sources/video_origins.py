@@ -18,7 +18,8 @@ class VideoOrigin:
 
 def find_origin(store: Store, is_wanted: Callable[[str], bool]) -> VideoOrigin | None:
     """Return the first video that was decoded from a wanted path or URL. Raises DataError."""
-    if not isinstance(parse_settings(store.attributes, store.url), DecodeSettings):
+    settings = parse_settings(store.attributes, store.url)
+    if store.is_from_arrays or not isinstance(settings, DecodeSettings):
         return None
     for video in load_videos(store.url):
         if is_wanted(video.url):

@@ -3,10 +3,10 @@
 import os
 from collections.abc import Iterator, Sequence
 from functools import cached_property
-from pathlib import Path
 from typing import NamedTuple
 
-from vsodpipe.datasets import folders
+from vsodpipe.datasets.discovery import locations, mask_folders
+from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.io import fingerprints
 from vsodpipe.pack.sources import file_rows, label_exports, listing, scan
 from vsodpipe.pack.sources.scanned import ScannedVideo, decompress
@@ -17,11 +17,12 @@ class ChangedVideo(NamedTuple):
     """A video whose sources have changed."""
 
     name: str
-    url: str
+    argument: str
+    """What names the video to `pack`."""
     files: list[str]
     """The files that differ, and folders that have other files."""
     masks: str | None
-    """The folder to name with `--masks`, if its masks are not a part of its layout."""
+    """The folder or pattern for `--masks`, if its masks are not a part of its layout."""
 
 
 class VideoSources:
@@ -30,6 +31,7 @@ class VideoSources:
     def __init__(self, video: ScannedVideo) -> None:
         self.video = video
         self.url = video.url
+        self.argument = listing.locate_argument(video.url, video.pattern)
         frames = decompress(video.frames.files) if video.frames.files else ()
         self._frames = [file for _, file in frames]
         self._labels = {
@@ -41,7 +43,9 @@ class VideoSources:
         self.converted = label_exports.find_converted(self._masks[0]) if self._masks else None
         """The folder with the origin of its masks, if they were converted from an export."""
         is_in_layout = "gt" in dict(video.labels.fingerprints)
-        self._has_named_masks = self.converted is None and not is_in_layout
+        self._has_named_masks = (
+            self.converted is None and not is_in_layout and not video.labels.pattern
+        )
 
     @cached_property
     def mask_root(self) -> str | None:
@@ -55,31 +59,52 @@ class VideoSources:
                     return os.path.dirname(path)
         return None
 
+    @cached_property
+    def _object_parents(self) -> list[str]:
+        """The local folder that has a subfolder of masks for each object, if there is one."""
+        if self.mask_root is None or os.path.dirname(self._mask_folders[-1]) == self.mask_root:
+            return []
+        parent, name = os.path.split(self._mask_folders[-1])
+        return [parent] if mask_folders.is_object_folder(name) else []
+
+    @cached_property
+    def _private_folders(self) -> list[str]:
+        """The local folders that have only masks of this video."""
+        shares_folder = bool(self._frames) and os.path.isfile(self.url) and not self.video.pattern
+        if not self._has_named_masks or (shares_folder and self.mask_root is None):
+            return []
+        return self._object_parents or [f for f in self._mask_folders if "://" not in f]
+
     def list_paths(self) -> list[str]:
         """Return its URL, and the other files and folders whose change concerns it."""
         labels = [file for files in self._labels.values() for own in files for file in own]
-        return [self.url, *self._frames, *labels, *self._mask_folders]
+        return [self.url, *self._frames, *labels, *self._mask_folders, *self._object_parents]
 
     def compare(self, store: Store, number: int) -> ChangedVideo | None:
         """Return how it differs from the video `number` of `store`, if at all."""
         frames = [self.url] if self.has_other_frames() else []
         present = list(map(os.path.isfile, self._masks))
-        lost = self._mask_folders[:1] if any(present) and not all(present) else []
-        added = self.find_added_masks(self._mask_folders) if self.mask_root else []
+        is_gone = not any(present) and not any(map(mask_folders.list_masks, self._private_folders))
+        lost = [] if all(present) or is_gone else self._mask_folders[:1]
+        added = self.find_added_masks(self._private_folders)
         files = [*frames, *self._find_changed_labels(store, number), *lost, *added]
         if not files:
             return None
-        masks = self.mask_root
-        if masks is None and self._masks and self._has_named_masks:
-            masks = self._mask_folders[-1]
-        return ChangedVideo(self.video.name, self.url, files, masks)
+        return self.describe_change(files)
+
+    def describe_change(self, files: list[str]) -> ChangedVideo:
+        """Return the change in these `files`, with the options that pack the video again."""
+        masks = self.video.labels.pattern or self.mask_root
+        if masks is None and self._private_folders:
+            masks = self._private_folders[-1]
+        return ChangedVideo(self.video.name, self.argument, files, masks)
 
     def has_other_frames(self) -> bool:
         """Return whether its video file or its image files have changed."""
         frames = self.video.frames
         if not self._frames:
             is_touched = (
-                os.path.isfile(self.url) and listing.read_stamp(self.url) != self.video.stamp
+                os.path.isfile(self.url) and locations.read_stamp(self.url) != self.video.stamp
             )
             return is_touched and scan.hash_file(self.url) != frames.content
         present = list(map(os.path.isfile, self._frames))
@@ -87,6 +112,17 @@ class VideoSources:
             return any(present)
         files = {str(position): file for position, file in enumerate(self._frames)}
         return fingerprints.compute_fingerprints([files]) != [frames.content]
+
+    def lacks_files_of(self, found: FoundVideo) -> bool:
+        """Return whether the video, as it is `found` now, has frames or layout masks to add."""
+        is_renamed = bool(self._frames) and not os.path.exists(self._frames[0])
+        if len(found.frames) > self.video.frames.total or is_renamed:
+            return True
+        masks = found.masks.files if found.masks else ()
+        if not masks or self._mask_folders not in ([], [os.path.dirname(masks[0])]):
+            return False
+        labels = self.video.labels
+        return len(set(masks) - set(self._masks)) > (labels.left_out_files or labels.left_out)
 
     def _find_changed_labels(self, store: Store, number: int) -> Iterator[str]:
         no_vectors = file_rows.VectorFiles(())
@@ -98,16 +134,15 @@ class VideoSources:
                     if file_rows.compute_source_crc(kind, own, "", no_vectors) != checksum:
                         yield files[0]
 
-    def find_added_masks(self, mask_folders: Sequence[str]) -> list[str]:
-        """Return its `mask_folders` with images, if these are more than it was packed with."""
-        places = [folder for folder in mask_folders if "://" not in folder]
+    def find_added_masks(self, folders: Sequence[str]) -> list[str]:
+        """Return those local `folders` that have masks, if there are more than were packed."""
         has_objects = any(len(own) > 1 for own in self._labels.get("gt", ()))
         labels = self.video.labels
         left_out = labels.left_out_files or labels.left_out
         is_left_out_known = not (has_objects and left_out) or labels.left_out_files is not None
         # a later folder may have replaced masks of an earlier one, which are still there
         is_countable = is_left_out_known and (len(self._mask_folders) < 2 or has_objects)
-        counts = {folder: len(folders.list_images(Path(folder))) for folder in places}
+        counts = {folder: len(mask_folders.list_masks(folder)) for folder in folders}
         if is_countable and sum(counts.values()) > len(set(self._masks)) + left_out:
             return [folder for folder, count in counts.items() if count]
         return []

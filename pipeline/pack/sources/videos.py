@@ -7,6 +7,10 @@ from contextlib import closing
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
 
+from vsodpipe.arrays import get_array
+from vsodpipe.datasets import cut_outs
+from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Engine
@@ -18,11 +22,19 @@ from vsodpipe.manifest.schema import Selection
 from vsodpipe.pack.rows import ReadContext, RowReader
 from vsodpipe.pack.settings import Size, check_video_count
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
-from vsodpipe.pack.sources import checks, decode, labels, listing, naming, scan, source_list
+from vsodpipe.pack.sources import (
+    checks,
+    decode,
+    labels,
+    listing,
+    mask_rows,
+    naming,
+    scan,
+    source_list,
+)
 from vsodpipe.pack.sources.credentials import Credentials, redact_video
 from vsodpipe.pack.sources.file_rows import plan_file_rows
 from vsodpipe.pack.sources.labels import MaskSettings
-from vsodpipe.pack.sources.listing import ListedVideo
 from vsodpipe.pack.sources.scanned import Labels, ScannedVideo, compress
 from vsodpipe.pack.sources.settings import DecodeSettings
 from vsodpipe.pack.stored import SOURCES
@@ -43,7 +55,7 @@ class DecodedSource:
 
     dataset: str
     split: str | None
-    videos: Sequence[ListedVideo]
+    videos: Sequence[FoundVideo]
     settings: DecodeSettings
     get_engine: Callable[[], Engine] | None = None
     """See `ReadContext`."""
@@ -114,7 +126,7 @@ class DecodedSource:
         return Listing(videos, skipped, is_stored, unlisted if self.videos else 0)
 
     def _scan_videos(
-        self, listed: Sequence[ListedVideo], context: ListContext[ScannedVideo], skip_bad: bool
+        self, listed: Sequence[FoundVideo], context: ListContext[ScannedVideo], skip_bad: bool
     ) -> tuple[list[ScannedVideo], list[BadVideo]]:
         """Return the videos that are good, in the order in which they came, and the bad ones."""
         if not listed:
@@ -139,10 +151,10 @@ class DecodedSource:
             old = stored.get(source.url)
             if old and "gt" in dict(old.labels.fingerprints) and not source.has_masks:
                 source = listing.add_dataset_masks(source)  # it was packed with its dataset
-            has_files = source.mask_folder is not None or source.frames
+            has_files = source.masks or source.frames or self.masks.unlabelled
             own_labels = old.labels if old and old.stamp == source.stamp else Labels()
             if known and not has_files and known.labels == own_labels:
-                results[source.url] = replace(known, name=source.name)
+                results[source.url] = replace(known, name=source.name, pattern=source.pattern)
             else:
                 known = known or (earlier[-1] if earlier else None)
                 requests.append(scan.ScanRequest(source, known, old))
@@ -188,7 +200,7 @@ class DecodedSource:
         ]
 
     @cached_property
-    def _by_url(self) -> dict[str, ListedVideo]:
+    def _by_url(self) -> dict[str, FoundVideo]:
         return {video.url: video for video in self.videos}
 
     def list_whole_video(self, video: ScannedVideo) -> Sequence[str] | int | None:
@@ -206,12 +218,7 @@ class DecodedSource:
         if computed := [array for array in arrays if array not in video.labels.arrays]:
             readers.append(decode.plan_decoding(video, start, stop, computed))
         if len(computed) < len(arrays):
-            sources = _list_sources(video.labels)
-            files = {array: urls[start:stop] for array, urls in sources.items() if array in arrays}
-            reading = video.labels.reading
-            encoding = MaskEncoding.parse(reading) if reading else WHITE_ON_BLACK
-            # only vectors are looked up by the name of their frame
-            readers.append(plan_file_rows([""] * (stop - start), files, video.size, encoding))
+            readers += _plan_labels(video, start, stop, arrays)
         return readers
 
     def check_unchanged(self, url: str) -> None:
@@ -247,6 +254,7 @@ class DecodedSource:
     def report_videos(self, videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
         """See `PackSource`."""
         checks.report_masks(self.dataset, videos, reporter)
+        checks.report_pairing(videos, self._by_url, self.masks.unlabelled, reporter)
 
     def take_sample(self, frames: int) -> SourceSample:
         """See `PackSource`. It reads the headers of a few videos, and leaves out masks."""
@@ -271,16 +279,16 @@ class DecodedSource:
         size, reader = measured[0]
         return SourceSample(videos, counts, self.settings.computed_arrays, size, [reader])
 
-    def _measure_video(self, video: ListedVideo, frames: int) -> tuple[float, Size, RowReader]:
+    def _measure_video(self, video: FoundVideo, frames: int) -> tuple[float, Size, RowReader]:
         """Return about how many frames are stored, their native size, and a reader of the first."""
         settings = self.settings
         step: float = settings.stride or 1
-        stamp = video.stamp or listing.read_stamp(video.url)
+        stamp = video.stamp or locations.read_stamp(video.url)
         if video.frames:
             length = len(video.frames)
             size = images.image_size(video.frames[0].img)
         else:
-            location = listing.locate_file(video.url, stamp)
+            location = locations.locate_file(video.url, stamp)
             length = video_files.length(location)
             size = video_files.size(location)
             if settings.fps:
@@ -292,6 +300,28 @@ class DecodedSource:
         arrays = settings.computed_arrays
         reader = decode.DecodedRows(arrays, (part,), video.url, stamp, compress(first), None)
         return length / step, size, reader
+
+
+def _plan_labels(
+    video: ScannedVideo, start: int, stop: int, arrays: Collection[str]
+) -> list[RowReader]:
+    """Return the readers of the masks and maps among `arrays`, for the frames `start` to `stop`."""
+    sources = _list_sources(video.labels)
+    files = {array: urls[start:stop] for array, urls in sources.items() if array in arrays}
+    reading = video.labels.reading
+    encoding = MaskEncoding.parse(reading) if reading else WHITE_ON_BLACK
+    of_masks = tuple(name for name in files if get_array(name).origin in ("masks", "objects"))
+    readers: list[RowReader] = []
+    if of_masks and video.labels.is_filled:
+        is_missing = {name: [not file for file in files[name]] for name in of_masks}
+        readers.append(mask_rows.EmptyRows(is_missing))
+    if of_masks and cut_outs.is_lossy(encoding):
+        frames = decode.plan_decoding(video, start, stop, ["img"])
+        masks = labels.number_masks(video.labels)[start:stop]
+        readers.append(mask_rows.CutOutRows(frames, masks, of_masks, encoding))
+        files = {name: urls for name, urls in files.items() if name not in of_masks}
+    # only vectors are looked up by the name of their frame
+    return [*readers, plan_file_rows([""] * (stop - start), files, video.size, encoding)]
 
 
 def _describe_part(

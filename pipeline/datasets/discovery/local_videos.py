@@ -1,13 +1,15 @@
-"""Find the videos that the user names: datasets, files, folders, globs and archives."""
+"""Find the videos that the user names: datasets, files, folders, globs, patterns, archives."""
 
 import glob
 import itertools
+from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue, flat, folders, frame_names, mask_siblings, roboflow
+from vsodpipe.datasets import catalogue, flat, folders, frame_names
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.datasets.discovery import advice, mask_siblings, patterns, roboflow, video_patterns
 from vsodpipe.datasets.lists import videos as list_videos
 from vsodpipe.errors import DataError, UsageError, few, unknown
 from vsodpipe.io import archive, images, stacks
@@ -30,7 +32,8 @@ def find_videos(
 
     def is_path(name: str) -> bool:  # not a dataset, or nothing that exists
         is_dataset = catalogue.is_bare(name) and (root / name).exists()
-        return bool(name) and not is_dataset and (Path(name).exists() or glob.has_magic(name))
+        names_files = Path(name).exists() or glob.has_magic(name) or patterns.is_pattern(name)
+        return bool(name) and not is_dataset and names_files
 
     reporter = reporter or Reporter(quiet=True)
     lists = [name for name in names if takes_lists and list_videos.is_list(name)]
@@ -63,11 +66,53 @@ def find_videos(
         )
     if len(datasets) == 1:
         return datasets[0]
-    videos = {(v.flow_base / v.flow_inner).absolute(): (d, v) for d in datasets for v in d.videos}
+    videos: dict[Path, tuple[Dataset, VideoFiles]] = {}
+    for found in datasets:
+        for video in found.videos:
+            flow_folder = (video.flow_base / video.flow_inner).absolute()
+            if flow_folder in videos and video.frames:
+                _check_same_pattern(videos[flow_folder][1], video)
+            videos[flow_folder] = found, video
     pairs = list(videos.values())
     title = names[0] if len(names) == 1 else f"{len(pairs)} videos"
     named = zip(_make_unique_names(pairs), pairs, strict=True)
     return Dataset(title, datasets[0].root, tuple(replace(v, name=n) for n, (_, v) in named))
+
+
+def _check_same_pattern(first: VideoFiles, second: VideoFiles) -> None:
+    """Raise UsageError if two patterns give one name to different frames of a folder."""
+    if first.pattern != second.pattern:
+        raise UsageError(
+            f"two videos are called {first.name}: those of {first.frames[0].img} and of "
+            f"{second.frames[0].img}. Name both with one pattern, with {{video}} where they differ."
+        )
+
+
+def find_for_import(
+    paths: Sequence[str], reporter: Reporter, unpacked: Callable[[Path], Path], force: bool
+) -> Dataset:
+    """Return the videos at `paths` with the names that `import` gives them; see `find_at_paths`.
+
+    `cat/video.mp4` and `dog/video.mp4` are called cat and dog. Raises UsageError for other videos
+    with the same name, and DataError for a single still image.
+    """
+    datasets = find_at_paths(paths, reporter, unpacked, force=force)
+    distinct = {v.file or v.frames[0].img: v for dataset in datasets for v in dataset.videos}
+    counts = Counter(video.name for video in distinct.values())
+    videos: dict[str, tuple[Path, VideoFiles]] = {}
+    for video in distinct.values():
+        if video.file is not None and _is_still_image(video.file):
+            raise DataError(f"{video.file}: is a single image. Choose the folder with frames.")
+        path = video.file or video.frames[0].img.parent
+        if counts[video.name] > 1 and video.name == path.stem and folders.is_inner_name(path):
+            video = replace(video, name=path.parent.name)
+        if video.name in videos:
+            raise UsageError(
+                f"two videos are called {video.name}: {videos[video.name][0]} and {path}. Rename "
+                "one, or import them as two datasets."
+            )
+        videos[video.name] = path, video
+    return replace(datasets[0], videos=tuple(video for _, video in videos.values()))
 
 
 def _expand_group(name: str, root: Path) -> list[str]:
@@ -122,7 +167,17 @@ def find_at_paths(
     folder `unpacked(archive)`, again with `force`. What is left out or assumed is reported. Raises
     UsageError for a glob without a match, and DataError for a path without videos.
     """
-    matches = [Path(path).absolute() for source in paths for path in _expand_glob(str(source))]
+    datasets: list[Dataset] = []
+    matches: list[Path] = []
+    for source in map(str, paths):
+        if not patterns.is_pattern(source):
+            matches += (Path(path).absolute() for path in _expand_glob(source))
+        elif "://" in source:
+            raise UsageError(f"{source}: expected local files. Download them first.")
+        else:
+            datasets.append(
+                video_patterns.find_local_videos(patterns.PathPattern(source), reporter)
+            )
     matches = drop_results_and_proxies(matches, reporter)
     masks = _select_masks(matches, reporter)
     matches = [path for path in matches if path not in masks]
@@ -130,7 +185,6 @@ def find_at_paths(
     for number, path in enumerate(matches):
         if path.parent in clips and path.suffix.lower() in images.IMAGE_SUFFIXES:
             matches[number] = path.parent
-    datasets: list[Dataset] = []
     for path in dict.fromkeys(matches):
         catalogue.check_is_files(shorten_path(path))
         if path in clips:
@@ -140,7 +194,7 @@ def find_at_paths(
             archive.extract_archive(path, folder, reporter, force=force)
             datasets += _find_in_folder(folder, archive.strip_suffixes(path), reporter)
         elif folders.is_folder(path):
-            datasets += _find_in_folder(path, path.name, reporter)
+            datasets += _find_or_advise(path, reporter)
         else:
             datasets.append(catalogue.find(str(path), path.parent))
     for video in (video for dataset in datasets for video in dataset.videos if video.frames):
@@ -192,6 +246,14 @@ def _group_images_into_clips(paths: Sequence[Path], reporter: Reporter) -> dict[
             clips[folder] = catalogue.of_frames(folder, frame_names.sort_frames(files), folder.name)
             reporter.say(f"note: {folder}: {count} images are read as one video")
     return clips
+
+
+def _find_or_advise(folder: Path, reporter: Reporter) -> list[Dataset]:
+    """Return the videos of a folder. Its DataError shows a pattern for the files that are there."""
+    try:
+        return _find_in_folder(folder, folder.name, reporter)
+    except DataError as error:
+        raise DataError(f"{error}{advice.propose_for_frames(folder)}") from error
 
 
 def _find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset]:

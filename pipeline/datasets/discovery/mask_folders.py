@@ -1,11 +1,13 @@
-"""Which of the folders below a source of masks belongs to which video. Nothing is read here."""
+"""Which of the folders below a source of masks belongs to which video."""
 
+import os
 import re
 from collections.abc import Collection, Iterable, Sequence
 from itertools import chain
 from pathlib import PurePath, PurePosixPath
 
 from vsodpipe.datasets import folders, frame_names
+from vsodpipe.datasets.discovery import locations
 from vsodpipe.errors import DataError, few
 
 VOC_CLASS_FOLDER = "SegmentationClass"
@@ -16,6 +18,17 @@ _OBJECT_FOLDER = re.compile(r"(?i:obj(?:ect)?[_-]?)?[0-9]{1,4}")
 def is_object_folder(name: str) -> bool:
     """Return whether a folder inside that of a video is named like one of its objects."""
     return _OBJECT_FOLDER.fullmatch(name) is not None
+
+
+def list_masks(folder: str) -> dict[str, str]:
+    """Return path and stamp of the masks in a video's folder, or else in those of its objects."""
+    masks = locations.list_images(folder)
+    if masks or not ("://" in folder or os.path.isdir(folder)):
+        return masks
+    for subfolder in locations.scan_tree(folder):
+        if is_object_folder(name := subfolder.rstrip("/")):
+            masks |= locations.list_images(f"{folder}/{name}")
+    return masks
 
 
 class MaskFolders:

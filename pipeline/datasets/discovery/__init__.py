@@ -1,0 +1,12 @@
+"""From the paths and patterns that a user names to videos with their frames, masks and maps.
+
+`search.discover_videos` is the entry for all commands. It works in three steps:
+
+1. `local_videos`, `video_patterns` and `video_lists` find and name the videos.
+2. `mask_finder`, `mask_patterns` and `map_folders` find the files that belong to each video.
+3. `matching` assigns these files to frames. That needs the length of a video file, so commands call
+   it once they have decoded the video.
+
+A new naming convention gets no new rule here. Users describe it with a pattern, and `advice` makes
+that pattern from their files.
+"""

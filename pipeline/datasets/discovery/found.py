@@ -1,0 +1,147 @@
+"""What discovery finds: a video, and the files of its masks and maps."""
+
+import os
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from vsodpipe.datasets import folders
+from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles
+from vsodpipe.datasets.discovery import locations, mask_folders
+from vsodpipe.datasets.discovery.patterns import PatternFile
+
+
+@dataclass(frozen=True, slots=True)
+class FileSet:
+    """The masks of a video, or its files of one map, before `matching` gives them frames.
+
+    One of `folder`, `files` and `placed` is set.
+    """
+
+    folder: str | None = None
+    """A path or URL that is listed on demand, as a job may have millions of masks."""
+    files: tuple[str, ...] = ()
+    placed: tuple[PatternFile, ...] = ()
+    """Files whose frame and object are known."""
+    source: str = ""
+    """The folder, file or pattern that they were found in; empty for a part of a known layout."""
+    is_named: bool = False
+    """Whether the user has named the `source`."""
+    is_among_videos: bool = False
+    """Whether the `source` is the folder that has the video, and any other files."""
+    origins: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """For masks that were converted from labels: each mask -> the file of its labels."""
+    omits_empty: bool = False
+    """Whether their format cannot tell a frame without objects from a frame without labels."""
+
+    def list_files(self) -> list[str]:
+        """Return the path or URL of each file."""
+        if self.folder is not None:
+            return list(self.read_stamps())
+        return [*self.files, *(entry.file for entry in self.placed)]
+
+    def read_stamps(self) -> dict[str, str]:
+        """Return the path or URL of each file, with its size and version."""
+        if self.folder is not None:
+            return mask_folders.list_masks(self.folder)
+        return {file: locations.read_stamp(file) for file in self.list_files()}
+
+    def list_sources(self) -> list[str]:
+        """Return the files, folders and patterns whose change would change these files."""
+        if self.is_among_videos:
+            return list(dict.fromkeys(self.origins.values()))
+        return [self.source] if self.source else []
+
+
+@dataclass(frozen=True, slots=True)
+class FoundVideo:
+    """A video file, or the image files of a video."""
+
+    url: str
+    """An absolute path or a URL; redacted, it identifies the video in a store.
+
+    For frames that have no folder to themselves, it is the file of the first.
+    """
+    name: str
+    stamp: str | None = None
+    """Size and version of the video, if known."""
+    frames: tuple[FrameFiles, ...] = ()
+    """Empty for a video file. In a known layout, they have their maps, and may have masks."""
+    masks: FileSet | None = None
+    pattern: str = ""
+    """The pattern that has named the video, if any."""
+    shares_folder: bool = False
+    """Whether the folder of its frames may also have frames of other videos."""
+
+    @property
+    def path(self) -> Path:
+        """The video file, or the folder of the first frame. A URL gives only its names."""
+        if self.frames:
+            return self.frames[0].img.parent
+        return Path(locations.to_path(self.url) if "://" in self.url else self.url)
+
+    @property
+    def has_masks(self) -> bool:
+        """Whether masks came with its layout, or from `--masks`, and not from nearby."""
+        if self.masks is not None and (self.masks.is_named or not self.masks.source):
+            return True
+        return any(frame.gt for frame in self.frames)
+
+    def locate_outer_path(self) -> Path:
+        """Return the file or folder that is only this video's: `cat` for `cat/RGB`."""
+        path = self.path
+        is_inner = folders.guess_kind(path) == "img" or is_named_by_folder(self.name, path)
+        return path.parent if is_inner else path
+
+
+def is_named_by_folder(name: str, path: Path) -> bool:
+    """Return whether a video such as `cat/video.mp4` has got its `name` from its folder."""
+    if name == path.stem or not folders.is_inner_name(path):
+        return False
+    return path.parent.name in name
+
+
+def list_aliases(name: str, path: Path, is_file: bool) -> list[str]:
+    """Return what the masks and maps of the video at `path` may be called, the best name first."""
+    plain_name = path.stem if is_file else path.name
+    aliases = [name]
+    if is_file or name.endswith(f"-{plain_name}"):
+        aliases.append(plain_name)
+    if is_named_by_folder(name, path):
+        aliases.append(path.parent.name)
+    return list(dict.fromkeys(aliases))
+
+
+def describe_file(url: str, stamp: str | None = None) -> FoundVideo:
+    """Return the video file at an absolute path or a URL."""
+    return FoundVideo(url, locations.to_path(url).stem, stamp)
+
+
+def describe_local(videos: Sequence[VideoFiles]) -> Iterator[FoundVideo]:
+    """Yield the videos of a dataset with absolute paths, and without their flow."""
+    per_folder = Counter(video.frames[0].img.parent for video in videos if video.frames)
+    for video in videos:
+        if video.file is not None:
+            url = os.path.abspath(video.file)
+            yield FoundVideo(url, video.name, locations.read_stamp(url), pattern=video.pattern)
+            continue
+        first = video.frames[0].img
+        is_dealt_out = len({frame.img.parent for frame in video.frames}) > 1
+        shares_folder = video.is_flat or per_folder[first.parent] > 1 or is_dealt_out
+        is_whole_folder = len(video.frames) > 1 and not shares_folder and not video.pattern
+        masks = tuple(str(mask.absolute()) for mask in video.masks)
+        yield FoundVideo(
+            os.path.abspath(first.parent if is_whole_folder else first),
+            video.name,
+            frames=tuple(map(make_absolute, video.frames)),
+            masks=FileSet(files=masks) if masks else None,
+            pattern=video.pattern,
+            shares_folder=shares_folder,
+        )
+
+
+def make_absolute(frame: FrameFiles) -> FrameFiles:
+    """Return the files of a frame for workers in another folder, without its flow."""
+    files = {kind: file.absolute() for kind, file in frame.files().items() if kind != "flow"}
+    return FrameFiles.from_files(frame.name, files)

@@ -1,0 +1,79 @@
+"""Paths and URLs of videos and masks: their names, versions and folders."""
+
+import os
+from pathlib import Path, PurePosixPath
+from urllib.parse import unquote, urlsplit
+
+from vsodpipe.datasets import file_tree, folders
+from vsodpipe.errors import DataError, MissingFileError, use_slashes
+from vsodpipe.io import images, remote, remote_listing
+from vsodpipe.io.files import make_read_error
+from vsodpipe.io.remote_file import RemoteFile
+from vsodpipe.io.video import Location
+
+
+def to_path(name: str) -> PurePosixPath:
+    """Return a path or URL as a path, for its names; that of a web server without its query."""
+    is_web = name.startswith(("http://", "https://"))
+    return PurePosixPath(unquote(urlsplit(name).path) if is_web else use_slashes(name))
+
+
+def is_video_file(name: str) -> bool:
+    """Return whether a path or URL has the name of a video file."""
+    path = to_path(name)
+    return path.suffix.lower() in images.VIDEO_SUFFIXES and not path.name.startswith(".")
+
+
+def is_image_file(name: str) -> bool:
+    """Return whether a path or URL has the name of an image."""
+    file_name = to_path(name).name if "://" in name else os.path.basename(name)
+    suffix = os.path.splitext(file_name)[1]
+    return suffix.lower() in images.IMAGE_SUFFIXES and not file_name.startswith(".")
+
+
+def get_folder(url: str) -> str:
+    """Return the folder of a path or URL."""
+    return url.rpartition("/")[0] if "://" in url else os.path.dirname(url)
+
+
+def locate_file(url: str, stamp: str) -> Location:
+    """Return a video file for the decoder; `stamp` is from `read_stamp`."""
+    return RemoteFile.locate(url, stamp) if "://" in url else url
+
+
+def read_stamp(url: str) -> str:
+    """Return size and version of a file. Raises DataError if there is none."""
+    try:
+        if "://" in url:
+            return remote.read_status(url).stamp
+        status = os.stat(url)
+    except (FileNotFoundError, MissingFileError) as error:
+        raise DataError(f"{url}: no such video file. Check the path or URL.") from error
+    except OSError as error:
+        raise make_read_error(url, error) from error
+    return f"{status.st_size} {status.st_mtime_ns}"
+
+
+def list_files(folder: str) -> dict[str, str]:
+    """Return path or URL and stamp of the files in a folder; none if there is no such folder."""
+    if "://" not in folder:
+        paths = folders.list_entries(Path(folder))
+        stamps = {str(path): read_stamp(str(path)) for path in paths if path.is_file()}
+    else:
+        files = remote_listing.list_folder(folder).items()
+        stamps = {url: status.stamp if status else read_stamp(url) for url, status in files}
+    return {url: stamps[url] for url in sorted(stamps, key=images.natural_key)}
+
+
+def list_images(folder: str) -> dict[str, str]:
+    """Return path or URL and stamp of the images in a folder."""
+    return {url: stamp for url, stamp in list_files(folder).items() if is_image_file(url)}
+
+
+def scan_tree(folder: str) -> file_tree.Tree:
+    """Return the files in and below a folder, which may be a URL."""
+    if "://" not in folder:
+        return file_tree.scan_folder(Path(folder))
+    start = len(to_path(folder).parts)
+    files = (to_path(url).parts[start:] for url in remote_listing.list_tree(folder))
+    return file_tree.build_tree("/".join(parts) for parts in files)

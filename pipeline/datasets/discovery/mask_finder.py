@@ -1,0 +1,159 @@
+"""Find the masks of each video by the names of folders: in `--masks`, or near the video."""
+
+from collections import Counter
+from dataclasses import replace
+from functools import cached_property
+from pathlib import Path, PurePosixPath
+
+from vsodpipe.datasets.discovery import roboflow
+from vsodpipe.datasets.discovery.footage import Footage
+from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
+from vsodpipe.datasets.discovery.mask_source import MaskRequest, MaskSource
+from vsodpipe.datasets.discovery.nearby_masks import NearbyMasks
+from vsodpipe.io.files import shorten_location
+from vsodpipe.redaction import redact
+from vsodpipe.runtime.progress import Reporter
+
+
+class MaskFinder:
+    """Finds the masks of the videos of `footage`.
+
+    `may_be_part` says that these may be a few videos of a larger collection. A single video then
+    gets no masks from nearby that could be those of another one.
+    """
+
+    def __init__(
+        self, footage: Footage, request: MaskRequest, reporter: Reporter, *, may_be_part: bool
+    ) -> None:
+        self._footage = footage
+        self._request = request
+        self._reporter = reporter
+        self._may_be_part = may_be_part
+        self._nearby = NearbyMasks()
+        self._siblings: dict[str, Path] = {}
+        self._opened: dict[tuple[str, bool], MaskSource] = {}
+        self._unused: set[Path] = set()
+
+    def find_masks(self) -> dict[str, FileSet]:
+        """Return the masks by the URL of their video. Raises DataError if that is ambiguous."""
+        masks = {video.url: self._find_for_video(video) for video in self._footage.videos}
+        if self._unused:
+            self._reporter.say(
+                f"note: {shorten_location(str(min(self._unused)))} is not used. If it has masks "
+                "of these videos, name it with --masks."
+            )
+        return {url: file_set for url, file_set in masks.items() if file_set is not None}
+
+    def _find_for_video(self, video: FoundVideo) -> FileSet | None:
+        named_source = self._request.source
+        if _is_exported(video) and (named_source or not (video.has_masks or video.pattern)):
+            export = roboflow.locate_export(video.frames[0].img)
+            source = self._open_source(named_source or str(export), self._footage)
+            masks = source.find_exported_masks(video)
+            if masks or self._clips_per_export[export] > 1:  # a single clip may have other names
+                return masks
+        if named_source is not None:
+            source = self._open_source(named_source, self._footage)
+            return self._take_masks(video, source, is_private=named_source == video.url)
+        for path in self._nearby_sources.get(video.url, ()):
+            if masks := self._search_nearby(video, path):
+                return masks
+        return None
+
+    @cached_property
+    def _clips_per_export(self) -> Counter[Path]:
+        clips = filter(_is_exported, self._footage.videos)
+        return Counter(roboflow.locate_export(clip.frames[0].img) for clip in clips)
+
+    @cached_property
+    def _nearby_sources(self) -> dict[str, list[Path]]:
+        """The URL of a video -> the sources to search, the nearest first."""
+        sources_of = {}
+        for video in self._footage.videos:
+            if "://" in video.url or (video.has_masks and not self._request.classes):
+                continue
+            sources = self._nearby.list_sources(video.path, is_file=not video.frames)
+            if sibling := self._nearby.find_sibling(video.locate_outer_path()):
+                self._siblings[video.url] = sibling
+                sources.insert(0, sibling)
+            if video.pattern:  # with a pattern, nothing is guessed
+                self._unused.update(sources)
+            elif sources:
+                sources_of[video.url] = sources
+        return sources_of
+
+    @cached_property
+    def _videos_near(self) -> dict[Path, list[FoundVideo]]:
+        """Each nearby source -> the videos that it is searched for."""
+        videos_of: dict[Path, list[FoundVideo]] = {}
+        for video in self._footage.videos:
+            for source in self._nearby_sources.get(video.url, ()):
+                videos_of.setdefault(source, []).append(video)
+        return videos_of
+
+    def _open_source(self, source: str, footage: Footage, is_beside: bool = False) -> MaskSource:
+        if (source, is_beside) not in self._opened:
+            self._opened[source, is_beside] = MaskSource(
+                source, footage, self._request, self._reporter, is_beside=is_beside
+            )
+        return self._opened[source, is_beside]
+
+    def _search_nearby(self, video: FoundVideo, path: Path) -> FileSet | None:
+        is_sibling = path == self._siblings.get(video.url)
+        if is_sibling and not self._may_be_part:
+            self._reporter.say(f"note: {video.name}: taking the masks in {path}")
+        video_path = video.path
+        # clip/GT always has the masks of clip/RGB or clip, even if there are other videos
+        is_inside = video.locate_outer_path() in (path, path.parent) or path == video_path
+        is_private = (is_sibling or is_inside) and not video.shares_folder
+        footage = Footage(self._videos_near[path], has_neighbours=not is_private)
+        source = self._open_source(str(path), footage, path in (video_path, video_path.parent))
+        masks = self._take_masks(video, source, is_private)
+        if masks is not None and path == video_path.parent:
+            return replace(masks, is_among_videos=True)
+        return masks
+
+    def _take_masks(
+        self, video: FoundVideo, source: MaskSource, is_private: bool
+    ) -> FileSet | None:
+        """Return the masks of a video in a `source`, which has no others if it `is_private`."""
+        if named := source.list_named_folders(video):
+            candidates = source.drop_namesakes(video, named)
+            folder = source.index.choose_folder(video.name, candidates, belongs=bool(candidates))
+        elif first_mask := source.find_first_mask(video):
+            return first_mask
+        elif is_private:
+            folder = source.index.choose_folder(video.name, [], belongs=True)
+        elif len(self._footage.videos) == 1:
+            folder = self._choose_for_only_video(video, source)
+        else:
+            return None
+        return None if folder is None else source.describe_folder(folder)
+
+    def _choose_for_only_video(self, video: FoundVideo, source: MaskSource) -> PurePosixPath | None:
+        """Return the folder of `source` for the only video, although none has its name."""
+        is_nearby = self._request.source is None
+        if is_nearby and self._may_be_part and source.index.names:
+            footage = self._footage
+            has_neighbour = any(map(footage.is_other_video, footage.neighbours))
+            if has_neighbour or any(source.index.names.values()):
+                self._unused.add(Path(source.source))
+                return None
+        folder = source.index.choose_folder(video.name, [], belongs=True)
+        if folder is None or source.has_files_of_neighbour(video, folder):
+            return None
+        location = source.index.locate(folder)
+        origin = location if location.startswith(source.source) else source.source
+        has_other_name = bool(source.index.names.get(folder))
+        is_far = is_nearby and video.locate_outer_path().parent.parent == Path(source.source).parent
+        message = f"{video.name}: taking the masks in {redact(origin)}"
+        if has_other_name and "://" in video.url:  # its neighbours are unknown
+            self._reporter.warn(f"{message}, although that folder has another name.")
+        elif has_other_name or is_far:
+            self._reporter.say(f"note: {message}")
+        return folder
+
+
+def _is_exported(video: FoundVideo) -> bool:
+    """Return whether a video is a clip of Roboflow."""
+    return bool(video.frames) and all(roboflow.is_exported(f.img.stem) for f in video.frames)

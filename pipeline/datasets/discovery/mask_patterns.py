@@ -1,0 +1,95 @@
+"""The masks that a pattern gives each video."""
+
+from collections.abc import Collection
+from pathlib import Path
+
+from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.discovery.footage import Footage
+from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
+from vsodpipe.datasets.discovery.mask_source import MaskRequest, MaskSource
+from vsodpipe.datasets.discovery.patterns import Assignment, PathPattern
+from vsodpipe.datasets.importing import annotation_masks
+from vsodpipe.datasets.importing.label_review import LabelReview
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.io.files import shorten_location
+from vsodpipe.runtime.progress import Reporter
+
+
+def find_masks(
+    pattern: PathPattern, footage: Footage, request: MaskRequest, reporter: Reporter
+) -> dict[str, FileSet]:
+    """Return the masks by the URL of their video. Raises UsageError and DataError.
+
+    Without {frame}, a match is the folder, export, array or mask video of a whole video.
+    """
+    if pattern.has("object") and not pattern.has("frame"):
+        raise UsageError(f"{pattern}: has {{object}}, but no {{frame}}. Add that.")
+    files_of, unused = assign_to_footage(pattern, footage)
+    if request.is_required and not files_of:
+        raise pattern.make_no_video_error([video.name for video in footage.videos])
+    if unused and request.is_required:
+        reporter.warn(pattern.describe_unused(unused))
+    review = LabelReview(request.classes)
+    masks = {}
+    for video in (video for video in footage.videos if video.url in files_of):
+        files = files_of[video.url]
+        if not pattern.has("frame"):
+            masks[video.url] = _read_whole_video(video, files[0].file, request, reporter)
+            continue
+        placed = [entry for entry in files if locations.is_image_file(entry.file)]
+        labels = {entry.file: entry for entry in files if not locations.is_image_file(entry.file)}
+        origins = (
+            _convert_labels(labels, footage.read_size(video), request, review) if labels else {}
+        )
+        placed += (labels[origin]._replace(file=mask) for mask, origin in origins.items())
+        if placed:
+            masks[video.url] = FileSet(
+                placed=tuple(placed),
+                source=pattern.text,
+                is_named=True,
+                origins=origins,
+                omits_empty=review.omits_empty,
+            )
+    if pattern.has("frame"):
+        review.report(str(pattern), reporter)
+    return masks
+
+
+def assign_to_footage(pattern: PathPattern, footage: Footage) -> Assignment:
+    """Return the files of a pattern by the URL of their video."""
+    by_url = {video.url: video for video in footage.videos}
+    return pattern.assign_to_videos(
+        footage.aliases,
+        lambda url: [frame.name for frame in by_url[url].frames],
+        footage.neighbours,
+    )
+
+
+def _convert_labels(
+    files: Collection[str], size: tuple[int, int], request: MaskRequest, review: LabelReview
+) -> dict[str, str]:
+    """Convert the label files of a video; return each mask with the file that it comes from."""
+    _check_local(next(iter(files)))
+    masks = annotation_masks.read_frame_labels(list(map(Path, files)), size, review)
+    origins = annotation_masks.write_masks(request.name_work_folder(), masks)
+    spelling = {Path(file): file for file in files}
+    return {str(mask): spelling[origin] for mask, origin in origins.items()}
+
+
+def _read_whole_video(
+    video: FoundVideo, file: str, request: MaskRequest, reporter: Reporter
+) -> FileSet:
+    _check_local(file)
+    source = MaskSource(file, Footage([video], has_neighbours=False), request, reporter)
+    folder = source.index.choose_folder(video.name, source.list_named_folders(video), belongs=True)
+    if folder is None:
+        raise DataError(
+            f"{shorten_location(file)}: is no folder, export, array or video of masks. For the "
+            "mask of one frame, add {frame} to the pattern."
+        )
+    return source.describe_folder(folder)
+
+
+def _check_local(file: str) -> None:
+    if "://" in file:
+        raise DataError(f"{file}: only mask images are read from URLs. Download the labels first.")

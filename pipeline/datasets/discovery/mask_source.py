@@ -1,0 +1,209 @@
+"""One source of masks: a folder, a URL, an archive, or labels that are converted to images."""
+
+import os
+import uuid
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from pathlib import Path, PurePosixPath
+
+from vsodpipe.datasets import file_tree, flat, folders
+from vsodpipe.datasets.discovery import locations, roboflow
+from vsodpipe.datasets.discovery.footage import Footage
+from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
+from vsodpipe.datasets.discovery.mask_folders import MaskFolders
+from vsodpipe.datasets.discovery.patterns import PatternFile
+from vsodpipe.datasets.importing import annotation_masks
+from vsodpipe.datasets.importing.label_review import LabelReview
+from vsodpipe.io import archive
+from vsodpipe.runtime.progress import Reporter
+
+
+@dataclass(frozen=True)
+class MaskRequest:
+    """Which masks to look for, and where to put the files that are made of them."""
+
+    source: str | None
+    """The value of `--masks`; None to search near the videos."""
+    work: Path
+    """A temporary folder for the masks that are converted from labels."""
+    locate_unpacked: Callable[[Path], Path]
+    """Returns the folder into which an archive is unpacked."""
+    classes: Sequence[str] = ()
+    """The classes that are foreground; all if there are none."""
+    is_required: bool = True
+    """Whether it is an error if `source` has no masks of the videos."""
+
+    def name_work_folder(self) -> Path:
+        """Return a new path below `work`."""
+        return self.work / uuid.uuid4().hex
+
+
+class MaskSource:
+    """The masks that `source`, an absolute path or a URL, has for the videos of `footage`.
+
+    If it `is_beside` the frames, only exports of labelling tools count. Raises DataError for
+    damaged labels.
+    """
+
+    def __init__(
+        self,
+        source: str,
+        footage: Footage,
+        request: MaskRequest,
+        reporter: Reporter,
+        *,
+        is_beside: bool = False,
+    ) -> None:
+        self.source = source
+        self._footage = footage
+        self._request = request
+        self._review = LabelReview(request.classes)
+        self._origins: dict[str, str] = {}
+        self._root = source
+        """The folder with the mask images."""
+        if "://" in source:
+            tree = locations.scan_tree(source)
+        else:
+            tree = self._read_local(self._unpack(Path(source), reporter), is_beside)
+            self._review.report(source, reporter)
+        self._top_files = tree.get("", [])
+        self._image_folders = [f for f in tree if any(map(locations.is_image_file, tree[f]))]
+        stem = locations.to_path(source).stem
+        self.index = MaskFolders(
+            self._root,
+            self._image_folders,
+            stem,
+            list(footage.by_alias),
+            self._list_neighbours() - {stem},
+        )
+
+    def _unpack(self, path: Path, reporter: Reporter) -> Path:
+        is_array = path.suffix.lower() in annotation_masks.ARRAY_SUFFIXES  # npz is a zip
+        if is_array or not archive.is_archive(path):
+            return path
+        folder = archive.choose_target(self._request.locate_unpacked(path)).absolute()
+        archive.extract_archive(path, folder, reporter)
+        wrapper = folder / archive.strip_suffixes(path)
+        return wrapper if folders.list_entries(folder) == [wrapper] else folder
+
+    def _read_local(self, path: Path, is_beside: bool) -> file_tree.Tree:
+        """Return the mask images at `path`, after converting its labels if it has any."""
+        self._root = str(path)
+        tree: file_tree.Tree = {}
+        if path.is_file():
+            files = [path]
+        elif is_beside:
+            files = folders.list_entries(path)
+        else:
+            tree = file_tree.scan_folder(path)
+            if not self._request.classes and _has_only_mask_images(path, tree):
+                return tree
+            files = [path / (folder + name) for folder, names in tree.items() for name in names]
+        files = sorted(file for file in files if str(file) not in self._footage.aliases)
+        target = self._request.name_work_folder() / path.name
+        origins = annotation_masks.convert_annotations(
+            path, files, target, self._footage, self._review, is_beside=is_beside
+        )
+        if not origins:
+            return tree
+        self._root = str(target)
+        self._origins = {str(mask): str(origin) for mask, origin in origins.items()}
+        return file_tree.scan_folder(target)
+
+    def _list_neighbours(self) -> set[str]:
+        """Return the names of the other videos that the source may have masks of."""
+        if not self._image_folders:
+            return set()
+        footage = self._footage
+        names = {n for n, path in footage.neighbours.items() if not path.is_relative_to(self._root)}
+        for folder in self._image_folders:
+            parts = folder.split("/")
+            if not names.isdisjoint(parts) and not footage.by_alias.keys().isdisjoint(parts):
+                # `train/cat` has masks of cat, also if some folder `train` lies beside that video
+                names -= {part for part in parts if not footage.is_other_video(part)}
+        return names
+
+    def list_named_folders(self, video: FoundVideo) -> list[PurePosixPath]:
+        """Return the folders that have a name of `video` in their path."""
+        aliases = self._footage.aliases[video.url]
+        return next(filter(None, map(self.index.list_named, aliases)), [])
+
+    def drop_namesakes(self, video: FoundVideo, named: list[PurePosixPath]) -> list[PurePosixPath]:
+        """Return the `named` folders without those of namesakes: `dogs/a` for `cats/a.mp4`."""
+        if len(named) == 1 and len(self.index.names[named[0]]) == 1:
+            return named
+        path = video.path
+        names = {*path.parent.parts, *self._footage.aliases[video.url]}
+
+        def is_other_parent(name: str) -> bool:
+            namesake = path.parent.parent / name / path.name
+            is_video = os.path.exists(namesake) and not namesake.is_relative_to(self._root)
+            return is_video or name in self._footage.parent_names
+
+        named = [f for f in named if not any(map(is_other_parent, self.index.names[f] - names))]
+        return [folder for folder in named if self.index.names[folder] <= names] or named
+
+    def has_files_of_neighbour(self, video: FoundVideo, folder: PurePosixPath) -> bool:
+        """Return whether files in a `folder` are named after another video, as `bee_0001.png`."""
+        stems = {locations.to_path(f).stem for f in self.describe_folder(folder).list_files()}
+        stems -= {frame.img.stem for frame in video.frames}
+        names = {*map(flat.strip_number, stems), *(stem for stem in stems if not stem.isdecimal())}
+        names -= {locations.to_path(self.source).stem}
+        return any(map(self._footage.is_other_video, names))
+
+    def describe_folder(self, folder: PurePosixPath) -> FileSet:
+        """Return the masks in one of the folders of `index`."""
+        return self._complete(FileSet(folder=self.index.locate(folder)))
+
+    def find_first_mask(self, video: FoundVideo) -> FileSet | None:
+        """Return the image that is named like the video itself, as `sample3.png`, if any."""
+        files = self._top_images.get(video.name)
+        if not files or any(frame.name == video.name for frame in video.frames):
+            return None
+        return self._complete(FileSet(files=tuple(files)))
+
+    def find_exported_masks(self, video: FoundVideo) -> FileSet | None:
+        """Return the masks of a clip of Roboflow, which have the unique names of its frames."""
+        placed = []
+        for frame in video.frames:
+            stems = (frame.img.stem + roboflow.MASK_SUFFIX, frame.img.stem)
+            files = (file for stem in stems for file in self._all_images.get(stem, ()))
+            if mask := next((file for file in files if not file.samefile(frame.img)), None):
+                placed.append(PatternFile(str(mask), frame=frame.name))
+        return self._complete(FileSet(placed=tuple(placed))) if placed else None
+
+    @cached_property
+    def _top_images(self) -> dict[str, list[str]]:
+        by_stem: dict[str, list[str]] = {}
+        for name in filter(locations.is_image_file, self._top_files):
+            by_stem.setdefault(os.path.splitext(name)[0], []).append(f"{self._root}/{name}")
+        return by_stem
+
+    @cached_property
+    def _all_images(self) -> dict[str, list[Path]]:
+        by_stem: dict[str, list[Path]] = {}
+        for folder in self.index.names:
+            for file in folders.list_images(Path(self.index.locate(folder))):
+                by_stem.setdefault(file.stem, []).append(file)
+        return by_stem
+
+    def _complete(self, masks: FileSet) -> FileSet:
+        """Return `masks` with what is known about their source."""
+        converted = masks.list_files() if self._origins else []
+        return replace(
+            masks,
+            source=self._request.source or self.source,
+            is_named=self._request.source is not None,
+            origins={file: self._origins[os.path.normpath(file)] for file in converted},
+            omits_empty=self._review.omits_empty,
+        )
+
+
+def _has_only_mask_images(root: Path, tree: file_tree.Tree) -> bool:
+    """Return whether a folder has mask images and no export, so that nothing is converted."""
+    names = (name.lower() for names in tree.values() for name in names)
+    if any(name.endswith(annotation_masks.LABEL_SUFFIXES) for name in names):
+        return False
+    files = (root / (folder + name) for folder, names in tree.items() for name in names)
+    return any(map(annotation_masks.is_mask_image, files))

@@ -1,0 +1,400 @@
+"""Assign the masks or maps of a video to its frames: as a pattern says, or by their names."""
+
+import os
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+
+from vsodpipe.datasets import folders, frame_names, objects
+from vsodpipe.datasets.discovery import advice, locations, patterns
+from vsodpipe.datasets.discovery.found import FileSet
+from vsodpipe.datasets.discovery.mask_folders import VOC_CLASS_FOLDER
+from vsodpipe.datasets.discovery.patterns import PatternFile
+from vsodpipe.datasets.importing import annotation_masks
+from vsodpipe.errors import DataError, counted, shell
+from vsodpipe.io import images
+from vsodpipe.io.files import shorten_location
+from vsodpipe.redaction import redact
+from vsodpipe.runtime.progress import Reporter
+
+_POSITION = re.compile(r"position-(\d+)")
+_CVAT_POSITION = re.compile(r"cvat-(\d+)")
+_CVAT_FRAME = re.compile(r"frame_(\d{6})")
+"""Names that CVAT gives to the frames of a video, by position."""
+
+
+@dataclass
+class FrameMatch:
+    """The files of each frame that has any. The frames of a video file are named as 00007."""
+
+    files: dict[str, tuple[str, ...]]
+    object_ids: dict[str, int] = field(default_factory=dict)
+    """The ID of the object in each file, if a pattern has {object}."""
+    notes: list[str] = field(default_factory=list)
+    """What was assumed."""
+    doubt: str = ""
+    """A warning, if the names can also be read in another way."""
+
+    def require_one_per_frame(self) -> dict[str, Path]:
+        """Return the local file of each frame. Raises DataError if a frame has two."""
+        paths = {name: tuple(map(Path, files)) for name, files in self.files.items()}
+        return frame_names.FileMatch(paths, (), 0).require_one_per_frame()
+
+
+@dataclass(frozen=True)
+class Matcher:
+    """Matches a `file_set` to the video called `name`, whose path or URL is `location`."""
+
+    name: str
+    location: str
+    file_set: FileSet
+    option: str = "--masks "
+    """What precedes a pattern for these files on the command line."""
+
+    def match(self, frames: Sequence[str] | int, *, assume_zero: bool = False) -> FrameMatch:
+        """Match the files to the names of `frames`, or to a video file of this length.
+
+        The files of a video file may be numbered from 0 or from 1. If the first is 1 and the last
+        frame would have none, that is an error, or with `assume_zero` a warning. Also raises
+        DataError for files without a frame.
+        """
+        if self.file_set.placed:
+            names = _name_frames(frames) if isinstance(frames, int) else frames
+            return self._match_placed(names)
+        if isinstance(frames, int):
+            return self._match_video_file(frames, assume_zero)
+        match = self._match_names(frames)
+        match.doubt = match.doubt or self._describe_ultralytics(frames, match)
+        return match
+
+    @cached_property
+    def _urls(self) -> dict[Path, str]:
+        return {Path(locations.to_path(url)): url for url in self.file_set.list_files()}
+
+    @cached_property
+    def _template(self) -> advice.NameTemplate | None:
+        """The form of the names of the user's files; None if no pattern can name these."""
+        files = [self.file_set.origins.get(url, url) for url in self._urls.values()]
+        stems = [locations.to_path(file).stem for file in files]
+        if not files or stems != [path.stem for path in self._urls]:
+            return None
+        aliases = {self.name, locations.to_path(self.location).stem} - folders.KIND_OF.keys()
+        source = self.file_set.source
+        if not self.file_set.is_named:  # the name of the video may be above the source
+            source = os.path.dirname(os.path.dirname(source or os.path.dirname(files[0])))
+        template = advice.build_template(files, aliases, source)
+        return template if template.columns else None
+
+    def _format_option(self, column: int | None = None, frame: str = "{frame}") -> str:
+        assert self._template is not None
+        column = self._template.guess_frame_column() if column is None else column
+        return self.option + self._template.format(column, frame)
+
+    def _describe_starts(self) -> str:
+        """Return the options for files that count from 0 and from 1."""
+        return (
+            f"If the files count from 0, use {self._format_option()}; if from 1, "
+            f"{self._format_option(frame='{frame+1}')}"
+        )
+
+    def _match_placed(self, names: Sequence[str]) -> FrameMatch:
+        match, extra = place_files(self.file_set.placed, names)
+        if extra:
+            file = shorten_location(self.file_set.origins.get(extra[0].file, extra[0].file))
+            raise DataError(
+                f"{file}: would be frame {patterns.strip_zeros(extra[0].frame)} of {self.name}, "
+                f"whose {len(names)} frames are {names[0]} to {names[-1]}. Correct the pattern: "
+                "{frame+1} is for files whose number is one more than that of their frame."
+            )
+        return match
+
+    def _match_names(self, names: Sequence[str]) -> FrameMatch:
+        try:
+            paths_of, notes = match_to_frames(self.location, names, list(self._urls))
+        except DataError as error:
+            if self._template is None:
+                raise
+            columns = self._list_frame_columns(names) or [self._template.guess_frame_column()]
+            options = " or ".join(map(self._format_option, columns))
+            raise DataError(f"{error} A pattern can say what the names mean: {options}") from error
+        files = {name: tuple(self._urls[p] for p in paths) for name, paths in paths_of.items()}
+        return FrameMatch(files, notes=notes, doubt=self._describe_two_numbers(names, paths_of))
+
+    def _match_video_file(self, length: int, assume_zero: bool) -> FrameMatch:
+        paths = {path.stem: path for path in self._urls}
+        positions, _ = _match_by_position(self.location, _name_frames(length), list(self._urls))
+        is_counted = not positions and not frame_names.are_times(paths)  # or has object numbers
+        numbers = frame_names.parse_frame_numbers(paths) if is_counted else {}
+        first = min(numbers.values(), default=0)
+        start = 1 if first > 0 and max(numbers.values()) == length else 0
+        match = self._match_names(_name_frames(length, start))
+        match.files = {f"{int(name) - start:05d}": files for name, files in match.files.items()}
+        if not first or f"{first - start:05d}" not in match.files:
+            return match
+        path = paths[list(numbers)[-1 if start else 0]]
+        if first == 1 and not start and not assume_zero:
+            raise self._make_start_error(path)
+        frame = "the last frame" if start else f"frame {first}"
+        match.notes = [f"masks are numbered from {start}; {path.name} is {frame}"]
+        if not start and not match.doubt and self._template is not None:
+            match.doubt = (
+                f"{self._name_origin(path)} is taken as frame {first} of {self.name}, numbered "
+                f"from 0. {self._describe_starts()}"
+            )
+        return match
+
+    def _name_origin(self, path: Path) -> str:
+        url = self._urls[path]
+        return redact(shorten_location(self.file_set.origins.get(url, url)))
+
+    def _make_start_error(self, path: Path) -> DataError:
+        if self._template is not None:
+            remedy = self._describe_starts()
+        else:
+            command = shell("ffmpeg", "-i", self.location, "-start_number", 1, "FRAMES/%05d.png")
+            remedy = (
+                "Extract the frames with the numbers of their masks, starting at 1 or 0, and "
+                f"import that folder: {command}"
+            )
+        return DataError(
+            f"{self._name_origin(path)}: may belong to the first or the second frame of "
+            f"{self.location}. {remedy}"
+        )
+
+    def _list_frame_columns(self, names: Sequence[str]) -> list[int]:
+        """Return which numbers in the names of the files could be those of frames."""
+        numbers = set(frame_names.parse_frame_numbers(names).values())
+        columns = self._template.columns if self._template else []
+        return [position for position, column in enumerate(columns) if numbers.issuperset(column)]
+
+    def _describe_two_numbers(
+        self, names: Sequence[str], paths_of: Mapping[str, Sequence[Path]]
+    ) -> str:
+        """Return a warning if the number that was taken for the frame may be an object's."""
+        frame_of = {path: name for name, paths in paths_of.items() for path in paths}
+        is_certain = len(paths_of) == len(names) or all(p.stem == frame_of[p] for p in frame_of)
+        if is_certain or self._template is None or not self._template.is_complete:
+            return ""
+        number_of = frame_names.parse_frame_numbers(names)
+        taken = [number_of.get(frame_of.get(path, ""), -1) for path in self._urls]
+        columns = self._template.columns
+        if taken not in columns:
+            return ""
+        may_count_objects = max(taken) <= len(set(taken))
+        others = [
+            position
+            for position in self._list_frame_columns(names)
+            if columns[position] != taken and (may_count_objects or len(set(columns[position])) > 1)
+        ]
+        if not others:
+            return ""
+        return (
+            f"{self._name_origin(next(iter(self._urls)))} has two numbers, and is read as by "
+            f"{self._format_option(columns.index(taken))}. If the other number is the frame, use "
+            f"{self._format_option(others[0])}"
+        )
+
+    def _describe_ultralytics(self, names: Sequence[str], match: FrameMatch) -> str:
+        """Return a warning for labels VIDEO_N.txt, counted from 1, on images counted from 0."""
+        origins = [Path(file) for file in self.file_set.origins.values()]
+        are_predictions = all(
+            path.suffix == ".txt" and re.fullmatch(r".+_[1-9][0-9]*", path.stem) for path in origins
+        )
+        if (
+            not origins
+            or not are_predictions
+            or origins[0].stem in names
+            or names[0] in match.files
+        ):
+            return ""
+        if self._template is None or 0 not in frame_names.parse_frame_numbers(names).values():
+            return ""
+        return (
+            f"the labels of {self.name} are matched to frames of the same number, but Ultralytics "
+            f"counts from 1. {self._describe_starts()}"
+        )
+
+
+def _name_frames(length: int, start: int = 0) -> list[str]:
+    return [f"{number:05d}" for number in range(start, start + length)]
+
+
+def place_files(
+    files: Sequence[PatternFile], names: Sequence[str]
+) -> tuple[FrameMatch, list[PatternFile]]:
+    """Return the `files` of a pattern by the `names` of their frames, and those without a frame.
+
+    Raises DataError if one file has the name of a frame, and another file its number.
+    """
+    name_of = {str(number): name for name, number in frame_names.parse_frame_numbers(names).items()}
+    name_of |= {name: name for name in names}
+    match = FrameMatch({})
+    extra = []
+    owners: dict[tuple[str, str], str] = {}
+    for entry in files:
+        name = name_of.get(entry.frame) or name_of.get(patterns.strip_zeros(entry.frame))
+        if name is None:
+            extra.append(entry)
+        elif (owner := owners.setdefault((name, entry.object), entry.file)) != entry.file:
+            raise DataError(f"{owner} and {entry.file} are both frame {name}. Remove one.")
+        else:
+            match.files[name] = (*match.files.get(name, ()), entry.file)
+    if files and files[0].object:
+        id_of = objects.number_names(entry.object for entry in files)
+        match.object_ids = {entry.file: id_of[entry.object] for entry in files}
+    return match, extra
+
+
+def describe_pair(video: str, files_of: Mapping[str, Sequence[str]], file_set: FileSet) -> str:
+    """Return a line that shows one frame of a video with its file, given the files by frame."""
+    (frame,) = images.spaced(sorted(files_of, key=images.natural_key), 1)
+    file = file_set.origins.get(files_of[frame][0], files_of[frame][0])
+    return f"frame {patterns.strip_zeros(frame)} of {video} <- {redact(shorten_location(file))}"
+
+
+def describe_unlabelled(count: int) -> str:
+    """Return the note on `count` frames that a format leaves out, be they empty or unlabelled."""
+    return (
+        f"no mask for {counted(count, 'frame')} without labels. If such frames show no object, add "
+        "--unlabelled empty"
+    )
+
+
+def report_doubts(doubts: Iterable[str], reporter: Reporter) -> None:
+    """Warn of the first of the `doubts` of all videos, and count the others."""
+    first, *others = list(filter(None, doubts)) or [""]
+    if first:
+        more = f" (likewise for {counted(len(others), 'more video')})" if others else ""
+        reporter.warn(first + more)
+
+
+def match_to_frames(
+    location: str, names: Sequence[str], masks: Sequence[Path]
+) -> tuple[dict[str, tuple[Path, ...]], list[str]]:
+    """Return the masks of each frame of the video at `location`, and notes on what was assumed.
+
+    Only the names of the files matter. Raises DataError for masks without a frame, and if it is not
+    certain which frame they show.
+    """
+    numbered, notes = _match_by_position(location, names, masks)
+    matches = numbered or frame_names.match_files(names, masks)
+    if matches.extra:
+        raise DataError(
+            f"{location}: {len(matches.extra)} masks match no frame by number (first: "
+            f"{min(matches.extra)}). The {len(names)} frames are {names[0]} to {names[-1]}. Rename "
+            "or remove these masks."
+        )
+    if numbered is None and len(matches.files) < len(names):
+        _check_leading_numbers(matches, set(names))
+    if matches.shift:
+        notes.append(f"{matches.describe_shift('mask')}: paired in order")
+    several = [
+        files for files in matches.files.values() if len({f.with_suffix("") for f in files}) > 1
+    ]
+    has_folders = len({mask.parent for mask in masks}) > 1
+    if len(several) > (0 if has_folders else len(matches.files) / 2):  # one per object
+        most = max(map(len, several))
+        notes.append(f"up to {most} masks per frame are combined, such as {several[0][1]}")
+    elif numbered is None:
+        matches.require_one_per_frame()
+    masked = [name in matches.files for name in names]
+    if 1 < sum(masked) < len(names) and all(masked[: sum(masked)]):
+        notes.append(f"only the first {sum(masked)} frames have masks, according to their numbers")
+    return matches.files, notes
+
+
+def _check_leading_numbers(matches: frame_names.FileMatch[Path], names: set[str]) -> None:
+    """Raise DataError if masks are matched by their last number, but begin with a frame's name."""
+    starts = {
+        file: (file.stem.rpartition("_")[0], frame)
+        for frame, files in matches.files.items()
+        for file in files
+    }
+    if all(start in names and start != file.parent.name for file, (start, _) in starts.items()):
+        for file, (start, frame) in starts.items():
+            if start != frame and file.stem.endswith(f"_{frame}"):
+                raise DataError(
+                    f"{file}: is ambiguous: it may be of frame {frame}, or an object of frame "
+                    f"{start}. Name masks like their frames, in a folder for each object."
+                )
+
+
+def _match_by_position(
+    location: str, names: Sequence[str], masks: Sequence[Path]
+) -> tuple[frame_names.FileMatch[Path] | None, list[str]]:
+    """Match masks that labelling tools number by position or task, not by the names of frames."""
+    stems = {mask.stem for mask in masks}
+    if len(masks) == 1 and stems.isdisjoint(names) and _is_named_like(masks[0], location):
+        note = f"{masks[0].name} is named like the video, and is taken as its first frame's mask"
+        return frame_names.FileMatch({names[0]: (masks[0],)}, (), 0), [note]
+    # probably by CVAT, for a video whose frames had no names
+    is_cvat = bool(stems) and not stems & set(names)
+    is_cvat = is_cvat and all(
+        _CVAT_FRAME.fullmatch(mask.stem)
+        and (mask.parent.name == VOC_CLASS_FOLDER or annotation_masks.FOLDER in mask.parts)
+        for mask in masks
+    )
+    notes: list[str] = []
+    if tasks := {
+        m: task for m in masks if (task := annotation_masks.LABEL_STUDIO_NAME.fullmatch(m.stem))
+    }:
+        positions, notes = _place_tasks(location, names, tasks)
+        masks = [mask for mask in masks if mask in positions or mask not in tasks]
+    elif stems and all(map(_CVAT_POSITION.fullmatch, stems)):
+        positions = _place_cvat_frames(names, masks)
+    elif is_cvat or all(map(_POSITION.fullmatch, stems)):
+        positions = {mask: int(mask.stem[-6:]) for mask in masks}
+        notes = ["frame_000000 of CVAT is taken as the first frame"] if is_cvat else []
+    else:
+        return None, []
+    files: dict[str, tuple[Path, ...]] = {}
+    for mask, position in sorted(positions.items()):
+        if position < len(names):
+            files[names[position]] = (*files.get(names[position], ()), mask)
+    extra = tuple(mask for mask in masks if positions.get(mask, len(names)) >= len(names))
+    return frame_names.FileMatch(files, extra, 0), notes
+
+
+def _is_named_like(mask: Path, location: str) -> bool:
+    video = Path(location)
+    return mask.stem in (video.stem, video.parent.name if folders.is_inner_name(video) else None)
+
+
+def _place_tasks(
+    location: str, names: Sequence[str], tasks: Mapping[Path, re.Match[str]]
+) -> tuple[dict[Path, int], list[str]]:
+    """Return the frame position of Label Studio's masks, and notes on what was assumed.
+
+    Of several annotations of a task, the last one counts, as in JSON exports.
+    """
+    numbers = {mask: (int(name["task"]), int(name["annotation"])) for mask, name in tasks.items()}
+    latest = dict(sorted(numbers.values()))
+    if len(latest) != len(names):
+        raise DataError(
+            f"{location}: Label Studio names masks by task, not by frame, and there are "
+            f"{len(latest)} tasks for {len(names)} frames. Export them as JSON, which has the "
+            "names of the frames, and import that file."
+        )
+    order = {pair: position for position, pair in enumerate(latest.items())}
+    positions = {mask: order[pair] for mask, pair in numbers.items() if pair in order}
+    notes = ["the tasks of Label Studio are taken in the order of the frames"]
+    if len(positions) < len(tasks):
+        notes.append("of several annotations of a task, the last one is used")
+    return positions, notes
+
+
+def _place_cvat_frames(names: Sequence[str], masks: Sequence[Path]) -> dict[Path, int]:
+    """Return the frame position of masks from CVAT's tracks, which count the whole video from 0.
+
+    A task with a start frame or a step exports only its own frames, named by these numbers.
+    """
+    positions = {mask: int(mask.stem.removeprefix("cvat-")) for mask in masks}
+    numbers = [int(match[1]) for name in names if (match := _CVAT_FRAME.fullmatch(name))]
+    if len(numbers) < len(names) or numbers == list(range(1, len(names) + 1)):  # as from FFmpeg
+        return positions
+    position_of = {number: position for position, number in enumerate(numbers)}
+    return {
+        mask: position_of[number] for mask, number in positions.items() if number in position_of
+    }

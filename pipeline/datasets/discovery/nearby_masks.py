@@ -1,0 +1,67 @@
+"""Where a video may have masks that the user has not named."""
+
+from collections.abc import Sequence
+from functools import cache
+from pathlib import Path
+
+from vsodpipe.datasets import folders
+from vsodpipe.datasets.discovery import mask_siblings
+from vsodpipe.datasets.importing import annotation_masks, yolo
+from vsodpipe.io import images
+
+_SUFFIXES = {
+    *annotation_masks.LABEL_SUFFIXES,
+    *annotation_masks.ARRAY_SUFFIXES,
+    *images.VIDEO_SUFFIXES,
+    ".zip",
+}
+"""Suffixes of single files that can have the masks of a video."""
+
+
+class NearbyMasks:
+    """Lists each folder once, however many videos it has."""
+
+    def __init__(self) -> None:
+        self._inspect_folder = cache(_inspect_folder)
+        self._list_masked_names = cache(mask_siblings.list_masked_names)
+
+    def list_sources(self, video: Path, *, is_file: bool = False) -> list[Path]:
+        """Return the sources of masks inside a video's folder, beside the video, and one level up.
+
+        These are folders or files called `masks` or similar, and the folders in which labelling
+        tools have saved their files.
+        """
+        parent = video.parent
+        sources = []
+        exports = []
+        for folder in [parent] if is_file else [video, parent]:
+            named, has_labels = self._inspect_folder(folder)
+            sources += named
+            exports += [folder] if has_labels else []
+        return [*sources, *self._inspect_folder(parent.parent)[0], *exports]
+
+    def find_sibling(self, video: Path) -> Path | None:
+        """Return the masks that are named after a video, as `cat_mask` beside `cat`, if any."""
+        names = self._list_masked_names(video.parent)
+        if names and mask_siblings.strip_suffix(video).name in names:
+            return mask_siblings.find_masks(video)
+        return None
+
+
+def _inspect_folder(folder: Path) -> tuple[list[Path], bool]:
+    """Return the entries of a folder that are called like masks, and whether it has label files."""
+    entries = folders.list_entries(folder)
+    named = [
+        path
+        for path in entries
+        if folders.KIND_OF.get(path.stem.lower()) == "gt"
+        and (path.suffix.lower() in _SUFFIXES or (not path.suffix and folders.is_folder(path)))
+    ]
+    return sorted(named), _has_label_files(entries)
+
+
+def _has_label_files(entries: Sequence[Path]) -> bool:
+    """Return whether some `entries` of a folder may be the files of a labelling tool."""
+    frames = {path.stem for path in entries if path.suffix.lower() in images.IMAGE_SUFFIXES}
+    has_yolo = any(path.suffix == yolo.SUFFIX and path.stem in frames for path in entries)
+    return has_yolo or any(p.suffix.lower() in annotation_masks.LABEL_SUFFIXES for p in entries)

@@ -1,0 +1,321 @@
+"""Path patterns that say which file is which video, frame and object.
+
+    labels/{video}_{frame+1}.txt
+    sam/*/{video}/frame_{frame}_obj_{object}.png
+
+The syntax is that of dataset cards (`file_tree`). A pattern may also be a URL.
+"""
+
+import glob
+import os
+import re
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from functools import cache, cached_property, lru_cache
+from itertools import combinations, islice
+from pathlib import Path
+from typing import NamedTuple
+
+from vsodpipe.datasets import file_tree, folders
+from vsodpipe.datasets.discovery import locations
+from vsodpipe.errors import DataError, UsageError, counted, few, use_slashes
+from vsodpipe.io import images, remote_listing
+from vsodpipe.io.files import shorten_location
+from vsodpipe.io.text import make_name_key
+from vsodpipe.redaction import redact
+
+_PLACEHOLDER = re.compile(r"\{(?:video|frame|object)[^{}/]*\}")
+_VALID_PLACEHOLDER = re.compile(r"\{(?:video|object|frame([+-][0-9]{1,9})?)\}")
+_FRAME = re.compile(r"\{frame([+-][0-9]+)?\}")
+_RESULT_NAME = re.compile(r"_FLOW(_[A-Z_]+)?$|\.vsod\.")
+_MEDIA_EXTENSIONS = "|".join(sorted(s[1:] for s in images.IMAGE_SUFFIXES | images.VIDEO_SUFFIXES))
+
+
+class PatternFile(NamedTuple):
+    """A file with the values of the placeholders; these are empty if the pattern lacks them."""
+
+    file: str
+    video: str = ""
+    frame: str = ""
+    """The name of the frame, or its number without the offset of the pattern."""
+    object: str = ""
+
+
+class Assignment(NamedTuple):
+    """The files of a pattern, by video."""
+
+    files: dict[str, list[PatternFile]]
+    unused: list[str]
+    """Files that match the pattern, but belong to none of the videos."""
+
+
+def is_pattern(text: str | Path) -> bool:
+    """Return whether a path or URL has placeholders. A path that exists is never a pattern."""
+    text = str(text)
+    return bool(_PLACEHOLDER.search(text) and _PLACEHOLDER.search(_split_base(text)[1]))
+
+
+def locate_base(text: str) -> str:
+    """Return the folder that has all files of a pattern; any other path as it is."""
+    return _split_base(text)[0] if is_pattern(text) else text
+
+
+def _split_base(text: str) -> tuple[str, str]:
+    """Return the absolute folder before the first placeholder or `*`, and the rest."""
+    is_url = "://" in text
+    parts = (text if is_url else use_slashes(os.path.abspath(os.path.expanduser(text)))).split("/")
+    for count, part in enumerate(parts):
+        if re.search(r"\*|\{.*\}", part) and not os.path.lexists("/".join(parts[: count + 1])):
+            return "/".join(parts[:count]) or "/", "/".join(parts[count:])
+    return "/".join(parts), ""
+
+
+class PathPattern:
+    """A pattern and its files. Raises UsageError for an unknown placeholder."""
+
+    def __init__(self, text: str | Path) -> None:
+        self.base, rest = _split_base(str(text))
+        self.text = f"{self.base.removesuffix('/')}/{rest}"
+        """The pattern as an absolute path or a URL."""
+        for placeholder in re.findall(r"\{[^{}/]*\}", rest):
+            if not _VALID_PLACEHOLDER.fullmatch(placeholder):
+                raise UsageError(
+                    f"{self}: unknown placeholder {placeholder}. Use {{video}}, {{frame}}, "
+                    "{frame+1} and {object}, and * for any other text."
+                )
+        if "**" in rest:
+            raise UsageError(f"{self}: a pattern has no **. Write one * for each folder.")
+        offsets = {int(offset or 0) for offset in _FRAME.findall(rest)}
+        if len(offsets) > 1:
+            raise UsageError(f"{self}: has two numbers for a frame. Replace one with *.")
+        self.offset = min(offsets, default=0)
+        """How much higher the number of a file is than that of its frame."""
+        self._template = _FRAME.sub("{frame}", rest)
+
+    def __str__(self) -> str:
+        return redact(shorten_location(self.text))
+
+    def has(self, placeholder: str) -> bool:
+        """Return whether the pattern has the placeholder `video`, `frame` or `object`."""
+        return f"{{{placeholder}}}" in self._template
+
+    @cached_property
+    def files(self) -> dict[str, str]:
+        """Each matching file -> its path below `base`, in natural order.
+
+        A pattern without {frame} also matches folders. Hidden files, and the flow and overlays
+        that vsodpipe writes beside videos, never match.
+        """
+        stem, extension = file_tree.split_extension(self._template)
+        literals = re.split(r"(?:\{\w+\}|\*)+", stem)
+        wildcards = "*".join(map(glob.escape, literals)) + (".*" if extension else "")
+        if "://" in self.base:
+            start = len(locations.to_path(self.base).parts)
+            urls = remote_listing.match_files(f"{self.base}/{wildcards}")
+            paths = {url: "/".join(locations.to_path(url).parts[start:]) for url in urls}
+        else:
+            names = glob.glob(wildcards, root_dir=self.base)
+            paths = {os.path.join(self.base, name): use_slashes(name) for name in names}
+        regex = self._compile((), is_lazy=False)
+        matches = [
+            file
+            for file, path in paths.items()
+            if regex.fullmatch(path) and not any(map(_is_ignored, path.split("/")))
+        ]
+        return {file: paths[file] for file in sorted(matches, key=images.natural_key)}
+
+    def make_no_video_error(self, videos: Sequence[str]) -> DataError:
+        """Return the error for a pattern that has no file of the `videos` with these names."""
+        if not self.files:
+            return self.make_no_match_error()
+        return DataError(
+            f"{self}: its files, such as {shorten_location(next(iter(self.files)))}, are of no "
+            f"frame of {few(videos)}. Correct the pattern."
+        )
+
+    def describe_unused(self, files: Sequence[str]) -> str:
+        """Return the warning for the `unused` files of an assignment."""
+        return (
+            f"{self}: left out {counted(len(files), 'file')} of no known video or frame, such as "
+            f"{redact(shorten_location(files[0]))}"
+        )
+
+    def make_no_match_error(self) -> DataError:
+        """Return the error for a pattern without files."""
+        base = shorten_location(self.base)
+        if "://" in base:
+            examples = list(remote_listing.list_tree(base))[:3]
+        else:
+            examples = self._list_examples()
+        if not examples:
+            return DataError(f"{self}: no file matches, as {base} has none. Check the path.")
+        return DataError(
+            f"{self}: no file matches. There are files such as {few(examples)}. "
+            "Correct the pattern."
+        )
+
+    def _list_examples(self) -> list[str]:
+        """Return a few local files below `base`, if possible as deep as the pattern expects."""
+        for depth in (self._template.count("/"), *range(file_tree.MAX_DEPTH)):
+            paths = glob.iglob(f"{glob.escape(self.base)}/{'*/' * depth}*")
+            if files := list(islice(filter(os.path.isfile, paths), 3)):
+                return sorted(map(shorten_location, files))
+        return []
+
+    def read_file(self, file: str) -> PatternFile | None:
+        """Return the values in one of the `files`; None unless {frame} is a number.
+
+        Raises DataError if the name can be split in two ways.
+        """
+        return self._choose_reading(self._list_readings(file, ("frame",)))
+
+    def assign_to_videos(
+        self,
+        aliases: Mapping[str, Sequence[str]],
+        list_frames: Callable[[str], Iterable[str]],
+        neighbours: Container[str] = (),
+    ) -> Assignment:
+        """Return the files of each video.
+
+        Args:
+            aliases: A key for each video -> what {video} may be for it, its own name first.
+            list_frames: Returns the names of the frames for a key. {frame} is a number, or else
+                one of these names.
+            neighbours: The names of other videos, whose files are passed over.
+
+        Raises:
+            UsageError: If there are several videos, but no {video}.
+            DataError: If a file has two readings, or two files have the same one.
+        """
+        if len(aliases) > 1 and not self.has("video"):
+            names = few([names[0] for names in aliases.values()])
+            raise UsageError(f"{self}: is for one video, but there are {names}. Add {{video}}.")
+        keys_of = index_aliases(aliases) if self.has("video") else {"": list(aliases)}
+        get_frames = cache(lambda key: set(list_frames(key)))
+
+        def has_frame(entry: PatternFile) -> bool:
+            return any(entry.frame in get_frames(key) for key in keys_of.get(entry.video, ()))
+
+        assignment = Assignment({}, [])
+        for file in self.files:
+            entry = self._read_known(file, lambda n: n in keys_of or n in neighbours, has_frame)
+            if entry is None:
+                assignment.unused.append(file)
+            elif len(keys := keys_of.get(entry.video, [])) > 1:
+                raise DataError(
+                    f"{self}: {shorten_location(file)} fits {few(keys)}, which have the same name. "
+                    "Use one command for each, with its folder in the pattern."
+                )
+            elif keys:
+                assignment.files.setdefault(keys[0], []).append(entry)
+        for files in assignment.files.values():
+            self.check_distinct(files)
+        return assignment
+
+    def _read_known(
+        self, file: str, is_known: Callable[[str], bool], has_frame: Callable[[PatternFile], bool]
+    ) -> PatternFile | None:
+        """Return the values in a file whose video `is_known`. Numbers go before names."""
+        numeric: tuple[str, ...] = ("frame", "object")
+        if not self._compile(numeric, is_lazy=False).fullmatch(self.files[file]):
+            numeric = ("frame",)
+        readings = self._list_known_readings(file, numeric, is_known)
+        if not readings and not self.offset:
+            named = self._list_known_readings(file, numeric[1:], is_known)
+            readings = list(filter(has_frame, named))
+        return self._choose_reading(readings)
+
+    def check_distinct(self, files: list[PatternFile]) -> None:
+        """Raise DataError if two `files` of a video have the same frame and object."""
+        seen: dict[tuple[str, str], PatternFile] = {}
+        for entry in files:
+            first = seen.setdefault((strip_zeros(entry.frame), entry.object), entry)
+            if first is not entry:
+                raise DataError(
+                    f"{self}: {shorten_location(first.file)} and {shorten_location(entry.file)} "
+                    f"are both {_describe_values(entry)}. Put what tells them apart into the "
+                    "pattern, as text or as a placeholder."
+                )
+
+    def _list_known_readings(
+        self, file: str, numeric: tuple[str, ...], is_known: Callable[[str], bool]
+    ) -> list[PatternFile]:
+        """Return the ways to split a file's path in which the video `is_known`."""
+        readings = self._list_readings(file, numeric)
+        if len(readings) > 1 and self.has("video"):
+            candidates = dict.fromkeys(_list_substrings(self.files[file]))
+            videos = (text for text in candidates if is_known(make_name_key(text)))
+            return [r for video in videos for r in self._list_readings(file, numeric, video)]
+        return [reading for reading in readings if is_known(reading.video)]
+
+    def _list_readings(
+        self, file: str, numeric: tuple[str, ...], video: str = ""
+    ) -> list[PatternFile]:
+        """Return the first and the last way to split a file's path; one if they are the same."""
+        readings = {}
+        for is_lazy in (False, True):
+            if match := self._compile(numeric, is_lazy, video).fullmatch(self.files[file]):
+                values = match.groupdict()
+                frame = values.get("frame", "")
+                readings[match.regs] = PatternFile(
+                    file,
+                    make_name_key(values.get("video", video)),
+                    str(int(frame) - self.offset) if self.offset else frame,
+                    strip_zeros(values.get("object", "")),
+                )
+        return list(readings.values())
+
+    def _choose_reading(self, readings: list[PatternFile]) -> PatternFile | None:
+        distinct = list(dict.fromkeys(readings))
+        if len(distinct) > 1:
+            first, second = map(_describe_values, distinct[:2])
+            raise DataError(
+                f"{self}: {shorten_location(distinct[0].file)} may be {first}, or {second}. "
+                "Write more of its name into the pattern."
+            )
+        return distinct[0] if distinct else None
+
+    def _compile(self, numeric: tuple[str, ...], is_lazy: bool, video: str = "") -> re.Pattern[str]:
+        return _compile_template(self._template, numeric, is_lazy, video)
+
+
+@lru_cache(maxsize=256)
+def _compile_template(
+    template: str, numeric: tuple[str, ...], is_lazy: bool, video: str
+) -> re.Pattern[str]:
+    known = {"video": video} if video else {}
+    return re.compile(
+        file_tree.pattern_to_regex(
+            template, known, numeric, is_lazy=is_lazy, any_extension=_MEDIA_EXTENSIONS
+        )
+    )
+
+
+def index_aliases(aliases: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
+    """Return each name -> the keys of its videos. A video's own name goes before an alias."""
+    by_name: dict[str, list[str]] = {}
+    by_alias: dict[str, list[str]] = {}
+    for key, (name, *others) in aliases.items():
+        by_name.setdefault(make_name_key(name), []).append(key)
+        for alias in others:
+            by_alias.setdefault(make_name_key(alias), []).append(key)
+    return by_alias | by_name
+
+
+def _is_ignored(name: str) -> bool:
+    return folders.is_hidden(name) or _RESULT_NAME.search(name) is not None
+
+
+def strip_zeros(text: str) -> str:
+    """Return a number without its leading zeros, and any other text as it is."""
+    return str(int(text)) if text.isascii() and text.isdecimal() else text
+
+
+def _list_substrings(path: str) -> Iterator[str]:
+    for name in path.split("/"):
+        for start, stop in combinations(range(len(name) + 1), 2):
+            yield name[start:stop]
+
+
+def _describe_values(entry: PatternFile) -> str:
+    values = {"object": entry.object, "frame": strip_zeros(entry.frame), "video": entry.video}
+    return " of ".join(f"{name} {value}" for name, value in values.items() if value)

@@ -1,0 +1,85 @@
+"""The videos that a pattern names: images with {frame}, and else video files or folders."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+
+from vsodpipe.datasets import catalogue, folders
+from vsodpipe.datasets.catalogue import Dataset, FrameFiles, VideoFiles
+from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.patterns import PathPattern, PatternFile
+from vsodpipe.errors import DataError, UsageError, few
+from vsodpipe.io import images
+from vsodpipe.io.files import shorten_location
+from vsodpipe.runtime.progress import Reporter
+
+
+def find_local_videos(pattern: PathPattern, reporter: Reporter) -> Dataset:
+    """Return the videos of a local pattern. Its frames are named by their numbers, as 00007.
+
+    Raises DataError if no file matches, or if two files are the same frame or video.
+    """
+    base = Path(pattern.base)
+    title = (base.parent if folders.guess_kind(base) == "img" else base).name.lstrip(".") or "video"
+    videos = []
+    for name, files in _group_files(pattern, reporter).items():
+        if pattern.has("frame"):
+            video = _describe_frames(pattern, name or title, files)
+        else:
+            video = _describe_path(pattern, Path(files[0].file))
+        videos.append(replace(video, name=name or title, pattern=pattern.text))
+    return Dataset(title, base, tuple(videos))
+
+
+def find_remote_videos(pattern: PathPattern, reporter: Reporter) -> list[FoundVideo]:
+    """Return the video files of a pattern that is a URL. Raises UsageError for one of frames."""
+    if pattern.has("frame"):
+        raise UsageError(f"{pattern}: frames are read from a disk only. Download them first.")
+    groups = _group_files(pattern, reporter)
+    return [FoundVideo(files[0].file, name) for name, files in groups.items()]
+
+
+def _group_files(pattern: PathPattern, reporter: Reporter) -> dict[str, list[PatternFile]]:
+    if pattern.has("object"):
+        raise UsageError(f"{pattern}: {{object}} is for masks. For any other text, write *.")
+    is_result = cache(lambda folder: folders.has_record(Path(folder)))
+    groups: dict[str, list[PatternFile]] = {}
+    unnumbered = []
+    for file in pattern.files:
+        folder = locations.get_folder(file) if pattern.has("frame") else file
+        if "://" not in file and is_result(folder):
+            continue
+        if (entry := pattern.read_file(file)) is None:
+            unnumbered.append(shorten_location(file))
+        elif folders.is_hidden(entry.video):
+            raise DataError(f"{file}: a video cannot be called {entry.video}. Correct {pattern}.")
+        else:
+            groups.setdefault(entry.video, []).append(entry)
+    if not groups:
+        raise pattern.make_no_match_error()
+    if unnumbered:
+        reporter.warn(f"{pattern}: left out, as {{frame}} is no number: {few(unnumbered, 3)}")
+    for files in groups.values():
+        pattern.check_distinct(files)
+    return {name: groups[name] for name in sorted(groups, key=images.natural_key)}
+
+
+def _describe_frames(pattern: PathPattern, name: str, files: Sequence[PatternFile]) -> VideoFiles:
+    frames = []
+    for entry in sorted(files, key=lambda entry: int(entry.frame)):
+        if not locations.is_image_file(entry.file):
+            raise DataError(f"{entry.file}: is no image, so it is no frame. Correct {pattern}.")
+        if int(entry.frame) < 0:
+            raise DataError(f"{entry.file}: would be frame {entry.frame}. Correct {pattern}.")
+        frames.append(FrameFiles(f"{int(entry.frame):05d}", Path(entry.file)))
+    flow = folders.name_flow_beside(Path(pattern.base, name))
+    return VideoFiles(name, flow, frames=tuple(frames))
+
+
+def _describe_path(pattern: PathPattern, path: Path) -> VideoFiles:
+    videos = catalogue.find(str(path), path.parent, matched=False).videos
+    if len(videos) != 1:
+        raise DataError(f"{path}: has {len(videos)} videos, not one. Correct {pattern}.")
+    return videos[0]

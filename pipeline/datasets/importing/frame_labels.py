@@ -1,0 +1,105 @@
+"""Give the frames of own videos their masks and maps, and tell the user how they were paired."""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from vsodpipe.datasets import frame_names, own_maps
+from vsodpipe.datasets.discovery import matching
+from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
+from vsodpipe.datasets.discovery.map_folders import MapFolder
+from vsodpipe.datasets.importing.data_folder import ImportFrame
+from vsodpipe.runtime.progress import Reporter
+
+
+class FrameLabeller:
+    """Labels the videos of one import; `unlabelled` is the value of that option.
+
+    Its methods raise DataError for files that match no frame.
+    """
+
+    def __init__(self, map_folders: Sequence[MapFolder], unlabelled: str | None) -> None:
+        self._map_folders = map_folders
+        self._unlabelled = unlabelled
+        self._notes: list[str] = []
+        self._doubts: dict[str, list[str]] = {}
+        self._pairs: dict[str, str] = {}
+        """An example for `--masks`, and for each `--map`."""
+        self._frame_count = 0
+        self._omitted_count = 0
+        self._map_counts: Counter[str] = Counter()
+
+    def label_images(self, video: FoundVideo, step: int) -> list[ImportFrame]:
+        """Return the frames of a video of image files whose numbers are `step` apart."""
+        by_name = {
+            frame.name: ImportFrame(
+                frame.img, (frame.gt,) if frame.gt else (), frame.maps, frame.name
+            )
+            for frame in video.frames
+        }
+        chosen = frame_names.subsample_frames(list(by_name), step)
+        return self._label_frames(video, [by_name[name] for name in chosen], list(by_name))
+
+    def label_decoded(
+        self, video: FoundVideo, length: int, files: Mapping[str, Path]
+    ) -> list[ImportFrame]:
+        """Return the frames in `files`, which were decoded from a video file of this `length`."""
+        return self._label_frames(video, list(map(ImportFrame, files.values())), length)
+
+    def _label_frames(
+        self, video: FoundVideo, frames: list[ImportFrame], whole: Sequence[str] | int
+    ) -> list[ImportFrame]:
+        """Return some `frames` with their files; `whole` has the names or the number of all."""
+        if video.masks is not None:
+            match = self._match(video, video.masks, whole, "--masks ", video.name)
+            frames = [_attach_masks(frame, match) for frame in frames]
+            if video.masks.omits_empty and self._unlabelled is None:
+                self._omitted_count += sum(not frame.masks for frame in frames)
+        if self._unlabelled == "empty" and any(frame.masks for frame in frames):
+            frames = [replace(frame, is_empty=not frame.masks) for frame in frames]
+        for folder in (folder for folder in self._map_folders if video.name in folder.files):
+            option = f"--map {folder.name.key}"
+            title = f"{option}, {video.name}"
+            match = self._match(video, folder.files[video.name], whole, f"{option}=", title)
+            file_of = match.require_one_per_frame()
+            for position, frame in enumerate(frames):
+                if frame.stem in file_of:
+                    maps = {**frame.maps, folder.array.kind: file_of[frame.stem]}
+                    frames[position] = replace(frame, maps=maps)
+        self._frame_count += len(frames)
+        self._map_counts.update(kind for frame in frames for kind in frame.maps)
+        return frames
+
+    def _match(
+        self, video: FoundVideo, files: FileSet, whole: Sequence[str] | int, option: str, title: str
+    ) -> matching.FrameMatch:
+        match = matching.Matcher(video.name, str(video.path), files, option).match(whole)
+        if match.notes:
+            self._notes.append(f"{title}: {'; '.join(match.notes)}")
+        self._doubts.setdefault(option, []).append(match.doubt)
+        if option not in self._pairs and match.files:
+            self._pairs[option] = matching.describe_pair(video.name, match.files, files)
+        return match
+
+    def report(self, reporter: Reporter) -> None:
+        """Show one pair of a frame and its file, and warn of names with two readings."""
+        for pair in self._pairs.values():
+            reporter.say(pair)
+        for doubts in self._doubts.values():
+            matching.report_doubts(doubts, reporter)
+
+    def list_notes(self) -> list[str]:
+        """Return how many frames have each map or lack labels, and what was assumed."""
+        notes = [matching.describe_unlabelled(self._omitted_count)] if self._omitted_count else []
+        for folder in self._map_folders:
+            count = self._map_counts[folder.array.kind]
+            is_detected = folder.name.role is None
+            notes.append(own_maps.describe_map(folder.array, count, self._frame_count, is_detected))
+        return notes + self._notes
+
+
+def _attach_masks(frame: ImportFrame, match: matching.FrameMatch) -> ImportFrame:
+    files = match.files.get(frame.stem, ())
+    object_ids = tuple(match.object_ids[file] for file in files) if match.object_ids else ()
+    return replace(frame, masks=tuple(map(Path, files)), object_ids=object_ids)

@@ -1,0 +1,138 @@
+"""What discovery finds in the sources of a store now, and the store does not have."""
+
+import glob
+import os
+import tempfile
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import suppress
+from functools import cache, cached_property
+from pathlib import Path
+
+from vsodpipe.datasets import folders
+from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.datasets.discovery import locations, patterns, search
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.mask_source import MaskRequest
+from vsodpipe.datasets.discovery.nearby_masks import NearbyMasks
+from vsodpipe.datasets.importing import annotation_masks
+from vsodpipe.errors import DataError
+from vsodpipe.io import images
+from vsodpipe.pack.sources import listing, mask_choices, named_places
+from vsodpipe.pack.sources.video_sources import ChangedVideo, VideoSources
+from vsodpipe.runtime.time_limit import TimeLimit
+from vsodpipe.store.reader import Store
+
+MAX_FILES = 20_000
+"""Frames or masks that discovery lists in about two seconds; more need a check without a limit."""
+_VIDEO_SUFFIXES = tuple(images.VIDEO_SUFFIXES)
+
+
+class Rediscovery:
+    """Searches the sources of a `store` again; `urls` and `load_video` give its videos."""
+
+    def __init__(
+        self,
+        store: Store,
+        urls: Sequence[str],
+        load_video: Callable[[int], VideoSources],
+        limit: TimeLimit,
+    ) -> None:
+        self._store = store
+        self._urls = urls
+        self._load_video = load_video
+        self._limit = limit
+        self._places = named_places.read_places(store.url, store.attributes)
+        self._choices = mask_choices.read_choices(store.url, store.attributes)
+        self._discover = cache(listing.rediscover)
+
+    @cached_property
+    def _numbers(self) -> dict[str, int]:
+        return {url: number for number, url in enumerate(self._urls)}
+
+    def compare_patterns(self) -> Iterator[ChangedVideo]:
+        """Yield a change for each pattern of masks that matches other files by now."""
+        for choice in self._choices:
+            if self._limit.is_set and choice.file_count > MAX_FILES:
+                self._limit.left_out["names of masks"] = choice.file_count
+            elif choice.pattern and choice.has_other_files():
+                yield from (
+                    ChangedVideo("", s, [choice.pattern], choice.pattern) for s in choice.sources
+                )
+
+    def compare_frames(
+        self, known: Collection[str], choose_masks: Callable[[str], str | None]
+    ) -> Iterator[ChangedVideo]:
+        """Yield the videos that have got frames, and new videos other than the `known` ones.
+
+        `choose_masks` returns the value of `--masks` for the name of a new video.
+        """
+        if self._limit.is_set and len(self._store) > MAX_FILES:
+            has_images = bool(self._store.attributes["packed_from"]["inputs"])
+            if count := sum(has_images or patterns.is_pattern(source) for source in self._places):
+                self._limit.left_out["source folders"] = count
+            return
+        for source in filter(self._needs_discovery, self._places):
+            skipped = {*known, *self._places[source]}
+            for video in self._discover(source):
+                if video.url in self._numbers:
+                    stored = self._load_video(self._numbers[video.url]) if video.frames else None
+                    if stored is not None and stored.lacks_files_of(video):
+                        change = stored.describe_change([str(video.path)])
+                        yield change._replace(argument=source) if glob.has_magic(source) else change
+                elif video.url not in skipped:
+                    yield ChangedVideo(video.name, source, [video.url], choose_masks(video.name))
+
+    def _needs_discovery(self, source: str) -> bool:
+        """Return whether a source has more than the video files that `named_places` lists."""
+        if patterns.is_pattern(source):
+            return True
+        everything = os.path.join(glob.escape(source), "*") if os.path.isdir(source) else source
+        paths = glob.glob(everything, recursive=True)
+        others = [path for path in paths if not path.lower().endswith(_VIDEO_SUFFIXES)]
+        if not others or (everything == source and listing.is_archive(source)):  # unpacks nothing
+            return False
+        listed = {
+            os.path.dirname(url) for url in self._urls if url.lower().endswith(_VIDEO_SUFFIXES)
+        }
+        return any(
+            locations.is_image_file(path) or os.path.isdir(path)
+            for path in others
+            if path not in listed and not folders.is_mask_or_result(Path(path))
+        )
+
+    def find_nearby_masks(self, with_masks: Collection[int]) -> Iterator[ChangedVideo]:
+        """Yield the videos, except those `with_masks`, that have got their first masks nearby.
+
+        That may render labels, so a check with a time limit leaves it out.
+        """
+        if self._limit.is_set or any(c.pattern or c.ignores_nearby for c in self._choices):
+            return
+        if len(with_masks) == len(self._urls) or not self._has_nearby_sources():
+            return
+        for source in (source for source in self._places if not listing.is_archive(source)):
+            for video in _find_masks(self._discover(source)):
+                number = self._numbers.get(video.url)
+                if number is None or number in with_masks or not video.masks or video.has_masks:
+                    continue
+                if not self._load_video(number).video.labels.left_out:
+                    yield ChangedVideo(video.name, source, video.masks.list_sources()[:1], None)
+
+    def _has_nearby_sources(self) -> bool:
+        nearby = NearbyMasks()
+        local = (url for url in self._urls if "://" not in url)
+        # one video file stands for all in its folder
+        examples = {
+            os.path.dirname(u) if u.lower().endswith(_VIDEO_SUFFIXES) else u: u for u in local
+        }
+        return any(nearby.list_sources(Path(url)) for url in examples.values())
+
+
+def _find_masks(videos: Sequence[FoundVideo]) -> list[FoundVideo]:
+    """Return `videos` with the masks near them, and leave no file behind."""
+    with tempfile.TemporaryDirectory(prefix="vsodpipe-labels-") as folder, suppress(DataError):
+        work = Path(folder, annotation_masks.FOLDER)
+        request = MaskRequest(None, work, lambda file: Path(folder, *file.parts[1:]))
+        return search.Discovery(Dataset("", work, ()), listing.SilentReporter(), videos).find_masks(
+            request
+        )
+    return []
