@@ -101,7 +101,7 @@ def report_surveys(
     """
     if not surveys:
         return
-    encodings = dict.fromkeys(describe_encoding(part.reading, part.objects) for part in surveys)
+    encodings = _list_encodings(surveys)
     share = float(np.average([s.foreground for s in surveys], weights=[s.frames for s in surveys]))
     words = _describe_share(share, all(part.exact for part in surveys))
     text = f"{name}: {what}: {', '.join(encodings)}, {words if share else 'all empty'}"
@@ -121,6 +121,18 @@ def report_surveys(
         reporter.warn(f"{text}. If that is wrong, {remedy}.")
 
 
+def _list_encodings(surveys: Sequence[Survey]) -> list[str]:
+    """Describe each encoding once, also if its videos have different numbers of objects."""
+    texts_of: dict[str, dict[str, int]] = {}
+    for survey in surveys:
+        text = describe_encoding(survey.reading, survey.objects)
+        texts_of.setdefault(text.rpartition(" by ")[2], {})[text] = survey.objects
+    return [
+        ("up to " if len(counts) > 1 else "") + max(counts, key=counts.__getitem__)
+        for counts in texts_of.values()
+    ]
+
+
 def report_maps(name: str, survey: Survey, reporter: Reporter, *, are_ours: bool) -> None:
     """Report what is unusual about the saliency maps in the folder `name`.
 
@@ -132,8 +144,10 @@ def report_maps(name: str, survey: Survey, reporter: Reporter, *, are_ours: bool
         report_surveys(name, [survey], reporter, "maps", is_known=is_usual)
         return
     finding = f"have {_describe_share(share, survey.exact)}, which is unusual"
+    if not share:
+        finding = f"have no pixel above {masks.THRESHOLD}"
     reading = "" if is_usual else f" They are read as {describe_encoding(survey.reading)}."
-    reporter.warn(f"{name}: the saliency maps {finding if share else 'are all empty'}.{reading}")
+    reporter.warn(f"{name}: the saliency maps {finding}.{reading}")
 
 
 def _describe_share(share: float, is_exact: bool) -> str:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.datasets import manifest_commands, mask_survey
+from vsodpipe.datasets.discovery import patterns
 from vsodpipe.errors import DataError, few, use_slashes
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.schema import Video
@@ -88,10 +89,10 @@ def collected(
     for folder in {folder.split.dataset: folder for folder in folders}.values():
         changes.warn_of_changes(folder.source, [folder.split.dataset], reporter.warn)
         if count := saved.count_official_videos(folder):
-            reporter.warn(
-                f"{folder.split.dataset}: {folder.source.file} has {len(folder.split.videos)} of "
-                f"its {count} videos."
-            )
+            dataset = folder.split.dataset
+            is_manifest = Path(folder.source.file).name != dataset
+            holder = f"{dataset}: {folder.source.file}" if is_manifest else dataset
+            reporter.warn(f"{holder} has {len(folder.split.videos)} of its {count} videos.")
     return result
 
 
@@ -219,9 +220,12 @@ def _select_masks_with_maps(
     if partial and present:
         reporter.warn(f"{folder.path}: {lacking}. They are not included in the scores.")
         return present
-    if matched.extra:
+    if matched.extra and patterns.is_pattern(folder.path):
+        remedy = f"{matched.extra[0]} is of no frame. Correct the pattern, or use --partial."
+    elif matched.extra:
         usual = "/".join(next(iter(masks)))
         remedy = f"Found {matched.extra[0]}, expected names such as {usual}.png."
+        remedy += match_maps.propose_pattern(folder.path, [folder.split])
     elif present:
         remedy = "Create them, or evaluate only the existing ones with --partial."
     else:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets import frame_names
+from vsodpipe.datasets.discovery import advice
 from vsodpipe.errors import DataError
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.schema import Frame, Split
@@ -99,10 +100,13 @@ def pair_with_frames(folder: Path, candidates: Candidates) -> Iterator[tuple[str
     if best.shift:
         stem, frame = next(reversed(best.frames.items()))
         first, second = ("1", "0") if best.shift > 0 else ("0", "1")
+        files = [str(folder / name) for names in maps.values() for name in names]
+        template = advice.build_template(files, {titles[frame][0]}, str(folder))
+        pattern = template.format(template.guess_frame_column(), f"{{frame{best.shift:+}}}")
         raise DataError(
             f"{folder}: the maps are numbered from {first}, but the frames from {second}: "
             f"{maps[stem][0]} is the last map, {'/'.join(titles[frame])} the last frame. "
-            "Rename the maps."
+            f"Rename the maps, or name them as {pattern}"
         )
     for stem, frame in best.frames.items():
         yield from ((name, titles[frame]) for name in maps[stem])

@@ -6,6 +6,7 @@ Maps are named `video/frame.png`, `video_frame.png`, or `frame.png` if that is u
 versus `_`, and the suffix (.png, .jpg, .bmp) do not matter, and names may follow the frame, its
 image or its mask. `frame_names.match_names` adds variants such as `0000` and `00000_sal`.
 Masks of single objects, `video/001/frame.png` or `video/frame_1.png`, are merged.
+Any other names take a pattern, such as `out/{video}-{frame+1}.png`.
 """
 
 import os
@@ -21,9 +22,10 @@ from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets import card, catalogue, file_tree, folders
 from vsodpipe.datasets.card import Card
+from vsodpipe.datasets.discovery import advice, matching, patterns
 from vsodpipe.datasets.discovery.mask_folders import is_object_folder
 from vsodpipe.datasets.file_tree import Tree
-from vsodpipe.errors import DataError, few
+from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.runtime.progress import Reporter
@@ -39,9 +41,9 @@ class Folder:
 
     method: str
     root: Path
-    """Folder of the method."""
+    """Folder of the method, or its pattern."""
     path: Path
-    """Folder of its maps for the dataset."""
+    """Folder of its maps for the dataset, or their pattern."""
     source: Source
     split: Split
 
@@ -59,6 +61,8 @@ class Folder:
     @cached_property
     def matched(self) -> "Matched":
         """The maps, matched to frames."""
+        if patterns.is_pattern(self.path):
+            return _match_pattern(patterns.PathPattern(self.path), self.split)
         return match_frames(self.path, self.split, self.cards)
 
 
@@ -89,6 +93,10 @@ def find_folders(
     names = index_by_folder_name(splits)
     by_place: dict[tuple[Path, str], Folder] = {}
     for path in paths:
+        if patterns.is_pattern(path):
+            folder = _choose_dataset(path, splits)
+            by_place[folder.root, folder.split.dataset] = folder
+            continue
         if not path.exists():
             raise DataError(f"{path}: no such folder or archive. Create maps with vsodpipe test.")
         top = path if path.is_dir() else archives.unpack(path, reporter or Reporter(quiet=True))
@@ -104,6 +112,7 @@ def find_folders(
             raise DataError(
                 f"{path}: expected maps for one of the datasets {datasets} of "
                 f"{sources[0].file}. Create them with vsodpipe test."
+                f"{propose_pattern(top, [split for _, split in splits])}"
             )
         for folder in below:
             _check_no_frames(folder)
@@ -115,6 +124,63 @@ def find_folders(
                 )
     methods = _name_methods({root for root, _ in by_place})
     return [replace(folder, method=methods[folder.root]) for folder in by_place.values()]
+
+
+def propose_pattern(folder: Path, splits: Sequence[Split]) -> str:
+    """Return a sentence with a pattern for the maps in `folder`; nothing if there is none."""
+    videos = {video.name for split in splits for video in split.videos}
+    pattern = advice.propose_for_files(folder, videos, images.IMAGE_SUFFIXES)
+    is_usable = pattern and ("{video}" in pattern or len(videos) == 1)
+    return f" A pattern can name other files: {pattern}" if is_usable else ""
+
+
+def _choose_dataset(path: Path, splits: Sequence[SourceSplit]) -> Folder:
+    """Return the maps of the pattern `path`. Raises DataError unless they are of one dataset."""
+    pattern = patterns.PathPattern(path)
+    possible = [pair for pair in splits if pattern.has("video") or _needs_no_video(pair[1])]
+    fitting = [pair for pair in possible or splits if _assign_maps(pattern, pair[1]).files]
+    if not fitting:
+        raise pattern.make_no_video_error([v.name for _, split in splits for v in split.videos])
+    if len(fitting) > 1:
+        datasets = [split.dataset for _, split in fitting]
+        raise DataError(
+            f"{pattern}: has maps of {few(datasets)}. Evaluate one at a time, as with "
+            f"{shell('--manifest', datasets[-1])}."
+        )
+    return Folder("", Path(pattern.text), path, *fitting[0])
+
+
+def _needs_no_video(split: Split) -> bool:
+    """Return whether {frame} alone names a frame: of the only video, or a still image."""
+    return len(split.videos) == 1 or all(v.list_names() == [v.name] for v in split.videos)
+
+
+def _assign_maps(pattern: patterns.PathPattern, split: Split) -> patterns.Assignment:
+    """Return the files of a pattern by the name of their video; a still image is a video."""
+    frames = {video.name: video.list_names() for video in split.videos}
+    if len(frames) > 1 and not pattern.has("video") and _needs_no_video(split):
+        pattern = patterns.PathPattern(pattern.text.replace("{frame}", "{video}"))
+    return pattern.assign_to_videos({name: [name] for name in frames}, frames.__getitem__)
+
+
+def _match_pattern(pattern: patterns.PathPattern, split: Split) -> Matched:
+    """Match maps to frames as a pattern says. Raises DataError if it cannot tell frames apart."""
+    files_of, unused = _assign_maps(pattern, split)
+    files: dict[Title, list[Path]] = {}
+    ids: dict[Path, int] = {}
+    for video in (video for video in split.videos if video.name in files_of):
+        names = video.list_names()
+        if len(names) > 1 and not pattern.has("frame"):
+            raise DataError(f"{pattern}: {video.name} has {len(names)} frames. Add {{frame}}.")
+        entries = [entry._replace(frame=entry.frame or names[0]) for entry in files_of[video.name]]
+        match, frameless = matching.place_files(entries, names)
+        unused += (entry.file for entry in frameless)
+        files |= {(video.name, name): list(map(Path, match.files[name])) for name in match.files}
+        ids |= {Path(file): number for file, number in match.object_ids.items()}
+    extra = tuple(pattern.files[file] for file in unused)
+    if ids and files:
+        return _merge_objects(files, ids, extra)
+    return Matched({title: paths[0] for title, paths in files.items()}, extra)
 
 
 def _check_no_frames(folder: Folder) -> None:
@@ -171,19 +237,21 @@ def match_frames(folder: Path, split: Split, root: Path | None = None) -> Matche
     files = {title: folder / name for title, name in matched.items()}
     if len(used) == len(files):
         return Matched(files, extra, _describe_assumption(matched, names))
-    return _merge_objects(folder, used, extra)
+    object_files: dict[Title, list[Path]] = {}
+    for name, title in used.items():
+        object_files.setdefault(title, []).append(folder / name)
+    return _merge_objects(object_files, object_maps.guess_ids(object_files), extra)
 
 
-def _merge_objects(folder: Path, titles: Mapping[str, Title], extra: tuple[str, ...]) -> Matched:
-    """Return one map for each frame, given the frame of each object's file below `folder`."""
-    files: dict[Title, list[Path]] = {}
-    for name, title in titles.items():
-        files.setdefault(title, []).append(folder / name)
+def _merge_objects(
+    files: Mapping[Title, Sequence[Path]], ids: Mapping[Path, int], extra: tuple[str, ...]
+) -> Matched:
+    """Return one map for each frame, given the `files` of its objects and their `ids`."""
     temporary = Path(tempfile.mkdtemp(prefix="vsodpipe-objects-"))
     note = f"the masks of up to {max(map(len, files.values()))} objects per frame are merged"
     merged = Matched({}, extra, note)
     weakref.finalize(merged, shutil.rmtree, temporary, ignore_errors=True)
-    merged.files.update(object_maps.merge_maps(files, temporary))
+    merged.files.update(object_maps.merge_maps(files, ids, temporary))
     return merged
 
 
@@ -263,8 +331,10 @@ def _name_methods(roots: Collection[Path]) -> dict[Path, str]:
     counts = Counter(origins.values())
     # an archive with a single method is named by itself, not by a folder such as `results`
     packed = {root: origin for root, origin in origins.items() if origin and counts[origin] == 1}
+    bases = {root: Path(patterns.locate_base(str(root))) for root in roots}
     places = {
-        root: (packed.get(root) or folders.find_run_folder(root) or root).parts for root in roots
+        root: (packed.get(root) or folders.find_run_folder(root) or bases[root]).parts
+        for root in roots
     }
     if len(set(places.values())) < len(places):  # such as a.zip beside a
         places = {root: root.parts for root in roots}

@@ -26,21 +26,31 @@ def are_of_objects(first: Path, second: Path) -> bool:
     return bool(one and other and one[1] == other[1] and first.stem != second.stem)
 
 
-def merge_maps(files: Mapping[Title, Sequence[Path]], target: Path) -> dict[Title, Path]:
+def guess_ids(files: Mapping[Title, Sequence[Path]]) -> dict[Path, int]:
+    """Return the ID of the object in each of the `files` of the frames, by their names."""
+    by_video: dict[str, list[Sequence[Path]]] = {}
+    for (video, _), paths in files.items():
+        by_video.setdefault(video, []).append(paths)
+    return {f: n for frames in by_video.values() for f, n in objects.number_files(frames).items()}
+
+
+def merge_maps(
+    files: Mapping[Title, Sequence[Path]], ids: Mapping[Path, int], target: Path
+) -> dict[Title, Path]:
     """Write the objects of each frame as one image in the folder `target`; return these.
 
-    Raises DataError for maps that are not binary, or differ in size.
+    Overlaps are settled as in the ground truth. Raises DataError for maps that are not binary, or
+    differ in size.
     """
-    by_video: dict[str, list[Sequence[Path]]] = {}
-    for (video, _), own in files.items():
-        by_video.setdefault(video, []).append(own)
-    ids = {f: n for frames in by_video.values() for f, n in objects.number_files(frames).items()}
     merged = {}
-    for number, (title, own) in enumerate(files.items()):
-        parts = [_read_object(file) * np.uint16(ids.get(file, 1)) for file in own]
-        for file, part in zip(own, parts, strict=True):
-            images.check_size(file, part.shape, parts[0].shape, f"like {own[0]}", "Resize it.")
-        suffix, data = array_files.encode_array(arrays.TABLE["object_ids"], np.max(parts, axis=0))
+    for number, (title, paths) in enumerate(files.items()):
+        parts = {file: _read_object(file) for file in paths}
+        size = parts[paths[0]].shape
+        for file, part in parts.items():
+            images.check_size(file, part.shape, size, f"like {paths[0]}", "Resize it.")
+        regions = [(ids.get(file, 1), np.flatnonzero(part)) for file, part in parts.items()]
+        object_ids = objects.paint_objects(regions, size)
+        suffix, data = array_files.encode_array(arrays.TABLE["object_ids"], object_ids)
         merged[title] = target / f"{number}{suffix}"
         merged[title].write_bytes(data)
     return merged

@@ -393,7 +393,7 @@ def test_greys_that_may_be_no_objects_are_named_once(vsodpipe, command, choice):
         (255, 0.2, False, ""),
         (255, 0.2, True, ""),
         (1, 0.2, False, "m: maps: level 1 on 0, 20 % foreground"),
-        (255, 0.0, True, "warning: m: the saliency maps are all empty."),
+        (255, 0.0, True, "warning: m: the saliency maps have no pixel above 128."),
         (255, 0.9, True, "warning: m: the saliency maps have 90 % foreground, which is unusual."),
     ],
 )

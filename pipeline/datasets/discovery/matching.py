@@ -116,9 +116,12 @@ class Matcher:
         except DataError as error:
             if self._template is None:
                 raise
-            columns = self._list_frame_columns(names) or [self._template.guess_frame_column()]
+            columns = self._list_frame_columns(names)
             options = " or ".join(map(self._format_option, columns))
-            raise DataError(f"{error} A pattern can say what the names mean: {options}") from error
+            remedy = (
+                f"Or say what the names mean: {options}" if options else self._describe_starts()
+            )
+            raise DataError(f"{error} {remedy}") from error
         files = {name: tuple(self._urls[p] for p in paths) for name, paths in paths_of.items()}
         return FrameMatch(files, notes=notes, doubt=self._describe_two_numbers(names, paths_of))
 

@@ -532,6 +532,7 @@ def write_record(
             calls.append(replace(earlier, removed=removed))
     if card is None:
         source_record.record_places(folder, [*call.list_paths(), *map(str, files)])
+        source_record.forget_patterns(folder, (p for c in (*calls, call) for p in c.list_paths()))
     else:
         source_record.record_files(folder, files, {})
     record = {"card": card, "source": str(Path(call.sources[0]).resolve()), "stride": stride}

@@ -43,6 +43,11 @@ class SplitFiles:
     denser: "SplitFiles | None" = None
     """Another folder of the split that has more frames, as `train_all_frames` of YouTube-VOS."""
 
+    @property
+    def has_masks(self) -> bool:
+        """Whether any video has a mask."""
+        return any(kinds["gt"] for kinds in self.videos.values())
+
     def count_frames(self) -> int:
         """Return the number of frames of all videos."""
         return sum(len(kinds["img"]) for kinds in self.videos.values())
@@ -50,7 +55,7 @@ class SplitFiles:
 
 def find_splits(card: Card, source: Tree, name: str) -> dict[str, SplitFiles]:
     """Return the files of each split of `card` in `source`, a folder or archive called `name`."""
-    for base in _iter_base_folders(card, source):
+    for base in iter_base_folders(card, source):
         files = {
             key: _find_split(card, split, source, base, name) for key, split in card.splits.items()
         }
@@ -75,7 +80,7 @@ def _find_denser(
     return other if other and other.count_frames() > found.count_frames() else None
 
 
-def _iter_base_folders(card: Card, source: Tree) -> Iterator[str]:
+def iter_base_folders(card: Card, source: Tree) -> Iterator[str]:
     """Yield the folders to search: the source, then nested folders named like the dataset."""
     path = ""
     labels = {name.lower() for name in (card.name, *card.folders)}
@@ -113,7 +118,7 @@ def _find_split(
                 shared = not root and len(card.splits) > 1 and card.kind == "video"
                 names = frozenset(card.list_videos() if shared or listed else split.videos)
                 files_found = SplitFiles(base, root, layout, videos, skipped, shared, listed, names)
-                if any(kinds["gt"] for kinds in videos.values()):
+                if files_found.has_masks:
                     return files_found
                 without_masks = without_masks or (files_found if videos else None)
             if without_masks:

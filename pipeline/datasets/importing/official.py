@@ -7,7 +7,9 @@ from pathlib import Path
 from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets import file_tree, frame_names, mask_survey, objects, own_maps
 from vsodpipe.datasets.card import Card, CardSplit
-from vsodpipe.datasets.importing import data_folder, locate, mask_rules
+from vsodpipe.datasets.discovery import matching
+from vsodpipe.datasets.discovery.found import FileSet
+from vsodpipe.datasets.importing import copies, data_folder, locate, mask_rules
 from vsodpipe.datasets.importing.data_folder import (
     DEFAULT_SETTINGS,
     ImportedDataset,
@@ -105,7 +107,7 @@ def _open_download(
 ) -> tuple[Path, list[tuple[Card, dict[str, SplitFiles]]]]:
     """Return the folder of a download, and the splits of the card and of those that it includes.
 
-    An archive is unpacked after a check.
+    An archive is unpacked after a check. If no layout of the card has masks, discovery is tried.
     """
     is_archive = archive.is_archive(source)
     if is_archive:
@@ -121,16 +123,23 @@ def _open_download(
             "path."
         )
     family = [card, *(cards[key] for key in card.includes if key in cards)]
-    searched = [(own, locate.find_splits(own, tree, name)) for own in family]
-    found = [(own, splits) for own, splits in searched if splits] or searched[:1]
-    for own, splits in found:
-        locate.check_download(own, splits, tree, name, str(source), cards.values())
-    for own in (own for own, splits in searched if not splits):
-        reporter.say(f"note: {own.name} is left out: {source} has no {own.layouts[0].gt[0]}")
-    if not is_archive:
-        return source, found
-    base = root / data_folder.UNPACKED_FOLDER / card.key / name
-    archive.extract_archive(source, base, reporter, force=force)
+    searched = [(member, locate.find_splits(member, tree, name)) for member in family]
+    base = root / data_folder.UNPACKED_FOLDER / card.key / name if is_archive else source
+    needs_unpacking = is_archive
+    has_masks = any(files.has_masks for _, splits in searched for files in splits.values())
+    if not has_masks and copies.may_be_copy(card, cards.values(), tree, name):
+        if needs_unpacking:
+            archive.extract_archive(source, base, reporter, force=force)
+            needs_unpacking = False
+        if discovered := copies.find_splits(card, base, tree, name, reporter):
+            searched = [(card, discovered)]
+    found = [(member, splits) for member, splits in searched if splits] or searched[:1]
+    for member, splits in found:
+        locate.check_download(member, splits, tree, name, str(source), cards.values())
+    for member in (member for member, splits in searched if not splits):
+        reporter.say(f"note: {member.name} is left out: {source} has no {member.layouts[0].gt[0]}")
+    if needs_unpacking:
+        archive.extract_archive(source, base, reporter, force=force)
     return base, found
 
 
@@ -190,11 +199,21 @@ def _collect_split(
                 "masks: all regions in Def.dat except 0 (and 2, 4 in marple2; 2 in marple7, 10 and "
                 "13)"
             )
+        if found.layout is copies.DISCOVERED:
+            notes += _describe_copy(videos)
         if step > 1:
             notes.append(f"only frames whose numbers are {step} apart are imported (--stride)")
         expected = split if step == card.step == 1 else replace(split, frames=None)
         notes = [*_compare_with_card(card, expected, videos), *notes]
     return videos, tuple(notes)
+
+
+def _describe_copy(videos: Videos) -> list[str]:
+    """Return a note with one frame and its mask, for a copy in a layout that no card has."""
+    for video, frames in videos.items():
+        if masks := {frame.stem: [str(frame.masks[0])] for frame in frames if frame.masks}:
+            return [f"not the official layout; {matching.describe_pair(video, masks, FileSet())}"]
+    return []
 
 
 def _collect_frames(

@@ -128,6 +128,16 @@ def record_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]
     _write_record(dataset, record)
 
 
+def forget_patterns(dataset: Path, kept: Iterable[str]) -> None:
+    """Forget the patterns that are not among the `kept` paths, as later ones have replaced them."""
+    names = {name_in_project(path, dataset) for path in kept}
+    record = _read_record(dataset)
+    start = os.path.realpath(dataset)
+    dropped = {n for n in record.keys() - names if patterns.is_pattern(os.path.join(start, n))}
+    if dropped:
+        _write_record(dataset, {name: record[name] for name in record if name not in dropped})
+
+
 def forget_videos(
     dataset: Path, videos: Collection[str], dropped: Iterable[str], kept: Iterable[str]
 ) -> None:

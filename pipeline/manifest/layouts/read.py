@@ -26,6 +26,10 @@ from vsodpipe.manifest.schema import Manifest, valid
 from vsodpipe.runtime.progress import Reporter
 
 
+class NoLayoutError(DataError):
+    """A folder has none of the published layouts, but discovery may find videos in it."""
+
+
 def read_layout(
     folder: Path,
     layout: str | None,
@@ -169,7 +173,8 @@ def _detect_layout(
     if not most:
         fits = locate.find_matching_cards(tree, root.name, cards.values())
         command = shell("vsodpipe", "import", *([fits[0]] if fits else ["--own", "NAME"]), root)
-        raise DataError(
+        has_stills = any(cards[key].kind == "image" for key in fits)
+        raise (DataError if has_stills else NoLayoutError)(
             f"{root}: matches none of the layouts {', '.join(LAYOUTS)} "
             "(docs/datasets.md). Name "
             f"the parent folder of the datasets, or import it: {command}"

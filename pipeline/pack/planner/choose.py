@@ -1,5 +1,6 @@
 """Which kind of source serves a command: a store, the files of a dataset, or decoded videos."""
 
+import os
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -10,6 +11,7 @@ from vsodpipe.datasets.discovery import found
 from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.flows import job as flow_job
 from vsodpipe.manifest import build
+from vsodpipe.manifest.layouts.read import NoLayoutError
 from vsodpipe.manifest.schema import Split, Video
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import plan
@@ -45,6 +47,7 @@ from vsodpipe.pack.sources.remainder import RemainderSource
 from vsodpipe.pack.sources.settings import DecodeSettings, MemorySettings, parse_settings
 from vsodpipe.pack.sources.source_list import load_videos
 from vsodpipe.pack.sources.videos import DecodedSource
+from vsodpipe.resolve import names
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
@@ -65,7 +68,24 @@ def plan_packs(options: PackOptions, stage: Stage | None, reporter: Reporter) ->
     has_engine = options.engine is not None or options.needs_engine
     if options.needs_decoding or has_engine or listing.is_video_argument(options.name):
         return [plan_decoding(context)]
-    return plan_listed(context)
+    if _adds_folder_to_videos(context):
+        return [plan_decoding(context)]
+    try:
+        return plan_listed(context)
+    except NoLayoutError:
+        if options.container != "zarr":
+            raise
+    return [plan_decoding(context)]
+
+
+def _adds_folder_to_videos(context: PlanContext) -> bool:
+    """Return whether a folder of files updates a store of decoded videos."""
+    options = context.options
+    if options.out is None or options.force or not os.path.isdir(options.name):
+        return False
+    if names.is_store(options.name) or names.is_in_data_root(options.name, context.root):
+        return False
+    return isinstance(inspect_place(options.out).settings, DecodeSettings)
 
 
 def _is_plain(options: PackOptions) -> bool:

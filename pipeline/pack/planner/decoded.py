@@ -69,14 +69,16 @@ def plan_decoding(context: PlanContext) -> PackPlan:
         is_official = is_complete and card.find_card(dataset, context.root) is not None
         stored_choices = mask_choices.read_choices(place.url, place.attributes)
         sources = [str(context.root / dataset)] if is_dataset else options.names
-        choice, choices = mask_choices.update_choices(
+        choice = mask_choices.inherit_choice(
             stored_choices, sources, options.masks, options.unlabelled
         )
+        videos = _find_masks(context, discover(), choice)
+        choices = mask_choices.add_choice(stored_choices, choice, videos)
         named = () if is_complete else options.names
         source = WatchedSource(
             dataset=dataset,
             split=catalogue.group_in(card.load_cards(context.root), dataset)[1],
-            videos=listing.add_stamps(_find_masks(context, discover(), choice)),
+            videos=listing.add_stamps(videos),
             settings=chosen,
             masks=MaskSettings(options.masks_as, is_official, choice.unlabelled),
             keep_unlisted=not is_complete,

@@ -5,7 +5,7 @@ Only local sources are compared, and one that is gone is no change. Functions wi
 """
 
 import os
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
@@ -29,6 +29,7 @@ from vsodpipe.pack.sources import (
     video_changes,
 )
 from vsodpipe.pack.sources.dataset_changes import format_commands
+from vsodpipe.pack.sources.mask_choices import contains
 from vsodpipe.pack.sources.video_changes import VideoComparison
 from vsodpipe.resolve import source_files
 from vsodpipe.runtime.time_limit import NO_LIMIT, TimeLimit
@@ -271,17 +272,43 @@ def _propose_videos(store: Store, videos: VideoComparison) -> list[str]:
         roots = (root for root in videos.mask_roots if Path(root, Path(file).stem).is_dir())
         by_masks.setdefault(next(roots, None), []).append(file)
     commands = []
-    choices = mask_choices.read_choices(store.url, store.attributes)
-    for masks, urls in by_masks.items():
-        # a pattern is given with all its videos, whose names may depend on each other
-        sources = [
-            s for choice in choices if masks and choice.pattern == masks for s in choice.sources
-        ]
-        urls = [s for s in sources if "://" in s or source_record.exists(s)] or urls
+    for masks, urls in _widen_to_commands(store, by_masks).items():
         if len(urls) > MAX_NAMED_VIDEOS and len(videos.mask_roots) <= 1:
             urls = named_places.replace_with_places(store.url, store.attributes, urls)
-        commands.append(_format_pack(store, list(dict.fromkeys(urls)), masks))
+        commands.append(_format_pack(store, urls, masks))
     return commands
+
+
+def _widen_to_commands(
+    store: Store, by_masks: Mapping[str | None, list[str]]
+) -> dict[str | None, list[str]]:
+    """Return the arguments for each `--masks`, with the whole folder for a pattern or an export.
+
+    That may have the first labels of further videos, and their names may depend on each other.
+    """
+    places = named_places.read_places(store.url, store.attributes)
+    commands = [
+        (
+            labels,
+            [
+                source
+                for source in choice.sources
+                if source in places and source_record.exists(source)
+            ],
+        )
+        for choice in reversed(mask_choices.read_choices(store.url, store.attributes))
+        if (labels := choice.pattern or choice.export) and source_record.exists(labels)
+    ]
+    widened: dict[str | None, list[str]] = {}
+    for masks, arguments in by_masks.items():
+        for argument in arguments:
+            for labels, sources in commands:
+                if masks in (None, labels) and any(contains(s, argument) for s in sources):
+                    widened.setdefault(labels, []).extend(sources)
+                    break
+            else:
+                widened.setdefault(masks, []).append(argument)
+    return {masks: list(dict.fromkeys(arguments)) for masks, arguments in widened.items()}
 
 
 def _format_pack(store: Store, arguments: Sequence[str], masks: str | None) -> str:

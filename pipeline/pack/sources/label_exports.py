@@ -225,8 +225,6 @@ class ExportChanges:
         self._versions: dict[Path, str | None] = {}
         self.outdated: dict[str | None, list[str]] = {}
         """The value of `--masks` -> what names each of these videos to `pack`."""
-        self.named_exports: set[str] = set()
-        """The values of `--masks` of all videos, changed or not."""
 
     def add_video(self, folder: Path) -> None:
         """Compare the video with this result of `find_converted`."""
@@ -236,8 +234,6 @@ class ExportChanges:
                 is_changed = source_record.list_changed(export)
                 self._versions[export] = None if is_changed else source_record.hash_record(export)
             masks = origin.masks and _locate_place(origin.masks, folder)
-            if masks:
-                self.named_exports.add(masks)
             if origin.version != self._versions[export]:
                 self.outdated.setdefault(masks, []).append(_locate_place(origin.video, folder))
 

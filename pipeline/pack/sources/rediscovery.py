@@ -14,7 +14,7 @@ from vsodpipe.datasets.discovery import locations, patterns, search
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
 from vsodpipe.datasets.discovery.nearby_masks import NearbyMasks
-from vsodpipe.datasets.importing import annotation_masks
+from vsodpipe.datasets.importing import annotation_masks, source_record
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.pack.sources import listing, mask_choices, named_places
@@ -55,9 +55,14 @@ class Rediscovery:
             if self._limit.is_set and choice.file_count > MAX_FILES:
                 self._limit.left_out["names of masks"] = choice.file_count
             elif choice.pattern and choice.has_other_files():
-                yield from (
-                    ChangedVideo("", s, [choice.pattern], choice.pattern) for s in choice.sources
-                )
+                for source in filter(self._is_still_source, choice.sources):
+                    yield ChangedVideo("", source, [choice.pattern], choice.pattern)
+
+    def _is_still_source(self, source: str) -> bool:
+        """Return whether an argument of an earlier command is there, and is no removed video."""
+        if os.path.isfile(source) and locations.is_video_file(source):
+            return source in self._numbers
+        return "://" in source or source_record.exists(source)
 
     def compare_frames(
         self, known: Collection[str], choose_masks: Callable[[str], str | None]
@@ -100,14 +105,24 @@ class Rediscovery:
             if path not in listed and not folders.is_mask_or_result(Path(path))
         )
 
-    def find_nearby_masks(self, with_masks: Collection[int]) -> Iterator[ChangedVideo]:
+    def find_nearby_masks(
+        self, with_masks: Collection[int], mask_roots: Collection[str]
+    ) -> Iterator[ChangedVideo]:
         """Yield the videos, except those `with_masks`, that have got their first masks nearby.
 
-        That may render labels, so a check with a time limit leaves it out.
+        `mask_roots` have the masks of the others; if these are not nearby, the user has chosen
+        against what is. The search may render labels, so a check with a time limit leaves it out.
         """
-        if self._limit.is_set or any(c.pattern or c.ignores_nearby for c in self._choices):
+        if self._limit.is_set or any(
+            c.pattern or c.export or c.ignores_nearby for c in self._choices
+        ):
             return
-        if len(with_masks) == len(self._urls) or not self._has_nearby_sources():
+        if len(with_masks) == len(self._urls):
+            return
+        sources = self._list_nearby_sources()
+        # the root of `clips/cat/masks` is `clips`
+        expected = {*sources, *(path.parents[1] for path in sources if len(path.parents) > 1)}
+        if not sources or not expected.issuperset(map(Path, mask_roots)):
             return
         for source in (source for source in self._places if not listing.is_archive(source)):
             for video in _find_masks(self._discover(source)):
@@ -117,14 +132,14 @@ class Rediscovery:
                 if not self._load_video(number).video.labels.left_out:
                     yield ChangedVideo(video.name, source, video.masks.list_sources()[:1], None)
 
-    def _has_nearby_sources(self) -> bool:
+    def _list_nearby_sources(self) -> set[Path]:
         nearby = NearbyMasks()
         local = (url for url in self._urls if "://" not in url)
         # one video file stands for all in its folder
         examples = {
             os.path.dirname(u) if u.lower().endswith(_VIDEO_SUFFIXES) else u: u for u in local
         }
-        return any(nearby.list_sources(Path(url)) for url in examples.values())
+        return {path for url in examples.values() for path in nearby.list_sources(Path(url))}
 
 
 def _find_masks(videos: Sequence[FoundVideo]) -> list[FoundVideo]:

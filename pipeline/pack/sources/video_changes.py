@@ -104,15 +104,14 @@ class _Check:
             rediscovery = Rediscovery(self._store, self._urls, self._load_video, self._limit)
             changed += rediscovery.compare_patterns()
             changed += rediscovery.compare_frames(added, self._choose_masks)
-            if not self._mask_roots and not self._exports.named_exports:
-                changed += rediscovery.find_nearby_masks(self._with_masks)
+            known = self._with_masks | self._changed.keys()
+            changed += rediscovery.find_nearby_masks(known, self._mask_roots)
         return VideoComparison(list(self._mask_roots), changed, added, self._exports.outdated)
 
     def _choose_masks(self, name: str) -> str | None:
         """Return the value of `--masks` for a new video: where the others have their masks."""
         roots = (root for root in self._mask_roots if os.path.isdir(os.path.join(root, name)))
-        exports = list(filter(os.path.exists, self._exports.named_exports))
-        return next(roots, exports[0] if len(exports) == 1 else None)
+        return next(roots, None)
 
     def _find_touched(self) -> dict[int, str]:
         """Return the videos whose file has another stamp than the recorded one, with both."""

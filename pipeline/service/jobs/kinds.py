@@ -123,7 +123,7 @@ def confine_value(text: Any, rule: Rule, settings: Settings) -> Any:
             return store
         case Rule.DATA if text.endswith(".json"):
             return _resolve_inside(text, settings, [settings.manifests])
-        case Rule.DATA if _has_folder(text):
+        case Rule.DATA if _has_folder(text) or _is_pattern(settings.data / text):
             return _resolve_inside(text, settings, [settings.data])
         case Rule.DATA if text.startswith((".", "-", "~")):
             raise UsageError(f"{text}: expected the name of a dataset.")
@@ -155,6 +155,25 @@ def _names_shipped_weights(text: str, settings: Settings) -> bool:
     """Return whether `text` is a name such as `motion`, and no run has it."""
     files = (resources.files("vsodpipe.models") / "networks").iterdir()
     return f"{text}.pt" in {file.name for file in files} and not (settings.runs / text).exists()
+
+
+def _is_pattern(path: Path) -> bool:
+    """Return whether a path has placeholders such as {video}."""
+    if "{" not in str(path):
+        return False
+    from vsodpipe.datasets.discovery import patterns  # too slow for --help
+
+    return patterns.is_pattern(path)
+
+
+def _list_targets(path: Path) -> list[Path]:
+    """Return the real path of `path`, and for a pattern also those of its files."""
+    files = [str(path)]
+    if _is_pattern(path):
+        from vsodpipe.datasets.discovery import patterns
+
+        files += patterns.PathPattern(path).files
+    return [Path(os.path.realpath(file)) for file in files]
 
 
 def _has_folder(text: str) -> bool:
@@ -193,7 +212,8 @@ def _resolve_inside(text: str, settings: Settings, roots: list[Path]) -> str:
         if not path.is_relative_to(root):
             continue
         if root in (settings.runs, settings.manifests):
-            if not Path(os.path.realpath(path)).is_relative_to(os.path.realpath(root)):
+            real_root = os.path.realpath(root)
+            if not all(target.is_relative_to(real_root) for target in _list_targets(path)):
                 break
         is_hidden = any(part.startswith(".") for part in path.relative_to(root).parts)
         uploads = (settings.state / "uploads", settings.sources)

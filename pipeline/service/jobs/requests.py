@@ -255,7 +255,7 @@ def _find_dataset_groups(name: str, data: Path) -> set[str]:
     parts = Path(name).relative_to(data).parts if Path(name).is_absolute() else (name,)
     inside = parts[1:2] if parts[:1] == (SOURCES,) else parts[:1]
     # the data root itself has no parts
-    return {"*"} if set("*?[") & set("".join(inside) or "*") else {get_dataset_group(inside[0])}
+    return {"*"} if set("*?[{") & set("".join(inside) or "*") else {get_dataset_group(inside[0])}
 
 
 def get_dataset_group(dataset: str) -> str:

@@ -1,0 +1,111 @@
+"""Copies of a benchmark in none of the layouts of its card, as papers hand them out."""
+
+import os
+import re
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from vsodpipe.datasets import folders, frame_names
+from vsodpipe.datasets.card import Card, CardSplit, DownloadLayout
+from vsodpipe.datasets.discovery import search
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.mask_source import MaskRequest
+from vsodpipe.datasets.file_tree import Tree
+from vsodpipe.datasets.importing import annotation_masks, locate
+from vsodpipe.datasets.importing.locate import Files, SplitFiles
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.runtime.progress import Reporter
+
+DISCOVERED = DownloadLayout(img="")
+"""Stands for any layout that discovery has recognised; the encoding of its masks is detected."""
+
+
+def may_be_copy(card: Card, cards: Iterable[Card], tree: Tree, name: str) -> bool:
+    """Return whether a folder called `name` has videos of `card`, and is no other download.
+
+    Editions of a benchmark share videos, but not masks, so they must not stand in for each other.
+    """
+    if not _has_known_videos(card, tree):
+        return False
+    for other in (other for other in cards if other is not card and other.kind == "video"):
+        for files in locate.find_splits(other, tree, name).values():
+            if files.has_masks and (files.list_file or card.key in other.includes):
+                return False
+    return True
+
+
+def _has_known_videos(card: Card, tree: Tree) -> bool:
+    """Return whether a folder or a frame in `tree` is named like a video of the card."""
+    names = {name for folder in tree for name in folder.split("/")}
+    stems = (os.path.splitext(file)[0] for files in tree.values() for file in files)
+    names.update(map(frame_names.parse_video_name, stems))
+    official = set(map(card.get_official_name, names))
+    fits_pattern = any(re.fullmatch(card.pattern, n) for n in official) if card.pattern else False
+    return card.kind == "video" and (fits_pattern or not official.isdisjoint(card.list_videos()))
+
+
+def find_splits(
+    card: Card, folder: Path, tree: Tree, name: str, reporter: Reporter
+) -> dict[str, SplitFiles]:
+    """Return the files of each split that discovery finds in `folder`, which is called `name`.
+
+    A split is in a folder that is called like it; else its videos are those that the card lists.
+    """
+    for base in locate.iter_base_folders(card, tree):
+        splits = {}
+        for key, split in card.splits.items():
+            for root in filter(None, (*split.roots, key, card.get_dataset_name(key))):
+                is_base = root == (Path(base).name or name)
+                path = folder / base / ("" if is_base else root)
+                if videos := _discover(path, reporter):
+                    splits[key] = _describe_split(card, split, videos, folder, root)
+                    break
+        if not splits and (videos := _discover(folder / base, reporter)):
+            for key, split in card.splits.items():
+                splits[key] = _describe_split(card, split, videos, folder, "")
+        if splits := {key: files for key, files in splits.items() if files.videos}:
+            return splits
+    return {}
+
+
+def _discover(folder: Path, reporter: Reporter) -> list[FoundVideo]:
+    """Return the videos of image files in `folder`; none unless some have mask images."""
+    if not folders.is_folder(folder):
+        return []
+    with TemporaryDirectory(prefix="vsodpipe-copy-") as temporary, suppress(DataError, UsageError):
+        work = Path(temporary, annotation_masks.FOLDER)
+        discovery = search.discover_videos(
+            [str(folder)], folder, reporter, search.ImportRules(work)
+        )
+        videos = discovery.find_masks(MaskRequest(None, work, lambda file: work / file.name))
+        has_converted = work.exists()  # a copy with other labels is not the benchmark
+        if not has_converted and any(video.masks or video.has_masks for video in videos):
+            return [video for video in videos if video.frames]
+    return []
+
+
+def _describe_split(
+    card: Card, split: CardSplit, videos: Sequence[FoundVideo], folder: Path, root: str
+) -> SplitFiles:
+    def index_files(paths: Sequence[str | Path]) -> Files:
+        return {str(path): (os.path.relpath(path, folder),) for path in paths}
+
+    kept = {}
+    excluded = []
+    for video in videos:
+        name = card.get_official_name(video.name)
+        masks = (
+            video.masks.list_files() if video.masks else [str(f.gt) for f in video.frames if f.gt]
+        )
+        if name in split.exclude or (card.masked_only and not masks):
+            excluded.append(name)
+        else:
+            kept[name] = {
+                "img": index_files([f.img for f in video.frames]),
+                "gt": index_files(masks),
+            }
+    is_shared = not root and len(card.splits) > 1
+    official = frozenset(card.list_videos() if is_shared else split.videos)
+    return SplitFiles("", root, DISCOVERED, kept, tuple(excluded), is_shared, None, official)
