@@ -21,7 +21,7 @@ from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.schema import Video
 from vsodpipe.pack.sources import changes
 from vsodpipe.redaction import redact
-from vsodpipe.runtime.cores import count_cores
+from vsodpipe.runtime.cores import choose_processes
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import frames as score_frames
 from vsodpipe.score import match_maps, object_files, objects, protocols, saved
@@ -29,6 +29,11 @@ from vsodpipe.score.averages import average_videos
 from vsodpipe.score.frames import FrameToScore, FrameTotals, Rules
 from vsodpipe.score.match_maps import Folder, Title
 from vsodpipe.score.protocols import Frames, Protocol
+
+PROCESS_BYTES = 60 * 2**20
+"""Memory of a process that evaluates frames, without these frames."""
+PROCESS_BYTES_PER_PIXEL = 30
+"""Further memory of such a process for each pixel of a frame."""
 
 
 @dataclass(frozen=True)
@@ -42,7 +47,7 @@ class EvalOptions:
     resize: bool = False
     """Resize maps to their masks; by default, the protocol decides."""
     workers: int | None = 1
-    """Number of processes; None for one per core."""
+    """Number of processes; None for one per core, if the memory allows it."""
     partial: bool = False
     """Evaluate only the existing maps if some are missing."""
 
@@ -108,7 +113,7 @@ def by_folder(
     for folder in {folder.split.dataset: folder for folder in folders}.values():
         is_known = mask_reading.is_encoding_known(folder.source, folder.split)
         mask_reading.report_masks(folder.split, folder.source.root, reporter, is_known=is_known)
-    totals = _sum_videos(folders, queue, options.workers or count_cores(), reporter)
+    totals = _sum_videos(folders, queue, options.workers or _choose_workers(folders), reporter)
     for dataset, path in {folder.split.dataset: folder.path for folder in folders}.items():
         empty = [name for name, part in totals[path].items() if part.scored and not part.full]
         if empty:
@@ -121,6 +126,13 @@ def by_folder(
         summary = _summarise_folder(parts, options.of(folder), folder, reporter)
         details[folder.path] = {**summary, **details[folder.path]}
     return details
+
+
+def _choose_workers(folders: Sequence[Folder]) -> int:
+    """Return one process per core, as far as the memory allows for the largest frames."""
+    sizes = (video.size for folder in folders for video in folder.split.videos)
+    pixels = max((height * width for height, width in sizes), default=0)
+    return choose_processes(PROCESS_BYTES + PROCESS_BYTES_PER_PIXEL * pixels)
 
 
 def _sum_videos(
