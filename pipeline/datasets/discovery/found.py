@@ -10,6 +10,7 @@ from vsodpipe.datasets import folders
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles
 from vsodpipe.datasets.discovery import locations, mask_folders
 from vsodpipe.datasets.discovery.patterns import PatternFile
+from vsodpipe.errors import DataError
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,9 +43,13 @@ class FileSet:
         return [*self.files, *(entry.file for entry in self.placed)]
 
     def read_stamps(self) -> dict[str, str]:
-        """Return the path or URL of each file, with its size and version."""
+        """Return the path or URL of each file, with its size and version. Raises DataError."""
         if self.folder is not None:
-            return mask_folders.list_masks(self.folder)
+            stamps = mask_folders.list_masks(self.folder)
+            for file in folders.list_images(Path(self.folder)):
+                if str(file) not in stamps and not file.exists():
+                    raise DataError(f"{file}: is a link to a missing file. Restore or delete it.")
+            return stamps
         return {file: locations.read_stamp(file) for file in self.list_files()}
 
     def list_sources(self) -> list[str]:

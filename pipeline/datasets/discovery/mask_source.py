@@ -117,6 +117,8 @@ class MaskSource:
             return set()
         footage = self._footage
         names = {n for n, path in footage.neighbours.items() if not path.is_relative_to(self._root)}
+        if "" in self._image_folders:  # the masks are at the top, so subfolders are not needed
+            return names
         for folder in self._image_folders:
             parts = folder.split("/")
             if not names.isdisjoint(parts) and not footage.by_alias.keys().isdisjoint(parts):
