@@ -1,6 +1,6 @@
-"""The wheel has the files of the package, and passes the type check."""
+"""The wheel has the files of the package, which pass the type check."""
 
-import os
+import shutil
 import subprocess
 import sys
 import zipfile
@@ -17,7 +17,7 @@ WHEEL_SUFFIXES = (".py", ".pyi", ".toml", ".pt", ".sql", ".typed", ".html", ".cs
 def tracked() -> list[str]:
     listed = ["git", "-C", str(ROOT), "ls-files", "--cached", "--others", "--exclude-standard"]
     names = subprocess.run(listed, capture_output=True, text=True, check=True).stdout.split()
-    return [name for name in names if (ROOT / name).is_file()]
+    return [name for name in names if (ROOT / name).exists()]
 
 
 @pytest.fixture(scope="session")
@@ -28,7 +28,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     admitted = [rule[1:] for rule in rules if rule.startswith("!")]
     for name in (name for name in tracked() if any(map(Path(name).is_relative_to, admitted))):
         (folder / "tree" / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / "tree" / name).write_bytes((ROOT / name).read_bytes())
+        shutil.copy(ROOT / name, folder / "tree" / name, follow_symlinks=False)
     build = [sys.executable, "-m", "build", "--no-isolation", "--wheel", "--outdir", str(folder)]
     subprocess.run([*build, str(folder / "tree")], check=True, capture_output=True)
     (built,) = folder.glob("*.whl")
@@ -49,15 +49,6 @@ def test_wheel_has_exactly_the_files_of_the_packages(wheel: Path) -> None:
 
 
 @pytest.mark.checkout
-def test_types_of_the_wheel(wheel: Path, tmp_path: Path) -> None:
-    with zipfile.ZipFile(wheel) as archive:
-        archive.extractall(tmp_path / "site")
-    done = subprocess.run(
-        [sys.executable, "-m", "mypy", "--config-file", str(ROOT / "pyproject.toml")]
-        + ["--cache-dir", str(ROOT / ".mypy_cache" / "wheel"), "-p", "vsodpipe"],
-        env={**os.environ, "MYPYPATH": str(tmp_path / "site")},
-        cwd=tmp_path,
-        capture_output=True,
-        text=True,
-    )
+def test_types_of_the_checkout() -> None:
+    done = subprocess.run([sys.executable, "-m", "mypy"], cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
