@@ -340,7 +340,7 @@ def test_a_killed_run_continues_to_the_same_bytes(
     ended = forks.at(tmp_path, KILLED).run(*run)
     assert ended.code == -signal.SIGKILL, ended.err
     folder = tmp_path / "maps" / "TINY_train"
-    assert sorted(p.name for p in folder.iterdir()) == [".cube.partial", "ball"]
+    assert sorted(p.name for p in folder.iterdir()) == [".cube.partial", ".cube.vplock", "ball"]
     stamps = {file: file.stat().st_mtime_ns for file in (folder / "ball").iterdir()}
     assert len(stamps) == 5 + 1, "expected the maps and their record"
     assert vsodpipe(*run)[0] == 0
