@@ -5,15 +5,11 @@ import warnings
 import zipfile
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from io import BufferedReader
 from pathlib import Path
-from pickle import UnpicklingError
 from typing import Any
 
 import torch
-from torch import Tensor, UntypedStorage, nn
-from torch._weights_only_unpickler import Unpickler
-from torch.storage import TypedStorage
+from torch import Tensor, nn
 
 from vsodpipe.errors import WeightsError, few
 
@@ -23,8 +19,6 @@ WRAPPER_PREFIXES = ("module.", "_orig_mod.")
 """Key prefixes of DataParallel and torch.compile."""
 SUBMODULE_PREFIX = "model."
 """Key prefix of a network inside another module."""
-_LEGACY_MAGIC = 0x1950A86A20F9469CFC6C
-"""The number at the start of files from before torch 1.6."""
 _MAX_NESTING = 3
 """Levels of `STATE_DICT_KEYS` around a state dict; the deepest known."""
 
@@ -51,8 +45,10 @@ def load_safely(file: Path) -> Any:
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")  # about unusual pickles; callers check the content
         if not zipfile.is_zipfile(file):
+            from vsodpipe.io.torch_legacy import load_legacy_format  # uses internals of torch
+
             with file.open("rb") as stream:
-                return _load_legacy_format(stream)
+                return load_legacy_format(stream)
         with zipfile.ZipFile(file) as archive:
             if any(part.compress_type != zipfile.ZIP_STORED for part in archive.infolist()):
                 raise CompressedFileError(
@@ -194,42 +190,3 @@ def check_state_dict(
     expected = {key: value.shape for key, value in network.state_dict().items()}
     if problems := compare_state_dict(expected, state).problems:
         raise WeightsError(f"{what}: {'; '.join(problems)}. {remedy}")
-
-
-class _LegacyUnpickler(Unpickler):
-    """Reads files from before torch 1.6, as many published weights are.
-
-    Since 2.16 torch itself loads them only with `weights_only=False`, which can run code.
-    """
-
-    def __init__(self, stream: BufferedReader, storages: dict[str, TypedStorage]) -> None:
-        super().__init__(stream, encoding="utf-8")
-        self.storages = storages
-        self.bytes_left = os.fstat(stream.fileno()).st_size
-
-    def persistent_load(self, pid: Any) -> TypedStorage:
-        """Return the storage of a tensor; its values follow at the end of the file."""
-        _, kind, key, _, count, view = pid
-        if key not in self.storages:
-            self.bytes_left -= count * kind.dtype.itemsize
-            if view or self.bytes_left < 0:
-                raise UnpicklingError("the tensors do not fit the file")
-            memory = UntypedStorage(count * kind.dtype.itemsize)
-            self.storages[key] = TypedStorage(wrap_storage=memory, dtype=kind.dtype, _internal=True)
-        return self.storages[key]
-
-
-def _load_legacy_format(stream: BufferedReader) -> Any:
-    storages: dict[str, TypedStorage] = {}
-    magic, _version, _c_types, content, order = (
-        _LegacyUnpickler(stream, storages).load() for _ in range(5)
-    )
-    if magic != _LEGACY_MAGIC:
-        raise UnpicklingError("not a file from torch.save")
-    for key in order:
-        count = int.from_bytes(stream.read(8), "little")
-        memory = storages[key].untyped()
-        values = torch.empty(0, dtype=torch.uint8).set_(memory).numpy().data
-        if count != len(storages[key]) or stream.readinto(values) != len(memory):
-            raise UnpicklingError("the file is corrupt or cut short")
-    return content

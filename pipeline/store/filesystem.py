@@ -50,7 +50,7 @@ class StoreFiles(AbstractFileSystem):
         self, path: str, start: int | None = None, end: int | None = None, **_: Any
     ) -> bytes:
         """Return a frame as PNG. Raises FileNotFoundError if the store does not have it."""
-        array, pixels = _read_frame(self._strip_protocol(path))
+        array, pixels = _read_frame(path.removeprefix(f"{STORE_SCHEME}://"))
         if pixels.dtype.kind == "f":
             return array_files.encode_array(array, pixels)[1][start:end]
         if array.role.name == "mask":

@@ -27,7 +27,6 @@ from torch.nn.utils.fusion import fuse_conv_bn_eval
 from torchvision.models.optical_flow import RAFT
 from torchvision.models.optical_flow.raft import ConvGRU, FeatureEncoder
 
-from vsodpipe.flows.engines.raft.compile import compile_strictly
 from vsodpipe.flows.engines.raft.free_memory import release_freed_memory
 from vsodpipe.flows.engines.raft.refinement import PairBatch, Refinement, concatenate
 from vsodpipe.flows.engines.raft.volume import CorrelationVolume, create_volume
@@ -149,6 +148,9 @@ class StreamingRaft:
 
     def compile(self) -> None:
         """Compile the update block at its first call for each frame size."""
+        # It uses internals of torch, whose changes must not stop RAFT without --compile.
+        from vsodpipe.flows.engines.raft.compile import compile_strictly
+
         self._run_iteration = compile_strictly(self._run_iteration)  # type: ignore[method-assign]
 
     def _run_iteration(
