@@ -450,8 +450,8 @@ def test_a_dry_run_writes_nothing(pack):
         (("clips/*.mp4", "--format", "hdf5"), "zarr stores only"),
         (("clips/*.avi",), "no video or folder matches"),
         (("clips/*.mp4", "--out", "clips"), "already exists and is not a store"),
-        (("clips/*.mp4", "--masks", "clips"), "has no folder of images named like a video"),
-        (("clips/*.mp4", "--masks", "clips/a.mp4"), "no labels of one"),
+        (("clips/*.mp4", "--masks", "clips"), "no masks found"),
+        (("clips/*.mp4", "--masks", "clips/a.mp4"), "no masks found"),
         (("memory://nowhere/all.zip", "--engine", "dis"), "Download it first"),
     ],
 )
