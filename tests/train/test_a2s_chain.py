@@ -327,7 +327,7 @@ def test_the_chain_of_video_from_stores_and_files(
     call = ("train", "a2s-v2", "--task", "o", "--manifest", source.file, "--json")
     small = ("--stage", "debug", "--set", "steps_per_epoch=2", "--set", "data.size=[32,48]")
     found = {}
-    for kind in ("files", "store"):
+    for kind in ("files", "store", "auto"):
         run = ("--run", f"of {kind}", "--set", f"data.source={kind}")
         code, out, err = vsodpipe(*call, *small, *run)
         assert code == 0, err
@@ -337,7 +337,8 @@ def test_the_chain_of_video_from_stores_and_files(
         assert len(losses) == 2
         found[kind] = losses, json.loads(out)["scores"]
         assert Path(f"of {kind}", "pseudo-o", "DAVIS_pseudo.zarr").is_dir() == (kind == "store")
-    assert found["files"] == found["store"]
+    assert found["files"] == found["store"] == found["auto"]
+    assert reader.Store("of auto/pseudo-o/DAVIS_pseudo.exact.zarr").is_exact
     assert list(found["store"][1]["o"]) == ["pseudo labels", "stage 2"]
     stored = reader.Store("of store/pseudo-o/DAVIS_pseudo.zarr")
     assert stored.attributes["compression"] == "lossless" and stored.stored == split.videos[0].size
