@@ -132,7 +132,7 @@ USUAL_MAPS = tuple(kind for kind in MAP_KINDS if not FILE_KINDS[kind].is_sparse)
 """The maps that samples have by default."""
 SOFT_MASKS = "gt.soft"
 """The array with the grey levels of `gt`, for the frames whose mask is not binary."""
-OWN_ROLES = ("image", "mask", "labels", "scalar", "float")
+OWN_ROLES = ("image", "mask", "labels", "scalar", "float", "float3")
 """The roles that a user's own map can have."""
 
 _KEY = re.compile(r"[a-z][a-z0-9_]{0,39}")
@@ -167,7 +167,7 @@ def find_array(name: str) -> Array | None:
     """Return the array of this name, built in or a user's own; None if there can be none."""
     key, _, role = name.partition(".")
     if role in OWN_ROLES and is_own_key(key):
-        return _make_array(name, role, key=key, folder=name)
+        return _make_array(name, role, key=key, folder=name, version=4 if role == "float3" else 3)
     return TABLE.get(name)
 
 

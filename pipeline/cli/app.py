@@ -178,7 +178,7 @@ MapOption = Annotated[
         "--map",
         metavar="NAME=FOLDER",
         help="Add maps of your own as the key NAME; repeatable. NAME:ROLE sets the role: image, "
-        "mask, labels, scalar or float (default: detected). FOLDER may be a pattern.",
+        "mask, labels, scalar, float or float3 (default: detected). FOLDER may be a pattern.",
     ),
 ]
 ResizeOption = Annotated[

@@ -44,8 +44,8 @@ def write_store(
             - `flow`: (u, v) to the next frame in pixels, (H, W, 2), for every frame.
             - `depth`: uint8 (H, W). `thermal`: uint8 (H, W, 3).
             - `KEY:ROLE`, such as `edge:mask`: a map of your own. The role `image` is like `img`,
-              `mask` like `gt`, `labels` like `object_ids`, `scalar` like `depth`, and `float`
-              takes real numbers (H, W).
+              `mask` like `gt`, `labels` like `object_ids`, `scalar` like `depth`. `float`
+              takes real numbers (H, W), and `float3` (H, W, 3).
         **options: The options of `vsodpipe.commands.pack` that are not about files, such as
             `size` (default: 384), `compression`, `engine`, `remove` and `force`. `cluster` needs
             values that can be pickled.

@@ -31,7 +31,7 @@ def read_map(frame: Frame, array: Array, root: str, encoding: MaskEncoding) -> N
     Raises DataError for a file that is missing, or does not fit the role.
     """
     if own := frame.get_file(array.kind):
-        if array.channels == 3:  # depth images may be in colour
+        if array.channels == 3 and array.role.dtype == "uint8":  # depth images may be in colour
             return images.read_image(full_path(root, own))
         return array_files.read_array(array, full_path(root, own))
     if mask := find_source(frame, array):

@@ -184,6 +184,8 @@ class Reader(ClipReader, Protocol):
                     image[...] = 0
                 elif arrays.is_sparse_key(key):
                     values = self.read_map(video, frame, key)
+                    if values is not None and values.ndim == 3 and values.dtype != np.uint8:
+                        values = np.moveaxis(values, -1, 0)  # only uint8 has its channels last
                     image[...] = 0 if values is None else values.reshape(image.shape)
                 else:
                     image[...] = np.atleast_3d(self.read(video, frame, key, soft=soft))

@@ -154,6 +154,8 @@ class StoreReader(Reader):
             shape, dtype = store.frame_shape(name, int(rows[0]))
             shape = (len(rows), *shape)
             is_as_stored = array.dtype == dtype and array.size == math.prod(shape)
+            if key in self.maps and self.maps[key].role.name == "float3":
+                is_as_stored = False  # its channels have to move
             into[name] = array.reshape(shape) if is_as_stored else take(shape, dtype)
         is_soft = store.has(SOFT_MASKS)[rows]
         if soft and "gt" in into and is_soft.any():
@@ -167,6 +169,8 @@ class StoreReader(Reader):
                     array[is_soft] = into[SOFT_MASKS].reshape(array.shape)[is_soft]
             elif stored.dtype == np.int16:
                 np.multiply(stored, np.float32(1 / STEPS), out=array)
+            elif stored.dtype == np.float32 and stored.ndim == 4:  # samples have channels first
+                array[...] = np.moveaxis(stored, -1, 1)
             elif stored.size < array.size:  # one channel in the store
                 array[...] = stored[..., None]
             elif stored.dtype != array.dtype:

@@ -28,6 +28,7 @@ _EXPECTED = {
     "labels": f"integers from 0 to {MAX_ID}",
     "scalar": "uint8",
     "float": "real numbers",
+    "float3": "real numbers",
     "vectors": "finite (u, v) in pixels",
 }
 """The values that each role accepts, for error messages."""
@@ -190,6 +191,6 @@ def _has_valid_values(frame: NDArray[Any], role: str) -> bool:
         return kind in "iu" and 0 <= int(frame.min()) and int(frame.max()) <= MAX_ID
     if role == "vectors":
         return kind in "iuf" and bool(np.isfinite(frame).all())
-    if role == "float":
+    if role in ("float", "float3"):
         return kind in "iuf"
     return bool(frame.dtype == np.uint8)
