@@ -2,15 +2,16 @@
 
 import io
 import logging
+import re
 from collections.abc import Iterable, Sequence
-from functools import cache
+from functools import cache, lru_cache
 from pathlib import Path
 from typing import Any
 
 import cv2
 import numpy as np
 from numpy.typing import NDArray
-from PIL import Image
+from PIL import Image, ImageSequence
 
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
@@ -19,6 +20,7 @@ from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.io import images, numpy_files
 from vsodpipe.io.files import read_bytes
+from vsodpipe.io.fingerprints import read_time_stamp
 
 log = logging.getLogger(__name__)
 
@@ -44,7 +46,9 @@ def decode_array(
     role = array.role
     if array.origin == "masks":
         return masks.decode_mask(path, data, encoding).view(np.uint8)
-    if role.channels == 3 and not _is_numpy(path):
+    if _is_numpy(path) and array.key in arrays.USUAL_MAPS:
+        return _decode_sensor_array(array, path, data)
+    if role.channels == 3 and role.dtype == "uint8" and not _is_numpy(path):
         return images.decode_image(path, data)
     if array.channels > role.channels:  # files give it as an image, so 16 bits become 8
         return _decode_grey_image(array, path, data)
@@ -55,11 +59,11 @@ def decode_array(
         grey = values.max(axis=2) if values.ndim == 3 else values
         return (grey > grey.max() / 2).view(np.uint8)
     if values.ndim != len(role.dimensions):
-        expected = "RGB" if role.channels == 3 else "one channel"
+        expected = "three channels" if role.channels == 3 else "one channel"
         raise _make_role_error(array, path, f"expected {expected}, got {values.shape}")
     converted = values.astype(role.dtype)
     is_narrower = role.scale > 1 and values.dtype != converted.dtype
-    if is_narrower or not (role.name == "float" or np.array_equal(converted, values)):
+    if is_narrower or not (role.dtype == "float32" or np.array_equal(converted, values)):
         raise _make_role_error(array, path, f"its {values.dtype} values are no {role.dtype}")
     return converted
 
@@ -72,10 +76,72 @@ def read_size(path: Path) -> tuple[int, ...]:
 
 
 def _make_role_error(array: Array, path: str | Path, problem: str) -> DataError:
+    remedy = "Save all its files alike"
+    if array.is_own and array.role.name != "float":
+        remedy += f", or give it another role, as in --map {array.key}:float=FOLDER"
     return DataError(
-        f"{path}: does not fit the role {array.role.name} of {array.key}: {problem}. Save all its "
-        f"files alike, or give it another role, as in --map {array.key}:float=FOLDER."
+        f"{path}: does not fit the role {array.role.name} of {array.key}: {problem}. {remedy}."
     )
+
+
+def _decode_sensor_array(array: Array, path: str | Path, data: bytes) -> NDArray[np.uint8]:
+    """Return a depth or thermal map of NumPy with 8 bits, which is what the networks take.
+
+    All such files of a folder share one range. Pixels without a finite value are black.
+    """
+    values = decode_values(path, data)
+    if values.dtype != np.uint8:
+        low, high = _find_value_range(Path(path))
+        levels = (values.astype(np.float64) - low) * (255 / (high - low or 1))
+        values = np.rint(np.nan_to_num(levels, posinf=0, neginf=0)).astype(np.uint8)
+    if array.role.channels == 3:
+        return values if values.ndim == 3 else np.dstack([values] * 3)
+    if values.ndim == 3:
+        raise _make_role_error(array, path, f"expected one channel, got {values.shape}")
+    return values
+
+
+def _find_value_range(file: Path) -> tuple[float, float]:
+    """Return the values of black and white for a NumPy `file`."""
+    series = file.parent, _strip_digits(file.name), file.parent.stat().st_mtime_ns
+    low, high, stamps = _measure_series(*series)
+    if stamps.get(file.name) != read_time_stamp(str(file)):  # it was overwritten
+        _measure_series.cache_clear()
+        low, high, _ = _measure_series(*series)
+    return (0.0, 1.0) if 0 <= low and high <= 1 else (low, high)
+
+
+@lru_cache(maxsize=16)
+def _measure_series(
+    folder: Path, name: str, _mtime_ns: int
+) -> tuple[float, float, dict[str, str | None]]:
+    """Return minimum, maximum and stamps of the files that have this `name` without digits."""
+    low = np.inf
+    high = -np.inf
+    stamps = {}
+    for file in (file for file in folder.iterdir() if _strip_digits(file.name) == name):
+        stamps[file.name] = read_time_stamp(str(file))
+        values = decode_values(file, read_bytes(file))
+        if (finite := values[np.isfinite(values)]).size:
+            low = min(low, float(finite.min()))
+            high = max(high, float(finite.max()))
+    return low, high, stamps
+
+
+def _strip_digits(name: str) -> str:
+    return re.sub(r"[0-9]+", "", name)
+
+
+def warn_of_lost_precision(array: Array, files: Iterable[Path]) -> None:
+    """Warn of those `files` of a depth or thermal map that are scaled to 8 bits."""
+    for file in filter(_is_numpy, files if array.key in arrays.USUAL_MAPS else ()):
+        if decode_values(file, read_bytes(file)).dtype != np.uint8:
+            low, high = _find_value_range(file)
+            log.warning(
+                f"{array.key} has 8 bits, so each folder is scaled: in {file.parent}, {low:g} is "
+                f"black and {high:g} is white. To keep the values, give the map another name, as "
+                f"in --map raw_{array.key}=FOLDER."
+            )
 
 
 def _is_numpy(path: str | Path) -> bool:
@@ -97,6 +163,8 @@ def _warn_of_lost_colours(key: str, folder: str) -> None:
 
 
 def _has_colours(path: str | Path, data: bytes) -> bool:
+    if _is_numpy(path):
+        return False
     with images.stored(path, io.BytesIO(data)) as image:
         if image.mode not in ("P", "RGB", "RGBA"):
             return False
@@ -126,6 +194,9 @@ def decode_values(path: str | Path, data: bytes) -> NDArray[Any]:
                 f"{path}: expected a map (height, width), got {values.dtype} {values.shape}."
             )
         return values
+    with images.stored(path, io.BytesIO(data)) as image:
+        if image.mode == "F" and getattr(image, "n_frames", 1) == 3:  # see `encode_array`
+            return np.dstack([np.array(page) for page in ImageSequence.Iterator(image)])
     with images.opened(path, io.BytesIO(data)) as image:
         if image.mode == "F" or image.mode.startswith("I"):
             return np.array(image)
@@ -140,8 +211,12 @@ def encode_array(array: Array, values: NDArray[Any]) -> tuple[str, bytes]:
     if values.dtype == np.uint8:
         return ".png", images.encode_png(values)
     buffer = io.BytesIO()
-    if array.role.name == "float":
-        Image.fromarray(values).save(buffer, "TIFF", compression="tiff_deflate")
+    if array.role.dtype == "float32":
+        # Pillow has no float RGB, so each channel is a page
+        first, *others = map(Image.fromarray, np.moveaxis(np.atleast_3d(values), 2, 0))
+        first.save(
+            buffer, "TIFF", compression="tiff_deflate", save_all=bool(others), append_images=others
+        )
         return ".tif", buffer.getvalue()
     has_palette = values.max() < len(objects.PALETTE)
     image = Image.fromarray(values.astype(np.uint8) if has_palette else values)
@@ -155,7 +230,7 @@ def render_array(array: Array, values: NDArray[Any]) -> NDArray[np.uint8]:
     """Return an array as an image to look at: (H, W), or RGB (H, W, 3)."""
     if array.role.name == "labels":
         return objects.colour_objects(values)
-    if array.role.name == "float":
+    if array.role.dtype == "float32":
         finite = np.nan_to_num(values, nan=0, posinf=0, neginf=0)
         return np.asarray(cv2.normalize(finite, finite, 0, 255, cv2.NORM_MINMAX), np.uint8)
     return np.asarray(values * np.uint8(255) if array.role.is_discrete else values)

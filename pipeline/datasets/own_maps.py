@@ -11,6 +11,7 @@ from vsodpipe.arrays import Array
 from vsodpipe.datasets import array_files, folders
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.errors import DataError, UsageError, shell
+from vsodpipe.io.files import read_bytes
 from vsodpipe.runtime.progress import Reporter
 
 ROLE_WORDS = {
@@ -19,6 +20,7 @@ ROLE_WORDS = {
     "labels": "whole numbers",
     "scalar": "8 bits as 0..1",
     "float": "its values as they are",
+    "float3": "three channels with their values as they are",
 }
 """What a sample has of a map with each role."""
 
@@ -49,11 +51,16 @@ class MapName:
     def choose_array(self, files: Sequence[Path]) -> Array:
         """Return the array that the `files` of the map hold. Raises DataError for a bad file."""
         if self.key in arrays.MAP_KINDS:
-            return arrays.get_file_array(self.key)
+            array = arrays.get_file_array(self.key)
+            array_files.warn_of_lost_precision(array, files[:1])
+            return array
         role = self.role or array_files.detect_role(files)
         if role == "scalar" and self.role:  # users need not know that 16 bits have another role
             depths = (array_files.decode_values(f, f.read_bytes()).itemsize for f in files[:1])
             role = "float" if max(depths, default=1) > 1 else role
+        if role == "float" and files:  # nor that three channels have one
+            is_vector = array_files.decode_values(files[0], read_bytes(files[0])).ndim == 3
+            role = "float3" if is_vector else role
         return arrays.get_array(arrays.name_own_map(self.key, role))
 
 

@@ -211,7 +211,7 @@ class DatasetCheck:
             elif kind == "gt":
                 levels = masks.pixels_to_levels(masks.decode_pixels(file, data), reading)
                 shape = levels.shape[0], levels.shape[1]
-            elif (array := arrays.get_file_array(kind)).channels == 1:
+            elif (array := arrays.get_file_array(kind)).channels == 1 or array.is_own:
                 shape = array_files.decode_array(array, file, data).shape[:2]
             else:
                 height, width, _ = images.decode_image(file, data, luma=True).shape
