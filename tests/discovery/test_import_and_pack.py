@@ -119,6 +119,16 @@ class TestReleasedDifferences:
         write_videos("clips/{v}/images/{n}.png")
         assert "read in the layout of A2S-v2" in run("pack clips --size native")
 
+    def test_only_pack_goes_on_after_damaged_files(self, run):
+        write_videos(FILES)
+        Path("labels.npy").write_text("no array")
+        assert "not an array" in run(f"{IMPORT} clips", code=2)
+        assert "no masks are taken from labels.npy" in run("pack clips --size native")
+        write_masks("sam/{v}/{n}.png")
+        Path("sam/cat/0.png").write_text("no image")
+        run(f"{PACK} clips --masks sam --skip-bad")
+        assert list(read_store()) == ["dog"]
+
     def test_only_pack_assumes_that_sparse_masks_count_from_0(self, run):
         write_videos(FILES)
         write_masks("sam/{v}/{n}.png", [1, 3])
@@ -151,6 +161,17 @@ class TestAdvice:
         masks = run(f"{command} {videos} --masks sam2", code=2).split()[-1]
         run(f"{command} {videos} --masks {masks}")
         assert list_labelled(command) == [[0, 2]] * 2
+
+    def test_clips_that_share_the_folders_of_splits_get_a_pattern(self, run, command):
+        write_videos("yolo/train/images/{v}-{n}.png")
+        write_videos("yolo/test/images/{v}-1{n}.png")
+        assert "'yolo/*/images/{video}-{frame}.png'" in run(f"{command} yolo --stride 1", code=2)
+
+    def test_a_broken_link_is_no_unlabelled_frame(self, run, command):
+        write_videos(FOLDERS)
+        write_masks("sam/{v}/{n}.png", [0])
+        Path("sam/cat/1.png").symlink_to("gone.png")
+        assert "link to a missing file" in run(f"{command} clips --masks sam", code=2)
 
     def test_two_numbers_get_two_patterns(self, run, command):
         write_videos(FOLDERS)

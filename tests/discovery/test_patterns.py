@@ -1,6 +1,7 @@
 """Patterns for sources, masks, maps and predictions."""
 
 import random
+import re
 import shutil
 from itertools import product
 from pathlib import Path
@@ -21,7 +22,7 @@ from helpers.layouts import (
     write_masks,
     write_videos,
 )
-from helpers.moving_discs import save_image
+from helpers.moving_discs import render_discs, save_image
 from vsodpipe.errors import UsageError
 from vsodpipe.service.jobs.requests import validate_request
 from vsodpipe.service.server.settings import Settings
@@ -101,6 +102,14 @@ class TestBothCommands:
         write_masks(f"sam/{{m}}-{{v}}.{suffix}", [2])
         assert "keeps --masks" in run(f"{command} clips")
         assert list_labelled(command) == [[1, 2], [2]] and "OUTDATED" not in run("trace")
+
+    def test_pixels_are_checked(self, run, command):
+        for video in range(4):
+            for n, (frame, mask) in enumerate(render_discs(video)):
+                save_image(Path(f"a/v{video}-{n}.png"), frame)
+                save_image(Path(f"b/v{video}-{15 - n}.png"), mask)
+        said = run(command + " a/{video}-{frame}.png --masks b/{video}-{frame}.png")
+        assert re.search("warning: .*masks", said)
 
     def test_a_path_that_exists_is_no_pattern(self, run, command):
         write_videos("{{video}}/{v}/{n}.png")

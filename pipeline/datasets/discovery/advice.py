@@ -8,7 +8,7 @@ from itertools import combinations, islice
 from pathlib import Path
 
 from vsodpipe.datasets import flat, folders, frame_names
-from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.discovery import locations, roboflow
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.errors import few, shell, use_slashes
 from vsodpipe.io import images
@@ -96,13 +96,19 @@ def propose_for_files(source: Path, videos: Container[str], suffixes: Container[
     if not files:
         return ""
     template = build_template(files, videos, str(source))
-    pattern = template.format(template.guess_frame_column())
+    column = template.guess_frame_column()
+    pattern = template.format(column)
+    if column is not None and min(template.columns[column]) > 0:
+        return f"{pattern}, with {{frame+1}} if their numbers are one higher than the frames'"
     return pattern if "{" in pattern else ""
 
 
 def propose_for_frames(folder: Path) -> str:
     """Return a sentence with a pattern for the videos below `folder`, or nothing."""
     files = _sample_files(folder, images.IMAGE_SUFFIXES | images.VIDEO_SUFFIXES)
+    is_export = any(roboflow.is_exported(Path(file).stem) for file in files)
+    if is_export or os.path.exists(folder / folders.UNFINISHED):  # its names are not the fault
+        return ""
     jpegs = [file for file in files if file.lower().endswith(images.JPEG_SUFFIXES)]
     videos = list(filter(locations.is_video_file, files))
     if videos:
@@ -116,14 +122,20 @@ def propose_for_frames(folder: Path) -> str:
 
 
 def _propose_for_images(files: Sequence[str], folder: Path) -> str:
-    """Return a pattern in which the folder or the prefix that varies most is the video."""
-    parents = [Path(file).relative_to(folder).parent.parts for file in files]
-    levels = [set(names) for names in zip(*parents, strict=False)]
-    prefixes = {flat.strip_number(Path(file).stem) for file in files}
-    names = max([*reversed(levels), prefixes], key=len)
-    if len(names) == 1 and not levels:
-        names = set()
-    template = build_template(files, names, str(folder))
+    """Return a pattern in which the prefix of the files, or else a folder, is the video."""
+    paths = [Path(file).relative_to(folder) for file in files]
+    paths = [p for p in paths if "gt" not in map(folders.guess_kind, p.parents)] or paths
+    paths = [path for path in paths if len(path.parts) == len(paths[0].parts)]
+    levels = [set(names) for names in zip(*(path.parent.parts for path in paths), strict=True)]
+    videos = {flat.strip_number(path.stem) for path in paths} - {""}
+    if len(videos) < 2:
+        videos = max(reversed(levels), key=len, default=set())
+    general = []
+    for path in paths:
+        pairs = zip(path.parent.parts, levels, strict=True)
+        parents = [name if name in videos or len(level) == 1 else "*" for name, level in pairs]
+        general.append(str(Path(folder, *parents, path.name)))
+    template = build_template(general, videos, str(folder))
     column = template.guess_frame_column()
     return "" if column is None else template.format(column, other="*")
 

@@ -10,6 +10,7 @@ from vsodpipe.datasets.discovery.footage import Footage
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest, MaskSource
 from vsodpipe.datasets.discovery.nearby_masks import NearbyMasks
+from vsodpipe.errors import DataError
 from vsodpipe.io.files import shorten_location
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
@@ -19,7 +20,8 @@ class MaskFinder:
     """Finds the masks of the videos of `footage`.
 
     `may_be_part` says that these may be a few videos of a larger collection. A single video then
-    gets no masks from nearby that could be those of another one.
+    gets no masks from nearby that could be those of another one, and a damaged file that only lies
+    near the videos is a warning.
     """
 
     def __init__(
@@ -33,6 +35,7 @@ class MaskFinder:
         self._siblings: dict[str, Path] = {}
         self._opened: dict[tuple[str, bool], MaskSource] = {}
         self._unused: set[Path] = set()
+        self._unreadable: set[Path] = set()
 
     def find_masks(self) -> dict[str, FileSet]:
         """Return the masks by the URL of their video. Raises DataError if that is ambiguous."""
@@ -56,7 +59,7 @@ class MaskFinder:
             source = self._open_source(named_source, self._footage)
             return self._take_masks(video, source, is_private=named_source == video.url)
         for path in self._nearby_sources.get(video.url, ()):
-            if masks := self._search_nearby(video, path):
+            if path not in self._unreadable and (masks := self._search_nearby(video, path)):
                 return masks
         return None
 
@@ -107,7 +110,14 @@ class MaskFinder:
         is_inside = video.locate_outer_path() in (path, path.parent) or path == video_path
         is_private = (is_sibling or is_inside) and not video.shares_folder
         footage = Footage(self._videos_near[path], has_neighbours=not is_private)
-        source = self._open_source(str(path), footage, path in (video_path, video_path.parent))
+        try:
+            source = self._open_source(str(path), footage, path in (video_path, video_path.parent))
+        except DataError as error:
+            if is_private or not self._may_be_part:
+                raise
+            self._unreadable.add(path)
+            self._reporter.warn(f"no masks are taken from {shorten_location(str(path))}: {error}")
+            return None
         masks = self._take_masks(video, source, is_private)
         if masks is not None and path == video_path.parent:
             return replace(masks, is_among_videos=True)

@@ -100,7 +100,7 @@ class MaskSource:
             if not self._request.classes and _has_only_mask_images(path, tree):
                 return tree
             files = [path / (folder + name) for folder, names in tree.items() for name in names]
-        files = sorted(file for file in files if str(file) not in self._footage.aliases)
+        files = sorted(file for file in files if os.path.abspath(file) not in self._footage.aliases)
         target = self._request.name_work_folder() / path.name
         origins = annotation_masks.convert_annotations(
             path, files, target, self._footage, self._review, is_beside=is_beside

@@ -153,8 +153,12 @@ def _explain_table(file: Path) -> str:
 
 def is_mask_image(file: Path) -> bool:
     """Return whether a file is a mask image, not a frame that an export also has."""
-    is_image = file.suffix.lower() in images.IMAGE_SUFFIXES
-    return is_image and folders.guess_kind(file.parent) != "img" and not stacks.is_stack(file)
+    if file.suffix.lower() not in images.IMAGE_SUFFIXES or folders.guess_kind(file.parent) == "img":
+        return False
+    try:
+        return not stacks.is_stack(file)
+    except DataError:  # reported with its video, which `--skip-bad` can then leave out
+        return True
 
 
 def _write_mask(folder: Path, named: NamedMask) -> Path:

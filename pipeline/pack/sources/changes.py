@@ -55,8 +55,12 @@ class Change(NamedTuple):
     """Whether the store contradicts the dataset beside it, so that loading refuses it."""
     removed: Sequence[str] = ()
     """The videos that the commands take out of a dataset."""
+    has_remedy: bool = False
+    """Whether the `reason` ends with what to do, in place of `commands`."""
 
     def __str__(self) -> str:
+        if self.has_remedy:
+            return f"{self.place}: {self.reason}"
         return f"{self.place}: {self.reason}. {format_commands(self.commands)}"
 
 
@@ -97,11 +101,10 @@ def compare_dataset(folder: Path, on_timeout: Warn | None = None) -> Change | No
     place = shorten_location(str(folder))
     with _limit_time(place, on_timeout) as limit:
         found = repair.plan_repair(folder, limit)
-    return (
-        None
-        if found is None
-        else Change(place, found.reason, found.commands, removed=found.removed)
-    )
+    if found is None:
+        return None
+    reason, commands, removed = found
+    return Change(place, reason, commands, removed=removed, has_remedy=not commands)
 
 
 def compare_flow(source: Source, split: Split) -> Change | None:

@@ -215,3 +215,5 @@ def report_pairing(
     omitted = sum(v.list_present("gt").count(False) for v, masks in labelled if masks.omits_empty)
     if omitted and unlabelled is None:
         reporter.say(f"note: {matching.describe_unlabelled(omitted)}")
+    if unlabelled == "empty" and not any(video.labels.is_filled for video in videos):
+        reporter.warn("--unlabelled empty has no effect, as no video has a mask. Add --masks.")

@@ -104,23 +104,14 @@ def scan_labels(
         return cached
     released_choices = [choice for choice in choices if hash_as_released(choice) == known.stamp]
     masks = replace(masks, choice=next(iter(released_choices), masks.choice))
-    match = FrameMatch({})
-    if current:
-        listed_set = (
-            mask_set if mask_set.placed else replace(mask_set, folder=None, files=(*current,))
-        )
-        match = _match_masks(source, frames, listed_set)
-    kept = _match_earlier(source, frames, earlier, listings)
-    for name, urls in earlier.items():
-        if (
-            name not in kept
-            and name not in match.files
-            and get_folder(urls[0]) not in current_folders
-        ):
-            raise _make_loss_error(source.url, urls[0])
-    if current and (others := kept.keys() - match.files.keys()):
-        match.notes.append(f"keeps {counted(len(others), 'mask')} of an earlier --masks folder")
-    files["gt"] |= {name: list(urls) for name, urls in (kept | match.files).items()}
+    if not mask_set.placed:  # so that its folder is not listed again
+        mask_set = replace(mask_set, folder=None, files=tuple(current))
+    match = _match_with_earlier(source, frames, mask_set, earlier, listings)
+    if pattern != known.pattern and (
+        dropped := _list_matched_masks(previous).keys() - match.files.keys()
+    ):
+        match.notes.append(f"{counted(len(dropped), 'frame')} lost the mask of earlier --masks")
+    files["gt"] |= {name: list(urls) for name, urls in match.files.items()}
     video = ScannedVideo(source.url, source.name, source.stamp or "", frames)
     labels = _read_labels(files, video, masks, is_matched=bool(listed))
     if "gt" in labels.arrays:
@@ -132,20 +123,32 @@ def scan_labels(
     return replace(labels, stamp=stamp, note=note, doubt=match.doubt, pattern=pattern)
 
 
-def _match_earlier(
+def _match_with_earlier(
     source: FoundVideo,
     frames: Frames,
+    masks: FileSet,
     earlier: Mapping[str, Sequence[str]],
     listings: Sequence[Collection[str]],
-) -> dict[str, Sequence[str]]:
-    """Return frame -> its masks in the `listings` of folders that gave it the `earlier` ones."""
-    files: dict[str, Sequence[str]] = {}
+) -> FrameMatch:
+    """Match `masks` to the frames. Frames without one keep a mask from an earlier folder.
+
+    `earlier` has the stored masks by frame, and `listings` the present files of their folders.
+    Raises DataError if a stored mask from another folder would be lost.
+    """
+    current_folders = set(map(get_folder, masks.list_files()))
+    match = _match_masks(source, frames, masks) if current_folders else FrameMatch({})
+    kept: dict[str, tuple[str, ...]] = {}
     for listing in filter(None, listings):
-        files |= _match_masks(source, frames, FileSet(files=tuple(listing))).files
+        kept |= _match_masks(source, frames, FileSet(files=tuple(listing))).files
     for name, urls in earlier.items():
-        if name in files and any(urls[0] in listing for listing in listings):
-            files[name] = urls
-    return files
+        if name in kept and any(urls[0] in listing for listing in listings):
+            kept[name] = tuple(urls)
+        is_lost = name not in kept and name not in match.files
+        if is_lost and get_folder(urls[0]) not in current_folders:
+            raise _make_loss_error(source.url, urls[0])
+    if current_folders and (others := kept.keys() - match.files.keys()):
+        match.notes.append(f"keeps {counted(len(others), 'mask')} of an earlier --masks folder")
+    return replace(match, files=kept | match.files)
 
 
 def _make_loss_error(video: str, mask: str) -> DataError:

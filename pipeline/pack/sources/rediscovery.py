@@ -19,6 +19,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.pack.sources import listing, mask_choices, named_places
 from vsodpipe.pack.sources.video_sources import ChangedVideo, VideoSources
+from vsodpipe.pack.stored import SOURCES
 from vsodpipe.runtime.time_limit import TimeLimit
 from vsodpipe.store.reader import Store
 
@@ -72,8 +73,7 @@ class Rediscovery:
         `choose_masks` returns the value of `--masks` for the name of a new video.
         """
         if self._limit.is_set and len(self._store) > MAX_FILES:
-            has_images = bool(self._store.attributes["packed_from"]["inputs"])
-            if count := sum(has_images or patterns.is_pattern(source) for source in self._places):
+            if count := self._count_touched_folders():
                 self._limit.left_out["source folders"] = count
             return
         for source in filter(self._needs_discovery, self._places):
@@ -86,6 +86,19 @@ class Rediscovery:
                         yield change._replace(argument=source) if glob.has_magic(source) else change
                 elif video.url not in skipped:
                     yield ChangedVideo(video.name, source, [video.url], choose_masks(video.name))
+
+    def _count_touched_folders(self) -> int:
+        """Return how many folders of frames or of patterns have changed since the last `pack`."""
+        has_images = bool(self._store.attributes["packed_from"]["inputs"])
+        if not self._places or not (has_images or any(map(patterns.is_pattern, self._places))):
+            return 0
+        paths = {*map(patterns.locate_base, self._places), *map(os.path.dirname, self._urls)}
+        paths.update(url for url in self._urls if not url.lower().endswith(_VIDEO_SUFFIXES))
+        packed = os.path.getmtime(os.path.join(self._store.url, SOURCES))
+        steps = self._limit.split(sorted(paths), "source folders")
+        return sum(
+            os.path.isdir(p) and os.path.getmtime(p) > packed for step in steps for p in step
+        )
 
     def _needs_discovery(self, source: str) -> bool:
         """Return whether a source has more than the video files that `named_places` lists."""
@@ -122,7 +135,8 @@ class Rediscovery:
         sources = self._list_nearby_sources()
         # the root of `clips/cat/masks` is `clips`
         expected = {*sources, *(path.parents[1] for path in sources if len(path.parents) > 1)}
-        if not sources or not expected.issuperset(map(Path, mask_roots)):
+        roots = set(map(Path, mask_roots))
+        if sources <= roots or not roots <= expected:  # `video_changes` searches the roots itself
             return
         for source in (source for source in self._places if not listing.is_archive(source)):
             for video in _find_masks(self._discover(source)):
