@@ -144,7 +144,7 @@ def test_datasets_and_runs_are_listed(page: Any) -> None:
     expect(share).to_have_value("0.2")
     expect(share).to_be_enabled()
     page.evaluate("location.hash = '#prepare/TINY_test'")
-    expect(share).to_have_text("None: this is no training data")
+    expect(share).to_have_text("None: held out")
     open_step(page, "Train")
     networks = page.locator("#network option").all_inner_texts()
     assert networks[0].startswith("dbsnet: ") and all(": " in text for text in networks)

@@ -54,7 +54,7 @@ export const describeManifest = ({ splits }) => splits.map(({ dataset, split, vi
 
 // Offer the shares for validation, or say why a dataset with so many videos cannot be split.
 export const offerShares = (select, dataset, videos) => {
-  const reason = HELD_OUT.test(dataset) ? "this is no training data" : videos < 2 ? "needs two videos" : "";
+  const reason = HELD_OUT.test(dataset) ? "held out" : videos < 2 ? "one video" : "";
   if (select.options.length && !select.disabled) select.dataset.share = select.value;
   setChoices(select, reason ? [["", `None: ${reason}`]] : SHARES, select.dataset.share ?? DEFAULT_SHARE);
   select.disabled = Boolean(reason);

@@ -34,7 +34,8 @@ const summariseSteps = (project, changes) => {
   const unsent = countUnsent(project.name);
   const unpacked = dataset?.stores.length ? Math.max(0, videos - dataset.videos) : 0;
   const isPrepared = dataset?.stores.length > 0 && dataset.manifests.length > 0 && !isPreparing && !unsent && !unpacked && !changes.length;
-  const toPrepare = isPreparing ? "in progress" : unpacked ? `${counted(unpacked, "new video")} to add` : changes.length ? "outdated" : "flow, store and split";
+  const toDo = !dataset?.flow.length ? "flow, store and split" : dataset.stores.length ? "has flow, needs a split" : "has flow, needs a store";
+  const toPrepare = isPreparing ? "in progress" : unpacked ? `${counted(unpacked, "new video")} to add` : changes.length ? "outdated" : toDo;
   const runs = listOwnRuns(project);
   const engine = dataset?.flow[0]?.engine;
   return {
