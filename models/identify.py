@@ -2,13 +2,13 @@
 
 import hashlib
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
 from vsodpipe.errors import WeightsError
 from vsodpipe.flows.engines.raft import weights
-from vsodpipe.models import checkpoint
+from vsodpipe.models import checkpoint, flops
 
 
 @dataclass(frozen=True)
@@ -28,16 +28,20 @@ class WeightsReport:
     problems: tuple[str, ...]
     """Reasons why the weights cannot be loaded; empty if they can."""
     details: dict[str, Any]
+    cost: dict[str, Any] = field(default_factory=dict)
+    """The result of `flops.measure_flops`, if it was asked for and a saliency network loads."""
 
     @property
     def loads(self) -> bool:
         return self.network is not None and not self.problems
 
     def as_dict(self) -> dict[str, Any]:
-        return {**asdict(self), "file": str(self.file), "loads": self.loads}
+        values = asdict(self)
+        cost = values.pop("cost")
+        return {**values, **cost, "file": str(self.file), "loads": self.loads}
 
 
-def identify_weights(path: Path) -> WeightsReport:
+def identify_weights(path: Path, *, count_flops: bool = False) -> WeightsReport:
     """Identify the weights at `path`, a file or a run folder.
 
     Only tensors and plain values are loaded, never code. Raises WeightsError for unreadable files
@@ -84,6 +88,10 @@ def identify_weights(path: Path) -> WeightsReport:
         origin = "unknown keys"
         problems = (f"no known network has tensors such as {', '.join(list(state)[:3])}",)
     parameters = sum(tensor.numel() for tensor in (state or {}).values())
+    cost = {}
+    if count_flops and kind in ("checkpoint", "published") and not problems:
+        saved = checkpoint.read(file, network)
+        cost = flops.measure_flops(saved.model, saved.stage, checkpoint.build(saved))
     return WeightsReport(
-        file, sha256, kind, network, origin, len(state or {}), parameters, problems, details
+        file, sha256, kind, network, origin, len(state or {}), parameters, problems, details, cost
     )

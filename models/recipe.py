@@ -213,6 +213,8 @@ class ParameterGroup:
     """Weight decay; none: that of the stage."""
     frozen: bool = False
     """Freeze the parameters; batch norm statistics are still updated."""
+    frozen_batch_norm: bool = False
+    """Keep batch norm in eval mode: it uses its running statistics, and does not update them."""
     from_epoch: int = 0
     """Train only from this epoch on, counted from 0."""
 

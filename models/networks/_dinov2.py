@@ -91,6 +91,9 @@ class Dino(nn.Module):
 @torch.random.fork_rng(devices=[])
 def load_backbone(device: torch.device) -> nn.Module:
     """Return the frozen backbone; one per process and `device`."""
+    if device.type == "meta":  # counting FLOPs needs no download
+        with device:
+            return Dino().eval().requires_grad_(False)
     (file,) = _downloads.fetch_weights(_downloads.DINO)
     state = {_rename_key(key): tensor for key, tensor in _hub.read_state_dict(file).items()}
     state.pop("mask_token")
@@ -115,6 +118,7 @@ def extract_tokens(img: Tensor, half: bool = False) -> Tensor:
     a pixel changes its outline.
     """
     mean, std = (img.new_tensor(levels).view(3, 1, 1) for levels in (MEAN, STD))
-    with torch.no_grad(), torch.autocast(img.device.type, enabled=half and img.is_cuda):
+    device_type = "cpu" if img.is_meta else img.device.type
+    with torch.no_grad(), torch.autocast(device_type, enabled=half and img.is_cuda):
         all_tokens: Tensor = load_backbone(img.device)((img.float() - mean) / std)
     return all_tokens.float()

@@ -15,6 +15,7 @@ from torch.nn.modules.module import register_module_module_registration_hook
 from vsodpipe.errors import UsageError, WeightsError
 from vsodpipe.models.networks._backbones import CLASSIFIER_KEYS, MOBILEVITS, fetch_timm
 from vsodpipe.models.networks._hub import load_strictly, read_state_dict
+from vsodpipe.models.networks._strided_convolutions import protect_layers
 
 log = logging.getLogger(__name__)
 
@@ -76,6 +77,7 @@ def build_encoder(name: str) -> nn.Module:
     for block in list(encoder.modules()) if name.partition(".")[0] in MOBILEVITS else ():
         if isinstance(block, timm.models.vision_transformer.Block):
             block.attn = PaddedAttention(block.attn)
+    protect_layers(encoder)
     return encoder
 
 

@@ -22,7 +22,7 @@ import torch
 from vsodpipe import models
 from vsodpipe.datasets import folders, manifest_commands
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, data_option, data_root
-from vsodpipe.errors import DataError, UsageError, few, shell
+from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.io import derived, images
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import make_relative, remove
@@ -30,7 +30,7 @@ from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.memory import Image
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, Split, require_flow
-from vsodpipe.models import checkpoint, choose, trained
+from vsodpipe.models import checkpoint, choose, flops, trained
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.pack import remedies
@@ -51,8 +51,6 @@ from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.stream import loader
 from vsodpipe.stream.readers import FileReader, find_sparse_maps
 
-MAX_NAMED_VIDEOS = 5
-"""Maximum number of recreated videos that are reported by name."""
 CRF_BYTES_PER_PIXEL = 750
 """Memory of a thread that refines a saliency map with the CRF."""
 
@@ -128,9 +126,11 @@ def predict(
             elif _computes_flow(saved, files):
                 existing = {video: r for video, r in records.items() if video not in todo[name]}
                 todo[name] |= _find_outdated(existing, files, out / name, reporter.say)
+        _record_flops(predictors[0], readers, todo)
         for name, missing in todo.items():
             split = source.split(name)
             files = readers[name]
+            _report_reuse(split, len(missing), reporter)
             kept = sum(len(video.frames) for video in split.videos if video.name not in missing)
             title = f"test {saved.model} on {name}"
             with reporter.task(title, split.frames, "frame", kept) as counter:
@@ -138,6 +138,28 @@ def predict(
             if saved.stage.data.takes_flow and not (_computes_flow(saved, files) or split.is_still):
                 _warn_of_misleading_flow(files, missing, reporter)
     return [out / name for name in datasets]
+
+
+def _record_flops(
+    predictor: Predictor, readers: Mapping[str, FileReader], todo: Mapping[str, dict[str, Record]]
+) -> None:
+    """Note the FLOPs of the network beside the new maps, where the report finds them."""
+    records = [record for by_video in todo.values() for record in by_video.values()]
+    if records:
+        maps = next(iter(readers.values())).maps
+        cost = flops.measure_flops(predictor.model, predictor.stage, predictor.network, maps)
+        for record in records:
+            record.made.update(cost)
+
+
+def _report_reuse(split: Split, new_videos: int, reporter: Reporter) -> None:
+    """Say if a dataset keeps maps, as not every edit that would change them can be noticed."""
+    if kept := len(split.videos) - new_videos:
+        videos = counted(len(split.videos), "image" if split.is_still else "video")
+        reporter.say(
+            f"{split.dataset}: reusing the maps of {kept} of {videos}, as weights, data and Python "
+            "code are unchanged. After other edits, such as to a configuration file, use --force."
+        )
 
 
 def _check_manifest(saved: checkpoint.Checkpoint, source: Source, datasets: Sequence[str]) -> None:
@@ -296,10 +318,9 @@ def _find_missing(
         )
         if not is_reusable:
             missing[video.name] = record
-    for line in messages[:MAX_NAMED_VIDEOS]:
-        say(line)
-    if len(messages) > MAX_NAMED_VIDEOS:
-        say(f"{folder}: recreating the maps of {len(messages) - MAX_NAMED_VIDEOS} more videos.")
+    if messages:
+        others = counted(len(messages) - 1, "more video")
+        say(f"{messages[0]} Also recreating {others}." if len(messages) > 1 else messages[0])
     return missing
 
 

@@ -97,7 +97,7 @@ def describe_datasets(result: Mapping[str, Any], folders: Sequence[Folder]) -> l
 
 
 def read_cost(folder: Folder) -> dict[str, Any]:
-    """Return the network's parameter count, throughput and device from the metadata of its maps.
+    """Return the network's parameters, FLOPs, throughput and device from the maps' metadata.
 
     The throughput is the median over the videos; it is omitted if several devices were used.
     """
@@ -106,6 +106,13 @@ def read_cost(folder: Folder) -> dict[str, Any]:
     rates = _collect_positive(notes, "frames_per_second")
     devices = {str(note.get("device")) for note in notes if "frames_per_second" in note}
     cost: dict[str, Any] = {"parameters": sizes[0]} if sizes else {}
+    for note in notes:
+        if _collect_positive([note], "flops"):
+            cost["flops"] = note["flops"]
+            cost["flops_note"] = f"FLOPs for a frame of {note.get('flops_input')}"
+            break
+        if "flops_problem" in note:
+            cost["flops_note"] = f"FLOPs not counted: {note['flops_problem']}"
     if rates and len(devices) == 1:
         cost |= {"fps": statistics.median(rates), "device": escape_unprintable(*devices)}
     return cost

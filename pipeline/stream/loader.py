@@ -71,12 +71,16 @@ class Clips(VideoDataset):
         hooks: DataHooks = NO_HOOKS,
     ) -> None:
         opened = [sources.wrap_store(reader) for reader in readers]
-        if stage.data.takes_backward_flow:
-            for reader in opened:
-                if not is_zero_flow("flow_backward", reader, stage.data):
-                    require_backward_flow(reader)
-        vectors = stage.data.flow == "vectors" and "flow" in stage.data.inputs
         with_flow = [reader for reader in opened if not is_zero_flow("flow", reader, stage.data)]
+        for reader in with_flow if stage.data.needs_vectors else ():
+            if reader.is_still and not reader.holds("flow"):
+                raise DataError(
+                    f"{reader.dataset}: still images have no flow. To give them a flow of 0: "
+                    "--set data.without_flow=zero"
+                )
+            if stage.data.takes_backward_flow:
+                require_backward_flow(reader)
+        vectors = stage.data.flow == "vectors" and "flow" in stage.data.inputs
         if vectors and not all(reader.has_vectors for reader in with_flow):
             raise UsageError(
                 "recipe key flow: flow vectors need a store that was packed with them. "
@@ -113,6 +117,10 @@ class Clips(VideoDataset):
         Samples that do not fill a batch are left out, different ones each epoch.
         """
         return len(self.sampler)
+
+    def count_by_dataset(self) -> list[int]:
+        """Return how many samples of each dataset the sampler shuffles into an epoch."""
+        return self._planner.count_by_dataset(self.sampler.clips_per_video)
 
     def epoch_order(self, epoch: int) -> NDArray[np.int64]:
         """Return the rows of `anchors` in the order of `epoch`, over all ranks."""

@@ -132,7 +132,10 @@ def _missing_key_error(reader: Reader, key: str, available: set[str]) -> DataErr
         command = flow_record.format_remedy(split.original_name, source.root, "", source.local_file)
         remedy = f"Leave flow out of keys, or compute it. {command}"
     if key == "occlusion":
-        remedy = "Pack it with --engine and --occlusion, or leave occlusion out of keys."
+        remedy = (
+            "Pack it with --engine and --occlusion (write_store: engine and occlusion=True), or "
+            "leave occlusion out of keys."
+        )
     return DataError(
         f"{reader.dataset}: has no {key}, only {', '.join(sorted(available))}. {remedy}"
     )

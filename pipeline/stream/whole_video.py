@@ -3,11 +3,10 @@
 from collections.abc import Iterable
 from typing import SupportsIndex
 
-import torch
 from torch import Tensor
 
 from vsodpipe.errors import UsageError, counted
-from vsodpipe.flows.engines.raft.free_memory import measure_free_bytes
+from vsodpipe.runtime.cores import measure_free_memory
 from vsodpipe.stream.anchor_table import AnchorTable
 from vsodpipe.stream.clip_samplers import parse_frames
 from vsodpipe.stream.collate import Batch
@@ -75,7 +74,7 @@ def read_video(
 
 def _check_memory(name: str, frame_count: int, frame_bytes: int) -> None:
     needed_bytes = frame_count * frame_bytes
-    free_bytes = measure_free_bytes(torch.device("cpu"))
+    free_bytes = measure_free_memory()
     if needed_bytes > free_bytes:
         # a third, as a loop still holds one part while it reads the next
         fitting = max(1, free_bytes // frame_bytes // 3)

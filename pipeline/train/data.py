@@ -1,7 +1,6 @@
 """The data of a stage: select datasets from a manifest, open them, move batches to the device."""
 
-import json
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Container, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import groupby
@@ -15,7 +14,7 @@ from vsodpipe.flows import record as flow_record
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import Source, Split, require_flow
-from vsodpipe.models import choose, data_hooks, frozen
+from vsodpipe.models import choose, data_hooks, frozen, layout
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.resolve.choice import open_dataset
 from vsodpipe.resolve.differences import Kind, Need
@@ -29,7 +28,12 @@ from vsodpipe.stream.store_reader import StoreReader
 from vsodpipe.train import stores
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.run_folder import Job
-from vsodpipe.train.splits import StageData, split_off_validation
+from vsodpipe.train.splits import (
+    StageData,
+    format_datasets_option,
+    lacks_zero_flow,
+    split_off_validation,
+)
 
 FEW_VIDEOS = 500
 """Videos or still images below which a recipe that lacks some of its datasets gets a warning."""
@@ -91,7 +95,7 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
     left_out = tuple(
         split.dataset
         for split in source.manifest.datasets
-        if split.split in ("train", None) and split.dataset not in used and _is_usable(stage, split)
+        if split.split in ("train", None) and split.dataset not in used
     )
     held_out = frozenset(
         (split.dataset, video.name)
@@ -121,7 +125,7 @@ def _find_train_splits(stage: Stage, source: Source) -> tuple[str, ...]:
     for kind in ("train", None):
         chosen = [split for split in splits if split.split == kind]
         # still images have no flow, so a stage that needs it takes the videos among them
-        with_flow = [s for s in chosen if not (s.is_still and loader.needs_flow(stage, s))]
+        with_flow = [s for s in chosen if not lacks_zero_flow(stage, s)]
         if chosen:
             return tuple(split.dataset for split in with_flow or chosen)
     raise DataError(
@@ -135,7 +139,7 @@ def _propose_datasets(stage: Stage, source: Source) -> str:
     splits = source.manifest.datasets
     usable = [split for split in splits if _is_usable(stage, split)] or splits
     training = [split for split in usable if split.split == "train"] or usable
-    return _format_datasets_option(split.dataset for split in training)
+    return format_datasets_option(split.dataset for split in training)
 
 
 def _is_usable(stage: Stage, split: Split) -> bool:
@@ -143,10 +147,6 @@ def _is_usable(stage: Stage, split: Split) -> bool:
     if stage.data.labels and not split.has_any("gt"):
         return False
     return split.flow is not None or not loader.needs_flow(stage, split)
-
-
-def _format_datasets_option(names: Iterable[str]) -> str:
-    return f"--set 'data.datasets={json.dumps(list(names))}'"
 
 
 def check_current(source: Source, stages: Sequence[StageData]) -> None:
@@ -203,9 +203,6 @@ def describe_data(stage: Stage, data: StageData, stores: Sequence[str] = ()) -> 
         having = [s.dataset for s in splits if FileReader(data.training, s).provides(key)]
         facts.append(f"{key} for the loss: {', '.join(having) or 'none'}")
     notes = []
-    if data.left_out:
-        every = _format_datasets_option([*data.datasets, *data.left_out])
-        notes.append(f"does not use {', '.join(data.left_out)}; to train on all: {every}")
     drops = stage.optim.step_epochs if stage.optim.schedule == "step" else ()
     if max(drops, default=0) >= stage.epochs:
         notes.append(
@@ -302,5 +299,6 @@ def move_to_device(batch: Sample, device: torch.device, model: str, data: Data) 
         if torch.is_tensor(v) and k != "flipped"
     }
     sent |= {key: value.float() for key, value in frozen.select_features(sent).items()}
-    sample = loader.fed(model, {**batch, **transforms.to_float(sent, data)})
+    inputs = layout.lay_out_inputs(model, transforms.to_float(sent, data))
+    sample = loader.fed(model, {**batch, **inputs})
     return {**sample, "annotated": copy_to_device(batch["valid"].flatten().nonzero()[:, 0], device)}

@@ -31,8 +31,9 @@ from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.signals import Stop, catch_stop_signals
 from vsodpipe.stream.loader import Clips, Sample, StreamState, loader
-from vsodpipe.train import data as train_data
 from vsodpipe.train import (
+    accounting,
+    batch_norm,
     distributed,
     initial_weights,
     leaks,
@@ -44,6 +45,7 @@ from vsodpipe.train import (
     saving,
     validate,
 )
+from vsodpipe.train import data as train_data
 from vsodpipe.train.gradients import GradientWatch
 from vsodpipe.train.run_folder import Job, Position
 from vsodpipe.train.splits import StageData
@@ -236,13 +238,13 @@ def _train_in_run_folder(
         if resume:
             run_folder.truncate_events(job.run, [stage.name for stage in job.stages], position)
 
-    with ExitStack() as stack:
+    with ExitStack() as after_unlocking, ExitStack() as stack:
         job.ranks.run_on_main(open_run_folder)
         try:
             _run_stages(runs, position, state)
         except Exception as error:
             if job.ranks.is_main and not (resume or distributed.is_communication_error(error)):
-                run_folder.remove_unless_started(job.run)
+                after_unlocking.callback(run_folder.remove_unless_started, job.run)
             raise
 
 
@@ -256,15 +258,26 @@ def _run_stages(runs: Sequence[StageRun], position: Position, state: TrainState)
             )
             state = _start_stage(job, number, network)
             position = Position(number)
-        store_names = [shorten_location(r.packing.url) for r in run.clips.readers if r.packing]
-        for line in train_data.describe_data(run.stage, run.data, store_names):
-            run.reporter.say(line)
-        if models.is_own(job.model):
-            data_hooks.warn_of_unused_hooks(job.model, state.network, run.stage, run.reporter.warn)
-        micro_batches.warn_of_narrow_batch_norm(run, state.network)
-        if job.ranks.is_main:
-            train_data.report_masks(run.stage, run.clips, run.data, run.reporter)
+        _announce_stage(run, state)
         _run_stage(run, position, state)
+
+
+def _announce_stage(run: StageRun, state: TrainState) -> None:
+    """Say what a stage trains on, and what it does that the user may not expect."""
+    job = run.job
+    stage = run.stage
+    reporter = run.reporter
+    store_names = [shorten_location(r.packing.url) for r in run.clips.readers if r.packing]
+    for line in train_data.describe_data(stage, run.data, store_names):
+        reporter.say(line)
+    if note := batch_norm.describe_changing_statistics(state.network, stage.optim):
+        reporter.say(f"stage {stage.name}: {note}")
+    micro_batches.warn_of_narrow_batch_norm(run, state.network)
+    if job.ranks.is_main:
+        accounting.report_datasets(stage, run.data, run.clips, reporter)
+        train_data.report_masks(stage, run.clips, run.data, reporter)
+        if models.is_own(job.model):
+            data_hooks.warn_of_unused_hooks(job.model, state.network, stage, reporter.warn)
 
 
 def _run_stage(run: StageRun, start: Position, state: TrainState) -> None:
@@ -275,8 +288,9 @@ def _run_stage(run: StageRun, start: Position, state: TrainState) -> None:
     done = start.epoch * run.clips.steps() + start.step
     are_leaks_deferred = leaks.report_leaks(run, may_defer=True)
     previews = validate.choose_previews(run) if run.loggers else []
+    title = f"train {job.model}" if stage.name == "train" else f"train {job.model} {stage.name}"
     with (
-        run.reporter.task(f"train {job.model} {stage.name}", total, "step", done) as counter,
+        run.reporter.task(title, total, "step", done) as counter,
         open(job.events, "a", encoding="utf-8", buffering=1) as events,
         catch_stop_signals(run.reporter.say) as stop,
     ):

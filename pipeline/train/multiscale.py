@@ -30,16 +30,21 @@ def scale_size(size: tuple[int, int], scale: float) -> tuple[int, int]:
     return height, width
 
 
-def resize_batch(sample: Sample, size: tuple[int, int], stage: Stage) -> Sample:
-    """Return the batch with all images (..., C, H, W) resized to `size`; vectors are scaled.
+def scale_batch(sample: Sample, size: tuple[int, int], stage: Stage) -> Sample:
+    """Return the batch at a `size` of `choose_sizes`.
 
-    If a `sample_transform` has changed the size of the batch, as by a crop, `size` changes alike.
+    If a `sample_transform` has given the batch another size, as by a crop, that is scaled instead.
     """
     if size == stage.data.size:
         return sample
-    loaded_size = sample["img"].shape[-2:] if "img" in sample else stage.data.size
+    loaded_size = sample["img"].shape[-2:]
     if loaded_size != stage.data.size:
         size = scale_size(loaded_size, max(size) / max(stage.data.size))
+    return resize_batch(sample, size, stage)
+
+
+def resize_batch(sample: Sample, size: tuple[int, int], stage: Stage) -> Sample:
+    """Return the batch with all images (..., C, H, W) resized to `size`; vectors are scaled."""
     mode = "bicubic" if stage.scale_filter == "bicubic" else "bilinear"
     is_aligned = stage.scale_filter == "aligned"
     changed = {}

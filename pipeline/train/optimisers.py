@@ -26,7 +26,7 @@ def build_optimiser(
     # (learning rate factor, first epoch, weight decay) -> parameters
     groups: dict[tuple[float, int, float], list[nn.Parameter]] = {}
     for name, parameter in network.named_parameters():
-        group = _find_group(name, options)
+        group = find_group(name, options)
         parameter.requires_grad_(parameter.requires_grad and not group.frozen)
         if parameter.requires_grad:
             decay = options.weight_decay if group.weight_decay is None else group.weight_decay
@@ -48,10 +48,15 @@ def build_optimiser(
     return kind(param_groups, lr=options.lr, fused=scaled or None)
 
 
-def _find_group(name: str, options: Optim) -> ParameterGroup:
-    """Return the group of a parameter, from the innermost module that has one."""
+def find_group(name: str, options: Optim) -> ParameterGroup:
+    """Return the group of a parameter or layer, from the innermost module that has one."""
+    return options.groups.get(find_group_module(name, options), ParameterGroup())
+
+
+def find_group_module(name: str, options: Optim) -> str:
+    """Return the innermost module around a parameter or layer that has a group; empty if none."""
     modules = [module for module in options.groups if _is_inside(name, module)]
-    return options.groups[max(modules, key=len)] if modules else ParameterGroup()
+    return max(modules, key=len, default="")
 
 
 def _is_inside(name: str, module: str) -> bool:

@@ -1,7 +1,7 @@
 """The run folder of a training.
 
 recipe.toml      the effective recipe of every stage
-run.json         model, stages, videos, fingerprints of manifest, flow and initial weights
+run.json         model, stages, videos, samples, fingerprints of manifest, flow and initial weights
 events.jsonl     one row per step and validation
 checkpoints/     last.pt; STAGE.pt after each stage; STAGE-best.pt by the recipe's metric;
                  best.pt is that of the latest stage
@@ -34,7 +34,7 @@ from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import CACHE_BYTES, Store
 from vsodpipe.stream.loader import Clips
-from vsodpipe.train import data_hashes
+from vsodpipe.train import accounting, data_hashes
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.splits import StageData
 
@@ -188,6 +188,10 @@ def build_provenance(
         "flow_crosses_cuts": any(flow.crossed_videos for flow in at_cuts),
         "initial_weights": init,
         "trained_on": trained_on,
+        "training_sets": {
+            stage.name: accounting.account_for_datasets(stage, data, stage_clips)
+            for stage, data, stage_clips in zip(job.stages, selections, clips, strict=True)
+        },
         "frames_and_masks": _hash_frames_and_masks(job.source, selections),
         "stores": describe_stores(clips),
         "has_lanes": True,
@@ -280,7 +284,9 @@ def check_recipe(job: Job, saved: checkpoint.Checkpoint, reporter: Reporter) -> 
     If the code of the user's own network has changed, a warning is enough.
     """
     if changed_code := models.describe_code_change(job.model, saved.provenance.get("network")):
-        reporter.warn(f"{changed_code} has changed since this run began; using the new version.")
+        is_finished = saved.training["position"]["stage"] >= len(job.stages)
+        effect = "its weights come from the old code" if is_finished else "using the new version"
+        reporter.warn(f"{changed_code} has changed since this run began; {effect}.")
     old = recipe.to_dict(saved.stage)
     new = next(recipe.to_dict(stage) for stage in job.stages if stage.name == saved.stage.name)
     if changed := derived.list_changed_keys(old, new):

@@ -1,10 +1,12 @@
 """The training and validation splits of a stage."""
 
+import json
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 import numpy as np
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, shell
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Stage
 
@@ -24,9 +26,22 @@ class StageData:
     validation: tuple[Split, ...]
     """Validation data; empty if the manifest has none."""
     left_out: tuple[str, ...] = ()
-    """Usable datasets of the manifest that are not in the recipe."""
+    """Training sets of the manifest, and datasets without a split, that the stage does not use."""
     held_out: frozenset[tuple[str, str]] = frozenset()
     """(dataset, video) of the training videos that serve for validation."""
+
+
+def lacks_zero_flow(stage: Stage, split: Split) -> bool:
+    """Return whether a dataset has still images, and `stage` needs real flow."""
+    data = stage.data
+    has_zero_vectors = data.needs_vectors and split.flow is not None  # of flow --tail zero
+    needs_real_flow = data.takes_flow and data.without_flow != "zero"
+    return needs_real_flow and not has_zero_vectors and split.is_still
+
+
+def format_datasets_option(names: Iterable[str]) -> str:
+    """Return the command-line option that chooses these training sets."""
+    return shell("--set", f"data.datasets={json.dumps(list(names), ensure_ascii=False)}")
 
 
 def split_off_validation(

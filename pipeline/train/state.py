@@ -11,9 +11,10 @@ from torch.nn.parallel import DistributedDataParallel
 
 from vsodpipe.errors import UsageError
 from vsodpipe.models import frozen
+from vsodpipe.models.networks._strided_convolutions import protect_layers
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.devices import has_tf32
-from vsodpipe.train import optimisers
+from vsodpipe.train import batch_norm, optimisers
 from vsodpipe.train.checkpointing import CheckpointedBlocks
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.relabel import RefinedLabels
@@ -147,6 +148,8 @@ def create_state(
         network = nn.SyncBatchNorm.convert_sync_batchnorm(network)
     network.to(target).train()
     frozen.freeze_encoder(network)
+    batch_norm.freeze_statistics(network, stage.optim)
+    protect_layers(network)
     blocks = CheckpointedBlocks(network)
     if stage.gradient_checkpointing and not blocks:
         raise UsageError(

@@ -21,7 +21,7 @@ from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime import devices
 from vsodpipe.stream.loader import Sample
 from vsodpipe.train import data as train_data
-from vsodpipe.train import micro_batches, multiscale, strided_convolutions
+from vsodpipe.train import micro_batches, multiscale
 from vsodpipe.train.run_folder import Job, Position
 from vsodpipe.train.state import TrainState
 
@@ -68,13 +68,12 @@ def _compute_gradients(
     for number, micro_batch in enumerate(parts, 1):
         share = micro_batches.count_loss_terms(job.model, state.stage, micro_batch) / (terms or 1)
         sample = train_data.move_to_device(micro_batch, state.device, job.model, state.stage.data)
-        sample = multiscale.resize_batch(sample, size, state.stage)
+        sample = multiscale.scale_batch(sample, size, state.stage)
         if state.labels is not None:
             sample = state.labels.apply(sample)
         with (
             state.no_sync_unless_last(is_last=number == len(parts)),
             state.blocks.enable() if state.is_checkpointing else nullcontext(),
-            strided_convolutions.use_contiguous_layout(state.network, state.device),
             devices.convolution_precision(state.device, tf32=state.allows_tf32),
         ):
             loss = share * _compute_loss(job.model, state, sample, epoch)

@@ -69,10 +69,10 @@ class Throughput:
         self._first_steps = None
         step_seconds = statistics.median(seconds[1:] or seconds)
         memory = self._measure_peak_memory()
-        text = (
-            f"runs on {self._name_device()}, needs about {memory:.1f} GB of memory and "
-            f"{format_duration(step_seconds * steps)} for {counted(steps, 'more step')}"
-        )
+        text = f"runs on {self._name_device()}, needs about {memory:.1f} GB of memory"
+        if steps:
+            duration = format_duration(max(1, step_seconds * steps))
+            text += f" and {duration} for {counted(steps, 'more step')}"
         if later_steps:
             later = format_duration(step_seconds * later_steps)
             text += f"; the later stages about {later} at this rate"

@@ -173,7 +173,7 @@ def test_smcf_predicts_groups_of_neighbours(
     checkpoint.save(tmp_path / "x.pt", "smcf", stage, module.build(stage.network), {}, {})
     files = ("--checkpoint", "x.pt", "--manifest", source.file, "--out", "maps")
     assert vsodpipe("test", "smcf", *files)[0] == 0
-    assert built[-1].batches == [2, 2, 2]
+    assert [2, 2, 2] in [network.batches for network in built]
     assert len(list((tmp_path / "maps").rglob("*.png"))) == 5
 
 

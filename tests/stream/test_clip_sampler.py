@@ -180,7 +180,7 @@ def test_read_takes_slices_and_names_one_that_fits_into_memory(monkeypatch):
         with pytest.raises(UsageError):
             dataset.read(*arguments)
     frame_bytes = 12 * 16 * 8 * 4
-    monkeypatch.setattr(whole_video, "measure_free_bytes", lambda device: 9 * frame_bytes)
+    monkeypatch.setattr(whole_video, "measure_free_memory", lambda: 9 * frame_bytes)
     monkeypatch.delattr(Accelerating, "read_clips")
     with pytest.raises(UsageError, match=re.escape("read('v1', slice(0, 3))")):
         dataset.read("v1")

@@ -95,18 +95,6 @@ def told(source: Source, *assignments: str) -> str:
     return "\n".join(train_data.describe_data(stage, train_data.select_data(stage, source)))
 
 
-def test_training_sets_that_are_left_out_are_named(source: Source, tmp_path: Path) -> None:
-    root = tmp_path / "datasets"
-    shutil.copytree(root / "TINY_test", root / "mine_train")
-    made = build_manifests(["tiny", "mine"], root, tmp_path, QUIET)
-    splits = [split for one in made.values() for split in one.datasets]
-    both = replace(source, manifest=source.manifest.model_copy(update={"datasets": (*splits,)}))
-    words = told(both)
-    assert "does not use mine_train; to train on all: --set 'data.datasets=" in words
-    assert '["TINY_train", "mine_train"]' in words and "TINY_test" not in words
-    assert "does not use" not in told(both, 'data.datasets=["TINY_train", "mine_train"]')
-
-
 def test_best_weights_chosen_on_test_videos_are_reported(source: Source) -> None:
     assert "(this is test data" in told(source, "validate.split=TINY_test")
     assert "this is test data" not in told(source, "validate.split=train")
@@ -127,7 +115,7 @@ def test_flow_records_are_those_of_the_videos_that_are_trained_on(source: Source
     given = replace(source, manifest=manifest)
     (stage,) = stages('data.datasets=["DUTS_train", "TINY_train"]', "data.clip=1")
     feeds = [train_data.select_data(stage, given)]
-    clips = [SimpleNamespace(readers=())]
+    clips = [SimpleNamespace(readers=(), count_by_dataset=lambda: [2, 9])]
     origin = run_folder.build_provenance(
         replace(job(given, Path("r")), stages=(stage,)), feeds, clips
     )

@@ -6,9 +6,11 @@ import pytest
 import torch
 from torch import nn
 
-from vsodpipe.train.strided_convolutions import use_contiguous_layout
+from vsodpipe import models
+from vsodpipe.models.networks._strided_convolutions import protect_layers
 
 NETWORK = """
+import torch
 from torch import nn
 
 class _Shortcut(nn.Conv2d):
@@ -27,31 +29,34 @@ class Net(nn.Module):
         self.shortcut = _Shortcut(3, 1, 1, stride=2)
 
     def forward(self, img):
-        return self.shortcut(img)
+        return self.shortcut(img.contiguous(memory_format=torch.channels_last))
 """
 
 
 @pytest.mark.parametrize(
-    "channels, kernel, stride, device, is_changed",
-    [
-        (3, 1, 2, "cpu", True),
-        (7, 1, (1, 4), "cpu", True),
-        (8, 1, 2, "cpu", False),
-        (3, 3, 2, "cpu", False),
-        (3, 1, 1, "cpu", False),
-        (3, 1, 2, "cuda", False),
-    ],
+    "channels, kernel, stride, is_changed",
+    [(3, 1, 2, True), (7, 1, (1, 4), True), (8, 1, 2, False), (3, 3, 2, False), (3, 1, 1, False)],
 )
-def test_only_affected_layers_leave_channels_last(channels, kernel, stride, device, is_changed):
+def test_only_affected_layers_leave_channels_last(channels, kernel, stride, is_changed):
     network = nn.Sequential(nn.Conv2d(channels, 4, kernel, stride))
     network.to(memory_format=torch.channels_last)
     images = torch.rand(2, channels, 8, 8).contiguous(memory_format=torch.channels_last)
     expected = network(images)
-    with use_contiguous_layout(network, torch.device(device)):
-        output = network(images)
+    protect_layers(network)
+    output = network(images)
     assert output.is_contiguous() == is_changed
     torch.testing.assert_close(output, expected)
-    assert not network(images).is_contiguous(), "the hook was left behind"
+
+
+@pytest.mark.slow
+def test_a_built_in_network_is_protected_in_any_loop():
+    network = models.create("dbsnet", backbone="fastvit_t8", dim=8, depth=1, shared_encoder=True)
+    layouts = []
+    for layer in network.modules():
+        if isinstance(layer, nn.Conv2d) and (layer.in_channels, layer.kernel_size) == (3, (1, 1)):
+            layer.register_forward_hook(lambda _, inputs, __: layouts.append(inputs[0].stride(-1)))
+    network(*torch.rand(2, 1, 2, 3, 64, 96))
+    assert set(layouts) == {1}
 
 
 @pytest.mark.slow

@@ -53,7 +53,8 @@ def test_a_run_folder_records_its_origin(source: Source, tmp_path: Path) -> None
     last = train_loop.train(job(source, run, "epochs=2"), reporter)
     assert last == run / "checkpoints" / "last.pt" and (run / "checkpoints" / "debug.pt").is_file()
     assert len(losses(run)) == 2 * 4
-    assert "packing TINY_train" in printed.pop(0) and len(printed) == 2
+    assert "packing TINY_train" in printed.pop(0) and len(printed) == 3
+    assert "an epoch has 9 samples of TINY_train; it takes 8 of them" in printed.pop(1)
     trains, streams, validates = printed[0].split("; ")
     assert trains == "stage debug: trains on TINY_train (not in the manifest: DAVIS_train)"
     assert streams.startswith("streams from") and "no validation data, so no best.pt" in validates

@@ -56,7 +56,8 @@ def test_data_is_selected_by_its_split(source):
         no_masks={"split": None, "videos": (video.model_copy(update={"frames": frames}),)},
     )
     chosen = select_data(*small_job.stages("data.datasets=[]"), data)
-    assert (chosen.datasets, chosen.left_out, chosen.held_out) == (("train",), ("plain",), set())
+    assert (chosen.datasets, chosen.held_out) == (("train",), set())
+    assert chosen.left_out == ("plain", "no_flow", "no_masks")
     assert chosen.validation == (data.split("val"),)
 
 

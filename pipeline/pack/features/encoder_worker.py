@@ -35,6 +35,8 @@ def encode_frames(
     store.read_into(frames, "img", pixels)
     mean, std = (torch.tensor(values).view(3, 1, 1) for values in (data.mean, data.std))
     img = (torch.from_numpy(pixels).permute(0, 3, 1, 2) / 255 - mean) / std
+    if not type(encoder).__module__.startswith("vsodpipe."):  # a user's code may call `view`
+        img = img.contiguous()
     with torch.inference_mode():
         output = encoder(img.to(device))
     title = f"frozen encoder {type(encoder).__name__}"

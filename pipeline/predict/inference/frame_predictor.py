@@ -28,7 +28,7 @@ from torch import Tensor, nn
 from vsodpipe import models
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.memory import Image
-from vsodpipe.models import outputs
+from vsodpipe.models import layout, outputs
 from vsodpipe.models.recipe import Data, Maps, Stage
 from vsodpipe.predict import crf as dense_crf
 from vsodpipe.predict.inference.batches import Batch, Sample, load_sample, make_batches
@@ -300,6 +300,7 @@ class FramePredictor:
         references = {
             key: sample[key.removeprefix("ref_")].to(self.device)[None] for key in reference_keys
         }
+        references = layout.lay_out_inputs(self.model, references)
         if isinstance(network, ReferenceEncoder):
             try:
                 with eval_mode(network), convolution_precision(self.device):
@@ -313,6 +314,7 @@ class FramePredictor:
         def forward(batch: Sample) -> outputs.Output:
             count = len(batch["img"])
             expanded = {k: v.expand(count, -1, -1, -1, -1) for k, v in references.items()}
+            expanded = layout.lay_out_inputs(self.model, expanded)
             return network(*({**batch, **expanded}[key] for key in data.inputs))
 
         return forward
@@ -375,6 +377,7 @@ class FramePredictor:
             key: copy_to_device(_stack([sample[key] for sample in samples]), self.device)
             for key in samples[0]
         }
+        batch = layout.lay_out_inputs(self.model, batch)
         if models.load(self.model).SAMPLING != "clip":
             batch = {key: value.flatten(0, 1) for key, value in batch.items()}
         with eval_mode(self.network), convolution_precision(self.device):

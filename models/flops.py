@@ -1,0 +1,129 @@
+"""Counting the floating-point operations (FLOPs) of inference, with torch's `FlopCounterMode`.
+
+It counts convolutions, matrix products and attention, and a multiply-add as two operations.
+
+Shapes: T frames of a clip, C channels, H W rows and columns.
+"""
+
+import copy
+import math
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import cache
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+from torch.overrides import TorchFunctionMode
+
+from vsodpipe import arrays, models
+from vsodpipe.errors import counted
+from vsodpipe.models.recipe import FLOW_KEYS, Data, Stage, without_backbone_weights
+
+CONVENTION = "a multiply-add counts as two; with attention, without computing the flow"
+
+
+def measure_flops(
+    model: str, stage: Stage, network: nn.Module, maps: Mapping[str, arrays.Array] = {}
+) -> dict[str, Any]:
+    """Return `flops` for one frame and the `flops_input`; or else `flops_problem`, the reason.
+
+    `network` is the network `model` of `stage`, and stays as it is. `maps` describes the user's own
+    maps among its inputs; any other counts as one channel of floats.
+    """
+    if models.get_inference_traits(model).tracking:
+        return {"flops_problem": "the work of a tracker depends on the video"}
+    data = stage.data
+    frames = _count_clip_frames(model, data)
+    try:
+        with torch.random.fork_rng(devices=[]):
+            total = _count_forward_pass(model, stage, network, maps)
+    except Exception as error:  # of the user's code, on random inputs
+        return {"flops_problem": " ".join(f"{type(error).__name__}: {error}".split())[:200]}
+    details = [f"{data.size[0]}x{data.size[1]} px"]
+    if frames and frames > 1:
+        details.append(f"in clips of {frames}")
+    if any(key.startswith("ref_") for key in data.inputs):
+        details.append(f"with {counted(data.references, 'reference frame')}")
+    return {"flops": total // (frames or 1), "flops_input": ", ".join(details)}
+
+
+def describe_flops(measurement: Mapping[str, Any]) -> str:
+    """Return the result of `measure_flops` as one line."""
+    if "flops" not in measurement:
+        return f"FLOPs not counted: {measurement['flops_problem']}"
+    flops = measurement["flops"]
+    number = f"{flops / 1e9:,.2f} GFLOPs" if flops >= 1e8 else f"{flops:,} FLOPs"
+    return f"{number} for a frame of {measurement['flops_input']} ({CONVENTION})"
+
+
+def _count_clip_frames(model: str, data: Data) -> int | None:
+    """Return T of the network's inputs; None if they have no such axis."""
+    if models.load(model).SAMPLING != "clip":
+        return None
+    # The longer clips of inference would only take longer. Training may have had single images.
+    return max(data.clip, min(data.predict_frames, 2))
+
+
+def _count_forward_pass(
+    model: str, stage: Stage, network: nn.Module, maps: Mapping[str, arrays.Array]
+) -> int:
+    frames = _count_clip_frames(model, stage.data)
+    inputs = [_make_input(key, stage.data, frames, maps) for key in stage.data.inputs]
+    if not models.is_own(model):
+        with suppress(RuntimeError, TypeError):  # the network's code depends on values
+            options = without_backbone_weights(stage.network)
+            return _count_from_shapes(model, options, tuple(value.shape for value in inputs))
+    # torch has no formula for the attention of other accelerators
+    device = next((weight.device for weight in network.parameters() if weight.is_cuda), "cpu")
+    return count_flops(copy.deepcopy(network).to(device), [value.to(device) for value in inputs])
+
+
+@cache
+def _count_from_shapes(model: str, options: Any, shapes: tuple[torch.Size, ...]) -> int:
+    """Return the FLOPs of a built-in network on meta tensors, which take no time and no memory."""
+    with torch.device("meta"):
+        network = models.load(model).build(options)
+    return count_flops(network, [torch.empty(shape, device="meta") for shape in shapes])
+
+
+def _make_input(
+    key: str, data: Data, frames: int | None, maps: Mapping[str, arrays.Array]
+) -> Tensor:
+    """Return a random batch of one sample for an input: (1, C, H, W), or (1, T, C, H, W)."""
+    name = key.removeprefix("ref_")
+    is_flow_image = name in FLOW_KEYS and data.flow == "picture"
+    array = maps.get(name) or arrays.TABLE.get("flow_picture" if is_flow_image else name)
+    length = data.references if key.startswith("ref_") else frames
+    values = torch.rand(length or 1, array.channels if array else 1, *data.size)
+    if array and array.role.tensor == "int64":
+        values = values.round().long()
+    return values[None] if length else values
+
+
+def count_flops(network: nn.Module, inputs: Sequence[Tensor]) -> int:
+    """Return the FLOPs of `network(*inputs)`. The network is left frozen, and in eval mode."""
+    from torch.utils.flop_counter import FlopCounterMode  # slow to import
+
+    formulas = {torch.ops.aten._scaled_dot_product_flash_attention_for_cpu: _count_attention}
+    counter = FlopCounterMode(display=False, custom_mapping=formulas)
+    network.eval().requires_grad_(False)
+    with torch.no_grad(), _WithoutFusedLayers(), counter:
+        network(*inputs)
+    return int(counter.get_total_flops())
+
+
+def _count_attention(
+    query: torch.Size, key: torch.Size, value: torch.Size, *_: Any, **__: Any
+) -> int:
+    """Return the FLOPs of attention on a CPU, which `FlopCounterMode` would count as 0."""
+    return 2 * math.prod(query[:-1]) * key[-2] * (query[-1] + value[-1])
+
+
+class _WithoutFusedLayers(TorchFunctionMode):
+    """Under any such mode, torch's Transformer layers avoid fused kernels, which count as 0."""
+
+    def __torch_function__(
+        self, func: Callable[..., Any], types: Any, args: Sequence[Any] = (), kwargs: Any = None
+    ) -> Any:
+        return func(*args, **(kwargs or {}))
