@@ -35,6 +35,7 @@ def import_(
     data: str | Path | None = None,
     force: bool = False,
     remove: str | Path | Iterable[str | Path] | None = None,
+    unlabelled: Literal["skip", "empty"] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Check a downloaded dataset, or your own videos, and link it into the data root.
@@ -42,17 +43,20 @@ def import_(
     Args:
         name: Dataset card, such as davis; with own, a new name.
         source: Downloaded folder or archive; with own, your videos.
-        own: Import your own videos: folders of frames, video files, globs, archives.
-        masks: With own: folder, archive or export of masks (default: found near the videos).
+        own: Import your own videos: folders, video files, globs, patterns, archives.
+        masks: With own: folder, archive, export, or pattern such as 'gt/{video}_{frame+1}.png'
+            (default: found near the videos).
         class_: With own: only masks of this class; or a list.
         map: Add maps of your own as the key NAME; or a list. NAME:ROLE sets the role: image, mask,
-            labels, scalar or float (default: detected).
+            labels, scalar or float (default: detected). FOLDER may be a pattern.
         stride: Import every Nth frame (default: as the card says).
         damaged: With own: accept video files with corrupt frames.
         masks_as: What counts as foreground in the masks (default: detected).
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
         force: Replace existing results.
         remove: With own: remove a video, which needs no SOURCE; or a list, * is any text.
+        unlabelled: empty: in videos with masks, frames without one show no object, and get an empty
+            mask (default: skip).
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe import --json` prints. Raises VsodpipeError.
@@ -282,13 +286,14 @@ def eval(
     curves: str | Path | None = None,
     attributes: str | Path | None = None,
     compare: bool = False,
+    wide: bool = False,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Evaluate saliency maps or optical flow of one or more methods, per video and in total.
 
     Args:
-        folders: Folders or zip files of saliency maps: one per method, dataset or video. With
-            truth: folders of flow.
+        folders: Folders or zip files of saliency maps: one per method, dataset or video; or a
+            pattern such as 'out/{video}_{frame}.png'. With truth: folders of flow.
         manifest: Manifest, dataset or store with the masks; or a list. Needed for saliency maps.
         truth: Evaluate flow against this ground truth: .flo or KITTI PNG.
         protocol: Evaluation protocol (default: that of the dataset).
@@ -300,7 +305,8 @@ def eval(
         metric: Metric to show, such as max_f; or a list (default: as the protocol says).
         curves: Plot precision-recall and F-measure curves: .png, .svg or .pdf.
         attributes: Metrics per attribute, from the db_info.yml of DAVIS.
-        compare: Significance test of the first method against the others.
+        compare: Test the first method against the others, and name what differs between runs.
+        wide: One table with the datasets side by side, and means over seeds.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe eval --json` prints. Raises VsodpipeError.
@@ -391,12 +397,13 @@ def pack(
     device: str | Iterable[str] = "auto",
     data: str | Path | None = None,
     force: bool = False,
+    unlabelled: Literal["skip", "empty"] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Pack videos or a dataset, with masks and flow, into a zarr or HDF5 store.
 
     Args:
-        name: Dataset or manifest; or videos: a file, folder, glob, archive, URL or .txt list.
+        name: Dataset or manifest; or videos: a file, folder, glob, pattern, archive, URL or list.
         more: More videos.
         format: Store format.
         size: Stored size in pixels: N, HEIGHTxWIDTH, 480p, native, or short:N for the short side at
@@ -425,11 +432,11 @@ def pack(
         max_side: Compute flow on frames downscaled to this longest side, in pixels.
         direction: both: also store backward flow, as vectors (default: forward).
         occlusion: Also store occlusion masks (forward-backward consistency).
-        masks: Folder, archive or URL with a folder of masks for each video, or the export of a
-            labelling tool.
+        masks: Folder, archive or URL with a folder of masks for each video, the export of a
+            labelling tool, or a pattern such as 'gt/{video}_{frame+1}.png'.
         masks_as: What counts as foreground in the masks (default: detected).
         map: Add maps of your own as the key NAME; or a list. NAME:ROLE sets the role: image, mask,
-            labels, scalar or float (default: detected).
+            labels, scalar or float (default: detected). FOLDER may be a pattern.
         stride: Store every Nth frame of a video.
         fps: Store at most this many frames per second.
         skip_bad: List videos that cannot be read, and continue without them.
@@ -438,6 +445,8 @@ def pack(
         device: auto, cpu, cuda, cuda:1, xpu or mps.
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
         force: Replace existing results.
+        unlabelled: empty: in videos with masks, frames without one show no object, and get an empty
+            mask (default: skip).
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe pack --json` prints. Raises VsodpipeError.
@@ -706,7 +715,7 @@ def synthetic(
 def inspect(
     file: str | Path, *, network: str | Path | Iterable[str | Path] | None = None
 ) -> dict[str, Any]:
-    """Identify a weights file: its network, its origin, and whether it loads.
+    """Identify a weights file: its network, its origin, its FLOPs, and whether it loads.
 
     Args:
         file: Weights file or run folder.

@@ -48,12 +48,12 @@ def inspect(
     network: app.NetworkOption = None,
     as_json: app.JsonOption = False,
 ) -> None:
-    """Identify a weights file: its network, its origin, and whether it loads."""
+    """Identify a weights file: its network, its origin, its FLOPs, and whether it loads."""
     from vsodpipe.models import identify, own_file
 
     for network_file in network or []:
         own_file.register_networks(network_file)
-    report = identify.identify_weights(file)
+    report = identify.identify_weights(file, count_flops=True)
     outcome = Outcome(report.as_dict(), shown=_describe_weights(report))
     app.print_outcome(outcome, Reporter(), as_json=as_json)
     if not report.loads:
@@ -61,9 +61,12 @@ def inspect(
 
 
 def _describe_weights(report: "WeightsReport") -> tuple[str, ...]:
+    from vsodpipe.models.flops import describe_flops
+
     return (
         f"{report.file}: {report.network or 'unknown network'} ({report.origin})",
         f"  {report.tensors} tensors, {report.parameters:,} parameters",
+        *([f"  {describe_flops(report.cost)}"] if report.cost else []),
         f"  SHA-256 {report.sha256}",
         f"  loads: {_suggest_command(report)}" if report.loads else "  does not load:",
         *(f"    {problem}" for problem in report.problems),
@@ -92,8 +95,8 @@ def eval_(
         list[Path],
         Argument(
             metavar="MAPS",
-            help="Folders or zip files of saliency maps: one per method, dataset or video. "
-            "With --truth: folders of flow.",
+            help="Folders or zip files of saliency maps: one per method, dataset or video; "
+            "or a pattern such as 'out/{video}_{frame}.png'. With --truth: folders of flow.",
         ),
     ],
     manifest: Annotated[
@@ -127,7 +130,15 @@ def eval_(
         Path | None, Option(help="Metrics per attribute, from the db_info.yml of DAVIS.")
     ] = None,
     compare: Annotated[
-        bool, Option("--compare", help="Significance test of the first method against the others.")
+        bool,
+        Option(
+            "--compare",
+            help="Test the first method against the others, and name what differs between runs.",
+        ),
+    ] = False,
+    wide: Annotated[
+        bool,
+        Option("--wide", help="One table with the datasets side by side, and means over seeds."),
     ] = False,
 ) -> None:
     """Evaluate saliency maps or optical flow of one or more methods, per video and in total."""

@@ -22,7 +22,7 @@ from vsodpipe.report import strips as report_strips
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
-from vsodpipe.score import match_maps, significance
+from vsodpipe.score import experiments, match_maps, run_differences, significance
 from vsodpipe.score.evaluate import EvalOptions
 from vsodpipe.score.match_maps import Folder
 from vsodpipe.score.protocols import METRICS
@@ -84,6 +84,7 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         "manifests": [str(source.file) for source in used],
         "datasets": list(datasets.values()),
         "comparison": _compare_methods(result),
+        "differences": _compare_runs(runs, folders, reporter),
         "statistics": statistics,
         "strips": strips,
         "notes": [*notes, *warnings],
@@ -141,6 +142,20 @@ def _compare_methods(result: Mapping[str, Any]) -> list[dict[str, Any]]:
         for dataset, pairs in significance.compare_methods(result).items()
         for pair in pairs
     ]
+
+
+def _compare_runs(
+    runs: Sequence[Path], folders: Sequence[Folder], reporter: Reporter
+) -> list[dict[str, Any]]:
+    """Return what differs between the first run and each other one, with or without maps."""
+    untested = [run for run in runs if not (run / "maps").is_dir()]
+    if len({folder.method for folder in folders}) + len(untested) < 2:
+        return []
+    by_name = experiments.find_experiments(folders, reporter)
+    for run in untested:
+        if experiment := experiments.read_experiment(run, reporter):
+            by_name[str(run)] = experiment
+    return run_differences.compare_runs({escape_unprintable(k): v for k, v in by_name.items()})
 
 
 def _warn_of_older_data(runs: Sequence[Path], reporter: Reporter) -> list[str]:

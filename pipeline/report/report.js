@@ -119,9 +119,15 @@
     return h("details", {}, h("summary", {}, "How these scores are computed"), facts(rows));
   };
 
+  const withPrefix = (value) => {
+    const power = Math.max(0, Math.min(4, Math.floor(Math.log10(value) / 3)));
+    return `${Number((value / 1000 ** power).toPrecision(3))}${["", " k", " M", " G", " T"][power]}`;
+  };
+
   // what a network costs, where that is known
   const costColumns = (rows) => [
-    { title: "parameters", less: true, value: (row) => row.parameters, form: (value) => `${(value / 1e6).toPrecision(3)} M` },
+    { title: "parameters", less: true, value: (row) => row.parameters, form: withPrefix },
+    { title: "FLOPs", less: true, value: (row) => row.flops, form: withPrefix },
     { title: "frames per second", value: (row) => row.fps, form: (value) => Number(value.toPrecision(3)) },
   ].filter(({ value }) => rows.some((row) => value(row) != null)).map((column) => ({
     ...column, cell: (row) => h("span", { title: column.value(row) }, column.value(row) == null ? "-" : column.form(column.value(row))),
@@ -155,6 +161,10 @@
       holder,
       dataset.methods.filter((method) => method.fps).map((method) =>
         h("p", { class: "note" }, name(method.name), `: frames per second of the network alone, on ${method.device}`)),
+      dataset.methods.filter((method) => method.flops_note).map((method) =>
+        h("p", { class: "note" }, name(method.name), `: ${method.flops_note}`)),
+      dataset.methods.some((method) => method.flops) &&
+        h("p", { class: "note" }, "A multiply-add counts as two FLOPs. Attention is counted, but not computing the flow."),
       (dataset.quoted ?? []).map((method) => h("p", { class: "note" }, name(method.name), `: quoted from ${method.source}`)),
       dataset.methods.filter((method) => method.notes.length).map((method) =>
         h("p", { class: "note" }, name(method.name), `: ${method.notes.join(", ")}`)),
@@ -224,6 +234,16 @@
     }
     return [...parts, holder];
   };
+
+  const differences = (pair) => [
+    h("h3", {}, name(pair.first), " vs ", name(pair.other)),
+    pair.rows.length
+      ? h("div", { class: "scroll left", tabindex: "0", role: "region", "aria-label": `what differs between ${pair.first} and ${pair.other}` },
+        h("table", {},
+          h("thead", {}, h("tr", {}, ["kind", "name", pair.first, pair.other].map((title) => h("th", { scope: "col" }, name(title))))),
+          h("tbody", {}, pair.rows.map((row) => h("tr", {}, [row.kind, row.name, row.first, row.other].map((text) => h("td", {}, name(text))))))))
+      : h("p", { class: "note" }, "These runs have the same data, flow, code and recipe."),
+  ];
 
   // ---- charts -------------------------------------------------------------------------------
 
@@ -435,6 +455,7 @@
     const withCurves = data.datasets.filter((dataset) => dataset.methods[0].curves.f_curve);
     if (withCurves.length) section("curves", "Curves", withCurves.map(curves));
   }
+  if (data.differences.length) section("differences", "What differs", data.differences.map(differences));
   if (data.statistics) {
     const statistics = h("div");
     renderStats(statistics, data.statistics);

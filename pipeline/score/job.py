@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
@@ -15,13 +15,17 @@ from vsodpipe.score import (
     attributes,
     curves,
     evaluate,
+    experiments,
     flow,
     flow_tables,
     match_maps,
     protocols,
+    run_differences,
     saved,
     significance,
     tables,
+    wide_formats,
+    wide_table,
 )
 from vsodpipe.score.evaluate import EvalOptions
 from vsodpipe.score.protocols import Metric
@@ -35,6 +39,7 @@ _ONLY_FOR_MAPS = (
     "curves",
     "attributes",
     "compare",
+    "wide",
 )
 """Options that do not apply to flow."""
 
@@ -60,7 +65,9 @@ class ScoreOptions(EvalOptions):
     attributes: Path | None = None
     """List of the attributes of each video, for metrics per attribute."""
     compare: bool = False
-    """Test whether the first method differs from the others."""
+    """Test whether the first method differs from the others, and name what differs between runs."""
+    wide: bool = False
+    """Print one table, with the datasets side by side."""
 
 
 def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
@@ -75,6 +82,8 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
             "missing option --manifest, which has the masks for saliency maps. "
             "For optical flow, use --truth FOLDER."
         )
+    if options.wide and options.attributes:
+        raise UsageError("--wide has no rows for --attributes. Remove one of the two.")
     if options.curves is not None:
         curves.check_plot_file(options.curves)
     metrics = [protocols.metric(name) for name in options.metric]
@@ -103,14 +112,26 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
     if options.curves is not None:
         curves.plot_curves(result, options.curves)
         files.append(options.curves)
+    runs = (
+        experiments.find_experiments(folders, reporter) if options.compare or options.wide else {}
+    )
+    summary = [f"wrote {file}" for file in files]
+    if options.compare:
+        result["differences"] = run_differences.compare_runs(runs)
+        if options.form != "table":
+            summary += map(run_differences.summarise_pair, result["differences"])
+    table = None
+    if options.wide:
+        table = wide_table.build_table(result, runs, metrics, reporter)
+        result["wide"] = asdict(table)
     manifests = [word for place in options.manifest for word in ("--manifest", place)]
     places = [find_run_folder(folder) or folder for folder in options.folders]
     report = shell("vsodpipe", "report", *places, *manifests, *options.words)
     return Outcome(
         result,
-        tuple(f"wrote {file}" for file in files),
+        tuple(summary),
         "" if options.masks_as else report,  # which would read the masks in another way
-        shown=_format_result(result, options.form, metrics),
+        shown=_format_result(result, options.form, metrics, table),
     )
 
 
@@ -135,12 +156,21 @@ def _run_on_flow(options: ScoreOptions, truth: Path, reporter: Reporter) -> Outc
     return Outcome(result, shown=tuple(flow_tables.make_terminal_tables(result, metrics)))
 
 
-def _format_result(result: dict[str, Any], form: str, metrics: Sequence[Metric]) -> tuple[Any, ...]:
-    """Return the result as texts or tables."""
-    formatters = {"csv": tables.as_csv, "markdown": tables.as_markdown, "latex": tables.as_latex}
-    if form in formatters:
-        return (formatters[form](result, metrics).rstrip("\n"),)
+def _format_result(
+    result: dict[str, Any], form: str, metrics: Sequence[Metric], wide: wide_table.WideTable | None
+) -> tuple[Any, ...]:
+    """Return the result as texts or tables; a `wide` table replaces those of the datasets."""
     if form == "json":
         return (json.dumps(result, indent=1),)
-    comparisons = significance.make_terminal_tables(result.get("comparison", {}))
-    return *tables.make_terminal_tables(result, metrics), *comparisons
+    formatters = {"csv": tables.as_csv, "markdown": tables.as_markdown, "latex": tables.as_latex}
+    parts: list[Any] = []
+    if wide is not None:
+        parts += wide_formats.format_table(wide, form)
+    elif form in formatters:
+        parts.append(formatters[form](result, metrics).rstrip("\n"))
+    else:
+        parts += tables.make_terminal_tables(result, metrics)
+    if form == "table":
+        parts += significance.make_terminal_tables(result.get("comparison", {}))
+        parts += map(run_differences.make_terminal_table, result.get("differences", ()))
+    return tuple(parts)

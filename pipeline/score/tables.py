@@ -55,7 +55,7 @@ def make_terminal_tables(result: Row, chosen: Sequence[Metric] = ()) -> list[Tab
     for dataset, methods in group_by_dataset(result).items():
         first = next(iter(methods.values()))
         metrics = choose_columns(first, chosen)
-        title = _make_title(dataset, methods)
+        title = make_title(dataset, methods)
         if len(methods) > 1:
             tables.append(
                 make_metric_table(title, _label_totals(methods), metrics, "method", best=True)
@@ -177,7 +177,7 @@ def _list_totals(result: Row, chosen: Sequence[Metric]) -> Iterator[tuple[str, R
     """Yield the title, the totals of all methods, and the columns of each dataset."""
     for dataset, methods in group_by_dataset(result).items():
         metrics = choose_columns(next(iter(methods.values())), chosen)
-        yield _make_title(dataset, methods), _label_totals(methods), metrics
+        yield make_title(dataset, methods), _label_totals(methods), metrics
 
 
 def format_markdown_table(
@@ -189,14 +189,14 @@ def format_markdown_table(
 ) -> str:
     """Return a Markdown table that ends with the `total`, or else has its best values in bold."""
     lines = [
-        f"**{_escape_markdown(title)}**",
+        f"**{escape_markdown(title)}**",
         "",
         "| " + " | ".join([first, *(metric.heading for metric in metrics)]) + " |",
         "| --- |" + " ---: |" * len(metrics),
     ]
     for name, cells in _rank_cells(rows, metrics):
         texts = [f"**{text}**" if rank == 1 and total is None else text for text, rank in cells]
-        lines.append("| " + " | ".join([_escape_markdown(name), *texts]) + " |")
+        lines.append("| " + " | ".join([escape_markdown(name), *texts]) + " |")
     if total is not None:
         lines.append("| " + " | ".join(["**total**", *_format_row(total, metrics)]) + " |")
     return "\n".join(lines) + "\n"
@@ -211,8 +211,7 @@ def format_latex_table(
 ) -> str:
     """Return a `booktabs` table that ends with the `total`, or else marks its best values."""
     styles = {0: "{}", 1: "\\textbf{{{}}}", 2: "\\underline{{{}}}"}
-    arrows = (r"$\downarrow$" if metric.less else r"$\uparrow$" for metric in metrics)
-    headings = (f"{m.latex or m.heading}~{a}" for m, a in zip(metrics, arrows, strict=True))
+    headings = map(format_latex_heading, metrics)
     lines = [
         f"% {escape_name(title)}; \\usepackage{{booktabs}}",
         f"\\begin{{tabular}}{{l{'c' * len(metrics)}}}",
@@ -222,10 +221,16 @@ def format_latex_table(
     ]
     for name, cells in _rank_cells(rows, metrics):
         texts = [styles[rank if total is None else 0].format(text) for text, rank in cells]
-        lines.append(" & ".join([_escape_latex(name), *texts]) + r" \\")
+        lines.append(" & ".join([escape_latex(name), *texts]) + r" \\")
     if total is not None:
         lines += ["\\midrule", " & ".join(["total", *_format_row(total, metrics)]) + r" \\"]
     return "\n".join([*lines, "\\bottomrule", "\\end{tabular}"]) + "\n"
+
+
+def format_latex_heading(metric: Metric) -> str:
+    """Return the symbol of a metric, with an arrow that points to better values."""
+    arrow = r"$\downarrow$" if metric.less else r"$\uparrow$"
+    return f"{metric.latex or metric.heading}~{arrow}"
 
 
 def _format_row(row: Row, metrics: Sequence[Metric]) -> list[str]:
@@ -242,7 +247,7 @@ def format_metric(value: float | None) -> str:
     return "-" if value is None else f"{value:.{DIGITS}f}"
 
 
-def _make_title(dataset: str, methods: Scored) -> str:
+def make_title(dataset: str, methods: Scored) -> str:
     """Return the title of a table: dataset, number of videos, and protocol."""
     first = next(iter(methods.values()))
     protocol = first["protocol"]
@@ -309,13 +314,13 @@ def _rank_cells(
         yield name, [(text, rank.get(text, 0)) for text, rank in zip(texts, ranks, strict=True)]
 
 
-def _escape_markdown(name: str) -> str:
+def escape_markdown(name: str) -> str:
     """Escape everything in a name that Markdown or HTML would interpret."""
     text = re.sub(r"([\\`*\[\]<>&|~$])", r"\\\1", escape_name(name))
     return re.sub(r"(?<![^\W_])_|_(?![^\W_])", r"\_", text)  # inside a word it is plain text
 
 
-def _escape_latex(name: str) -> str:
+def escape_latex(name: str) -> str:
     """Escape everything in a name that LaTeX would interpret."""
     names = {
         "\\": r"\textbackslash{}",

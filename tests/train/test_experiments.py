@@ -1,0 +1,120 @@
+"""A training says which data it uses and what it freezes, and runs any ordinary network."""
+
+import json
+import shlex
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import torch
+from torch import nn
+
+from helpers.stills import as_stills
+from vsodpipe.models import flops
+from vsodpipe.models.recipe import Data, Stage, override
+from vsodpipe.stream.loader import Clips
+from vsodpipe.stream.readers import FileReader
+from vsodpipe.train import accounting, batch_norm
+from vsodpipe.train.data import select_data
+from vsodpipe.train.distributed import Distributed
+from vsodpipe.train.state import create_state
+
+STAGE = Stage(name="train", network=None, data=Data(sample="frame"))
+VIEWING_NETWORK = """
+from torch import nn
+
+class Viewing(nn.Conv2d):
+    def __init__(self):
+        super().__init__(3, 1, 1)
+
+    def forward(self, img, ref_img):
+        return super().forward((img.view(-1) + ref_img.view(-1)).view(img.shape))
+"""
+
+
+def follow_advice(stage, advice):
+    """Return `stage` with the options `--set` at the end of a message."""
+    return override(stage, shlex.split(advice[advice.index("--set") :])[1::2])
+
+
+@pytest.fixture
+def mixture(source):
+    videos = source.split("TINY_train")
+    stills = as_stills(videos).model_copy(update={"dataset": "stills", "weight": 3})
+    plain = videos.model_copy(update={"dataset": "plain", "split": None})
+    datasets = (*source.manifest.datasets, stills, plain)
+    return replace(source, manifest=source.manifest.model_copy(update={"datasets": datasets}))
+
+
+def account(stage, source):
+    data = select_data(stage, source)
+    readers = [FileReader(source, source.split(name)) for name in data.datasets]
+    clips = Clips(readers, stage, [reader.weight for reader in readers])
+    accounts = accounting.account_for_datasets(stage, data, clips)
+    drawn = [data.datasets[number] for number in clips.anchors[clips.epoch_order(0), 0]]
+    assert all(entry["samples"] == drawn.count(name) for name, entry in accounts.items())
+    return accounts
+
+
+@pytest.mark.parametrize("settings", [[], ['data.datasets=["TINY_train"]']])
+def test_every_training_set_has_samples_or_advice_that_includes_it(mixture, settings):
+    stage = override(STAGE, [*settings, "data.clips_per_video=2"])
+    accounts = account(stage, mixture)
+    assert list(accounts) == ["TINY_train", "stills", "plain"]
+    assert accounts["TINY_train"]["samples"] == 4
+    assert "still images have no flow" in accounts["stills"]["left_out"]
+    for name, samples in {"stills": 27, "plain": 4}.items():
+        advised = follow_advice(stage, accounts[name]["left_out"])
+        assert account(advised, mixture)[name]["samples"] == samples
+
+
+def test_flow_vectors_leave_out_the_same_datasets_as_flow_images(mixture):
+    vectors = override(STAGE, ["data.flow=vectors"])
+    assert select_data(vectors, mixture).left_out == ("stills", "plain")
+
+
+@pytest.mark.parametrize("by_recipe", [True, False])
+def test_the_note_on_frozen_batch_norm_names_the_key_that_stops_it(by_recipe):
+    def run_forward(stage):
+        encoder = nn.Sequential(nn.BatchNorm2d(3)).requires_grad_(by_recipe)
+        network = nn.ModuleDict({"encoder": encoder, "head": nn.BatchNorm2d(3)})
+        create_state(network, stage, "cpu", Distributed())
+        network.head(encoder(torch.rand(2, 3, 4, 4)))
+        updates = [int(layer.num_batches_tracked) for layer in (encoder[0], network.head)]
+        return updates, batch_norm.describe_changing_statistics(network, stage.optim)
+
+    stage = override(STAGE, ["optim.groups.encoder.frozen=true"] if by_recipe else [])
+    updates, note = run_forward(stage)
+    assert updates == [1, 1] and note.endswith("optim.groups.encoder.frozen_batch_norm=true")
+    assert run_forward(follow_advice(stage, note)) == ([0, 1], None)
+
+
+def test_a_network_that_calls_view_is_trained_tested_and_measured(vsodpipe, source):
+    def succeed(line):
+        code, out, err = vsodpipe(*line.split())
+        assert code == 0, err
+        return out + err
+
+    Path("net.py").write_text(VIEWING_NETWORK)
+    data = f"net.py --manifest {source.file}"
+    succeed(
+        f"train {data} --run run --set epochs=1 --set data.size=[16,24] --set data.source=files"
+    )
+    accounts = json.loads(Path("run/run.json").read_text())["training_sets"]
+    assert accounts == {"train": {"TINY_train": {"samples": 9, "weight": 1}}}
+    test = f"test {data} --checkpoint run --batch 2"
+    assert "reusing" not in succeed(test)
+    assert "--force" in succeed(test).partition("reusing the maps of 1 of 1 video")[2]
+    assert "reusing" not in succeed(f"{test} --force")
+    assert "2,304 FLOPs for a frame of 16x24 px" in succeed("inspect run --network net.py")
+    succeed("report run --workers 1")
+    assert '"flops":2304' in Path("report.html").read_text(encoding="utf-8").replace(" ", "")
+
+
+def test_flops_include_attention_also_in_fused_layers():
+    tokens, width, hidden = 10, 16, 32
+    layer = nn.TransformerEncoderLayer(width, 2, hidden, batch_first=True)
+    multiply_adds = tokens * width * (4 * width + 2 * hidden + 2 * tokens)
+    for device in ("cpu", "meta"):
+        inputs = [torch.ones(1, tokens, width, device=device)]
+        assert flops.count_flops(layer.to(device), inputs) == 2 * multiply_adds
