@@ -35,6 +35,7 @@ class Kind(Enum):
     FEWER_CUTS = "lacks cuts that the manifest has"
     TWIN = "{} holds the same frames, packed with different options"
     LACKS = "has no {}"
+    ONE_FILE = "is a single file, to which cached features cannot be added"
     OTHER_SIZE = "has another size than {}"
     RESIZED = "pack has resized its frames to {}"
     LOSSY = "its compression {} is lossy"
@@ -161,6 +162,8 @@ def compare_arrays(store: Store, need: Need) -> Iterator[Difference]:
             is_made_grey = array.channels > array.role.channels and not need.prefers_exact
             if array.name in added or is_made_grey:
                 yield Difference(Kind.CONVERTED, (name,))
+    if need.features and store.container != "zarr":
+        yield Difference(Kind.ONE_FILE)
     if need.size is not None and any(group.size != need.size for group in store.groups):
         yield Difference(Kind.OTHER_SIZE, ("x".join(map(str, need.size)),))
     names = [store.maps[key].name if key in store.maps else key for key in ("img", *need.arrays)]

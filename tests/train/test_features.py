@@ -71,6 +71,12 @@ def train(vsodpipe, source):
     return run
 
 
+@pytest.mark.slow
+def test_an_hdf5_store_gets_its_features_in_a_zarr_copy(train, source, tmp_path):
+    pack_train(source, tmp_path / "TINY_train.h5", container="hdf5")
+    assert "streams from TINY_train.32x40.zarr" in train("--manifest", "TINY_train.h5")
+
+
 def find_array(source):
     (folder,) = Path(source.root, "TINY_train.32x40.zarr").glob("features_*")
     return folder
