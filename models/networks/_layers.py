@@ -30,7 +30,7 @@ class Layers(nn.Module):
 
     def __iter__(self) -> Iterator[Layers]:
         """Yield the layers called 0, 1, 2, ..."""
-        return (getattr(self, str(number)) for number in range(len(self._modules)))
+        return (getattr(self, str(number)) for number, _ in enumerate(self.children()))
 
     def forward(self, x: Tensor, stride: int = 1, eps: float = 1e-6) -> Tensor:
         """Apply a layer norm, a linear layer or a convolution, as the shape of the weight says."""

@@ -7,7 +7,6 @@ import math
 from collections.abc import Callable
 from typing import TypeVar
 
-import torch
 from torch import nn
 
 from vsodpipe import models
@@ -21,6 +20,7 @@ from vsodpipe.train.state import TrainState
 
 T = TypeVar("T")
 
+_BATCH_NORMS = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d, nn.SyncBatchNorm)
 _SINGLE_VALUE_ERROR = "more than 1 value per channel"
 """Part of the error of a batch norm that gets a single pooled sample."""
 
@@ -106,8 +106,7 @@ def describe_fallback(state: TrainState, samples: int) -> str:
     """Return a warning on how the steps of a stage run after it ran out of memory."""
     size = _compute_micro_batch_size(samples, state.accumulate)
     has_norm = any(
-        isinstance(module, torch.nn.modules.batchnorm._BatchNorm) and module.training
-        for module in state.network.modules()
+        isinstance(module, _BATCH_NORMS) and module.training for module in state.network.modules()
     )
     return (
         f"stage {state.stage.name}: out of memory on {state.device}; continuing with micro-batches "
