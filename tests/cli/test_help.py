@@ -31,7 +31,8 @@ def parse_rows(page: str) -> dict[str, str]:
 @pytest.mark.parametrize("name", sorted(COMMANDS))
 def test_every_parameter_is_listed_without_python_types(vsodpipe: Run, name: str) -> None:
     code, page, _ = vsodpipe(name, "--help")
-    assert code == 0 and not re.search(r"[<>{}]|list\[", re.sub(r"Example:.*", "", page))
+    prose = re.sub(r"Example:.*|\{(video|frame|frame\+1|object)\}", "", page)
+    assert code == 0 and not re.search(r"[<>{}]|list\[", prose)
     terms = list(parse_rows(page))
     assert len(terms) == len(COMMANDS[name].params) + 1  # and --help
     for parameter in COMMANDS[name].params:

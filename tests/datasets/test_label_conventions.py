@@ -28,7 +28,7 @@ from helpers.moving_discs import KeptLines, render_discs, save_image
 from vsodpipe import commands
 from vsodpipe.curate import job as manifest_job
 from vsodpipe.datasets import catalogue, frame_names
-from vsodpipe.datasets.discovery import matching
+from vsodpipe.datasets.discovery import name_rules
 from vsodpipe.datasets.importing.data_folder import ImportSettings
 from vsodpipe.datasets.importing.own import import_own
 from vsodpipe.errors import DataError
@@ -128,7 +128,7 @@ def test_numbers_of_objects_are_not_those_of_frames() -> None:
     assert len(match(padded, "00000_1", "00000_2", "00004_1")) == 3
     assert list(match(padded, *(f"00001_{n}" for n in range(6))).values()) == padded
     with pytest.raises(DataError, match="0_1.png: is ambiguous"):
-        matching.match_to_frames("clip", list("012345"), [Path("0_1.png"), Path("0_2.png")])
+        name_rules.match_to_frames("clip", list("012345"), [Path("0_1.png"), Path("0_2.png")])
 
 
 @pytest.mark.parametrize("prefix", ["", "mask_"])

@@ -78,6 +78,16 @@ def test_edits_are_noticed_and_repaired(run, repair, form, command):
     assert list(READERS[command]()) == ["cat", "eel"] and list_labelled(command) == [[2], []]
 
 
+def test_a_pattern_is_repaired_without_a_removed_video(run, repair):
+    write_videos("{v}.mp4")
+    write_masks("sam/{n}{v}.png", [0])
+    run(PACK + " cat.mp4 dog.mp4 --masks sam/{frame}{video}.png")
+    run("pack s.zarr --remove dog")
+    write_masks("sam/{n}{v}.png", [2])
+    repair()
+    assert list_labelled(PACK) == [[0, 2]]
+
+
 def test_ignored_masks_are_no_change(run):
     write_videos("clips/{v}.mp4")
     write_masks("masks/{v}/{n}.png")

@@ -19,6 +19,7 @@ from vsodpipe.datasets.discovery import locations, patterns
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.locations import get_folder
 from vsodpipe.datasets.discovery.matching import FrameMatch, Matcher
+from vsodpipe.datasets.importing.mask_rules import LOSSLESS
 from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding, read_mask
 from vsodpipe.errors import DataError, counted, shell
 from vsodpipe.io import images
@@ -28,9 +29,6 @@ from vsodpipe.pack.sources import mask_rows
 from vsodpipe.pack.sources.file_rows import FrameFile
 from vsodpipe.pack.sources.scanned import Frames, Labels, ScannedVideo, compress, decompress
 from vsodpipe.redaction import redact
-
-READING_VERSION = 2
-"""Rises when the same files give other masks, so that packing again corrects a store."""
 
 
 @dataclass(frozen=True)
@@ -90,37 +88,39 @@ def scan_labels(
     listings = [locations.list_images(f) for f in earlier_folders if f not in current_folders]
     listed = {url: stamp for listing in (*listings, current) for url, stamp in listing.items()}
 
-    def hash_files(choice: str | None) -> str:
-        settings = [choice, pattern, is_filled, READING_VERSION]
-        return _hash_json([stamps, listed, frames.numbers, frames.size, settings])
+    def hash_files(choice: str | None, settings: Sequence[object]) -> str:
+        return _hash_json([stamps, listed, choice, frames.numbers, frames.size, *settings])
 
-    def hash_as_released(choice: str | None) -> str:
-        return _hash_json([stamps, listed, choice, frames.numbers, frames.size])
-
-    choices = [masks.choice] if masks.choice else [None, *mask_survey.CHOICES]
-    if known.stamp in map(hash_files, choices):
-        return known
-    if cached.stamp == hash_files(masks.choice):
+    settings = (pattern, is_filled)
+    for choice in [masks.choice] if masks.choice else [None, *mask_survey.CHOICES]:
+        if known.stamp == hash_files(choice, settings):
+            return known
+        if known.stamp == hash_files(choice, ()):  # by a version without these settings
+            if not any(settings) and not _may_be_misread(known):
+                return known
+            masks = replace(masks, choice=choice)
+    stamp = hash_files(masks.choice, settings)
+    if cached.stamp == stamp:
         return cached
-    released_choices = [choice for choice in choices if hash_as_released(choice) == known.stamp]
-    masks = replace(masks, choice=next(iter(released_choices), masks.choice))
     if not mask_set.placed:  # so that its folder is not listed again
         mask_set = replace(mask_set, folder=None, files=tuple(current))
     match = _match_with_earlier(source, frames, mask_set, earlier, listings)
-    if pattern != known.pattern and (
-        dropped := _list_matched_masks(previous).keys() - match.files.keys()
-    ):
+    dropped = _list_matched_masks(previous).keys() - match.files.keys()
+    if dropped and pattern != known.pattern:
         match.notes.append(f"{counted(len(dropped), 'frame')} lost the mask of earlier --masks")
     files["gt"] |= {name: list(urls) for name, urls in match.files.items()}
     video = ScannedVideo(source.url, source.name, source.stamp or "", frames)
     labels = _read_labels(files, video, masks, is_matched=bool(listed))
     if "gt" in labels.arrays:
         labels = _complete_masks(labels, frames, match.object_ids, is_filled)
-    if released_choices and labels.content == known.content and not pattern:
-        return known  # the store need not be written for a new stamp
     note = "; ".join(match.notes)
-    stamp = hash_files(masks.choice)
     return replace(labels, stamp=stamp, note=note, doubt=match.doubt, pattern=pattern)
+
+
+def _may_be_misread(labels: Labels) -> bool:
+    """Return whether masks may be lossy cut-outs or overlap, which earlier versions misread."""
+    masks = filter(None, labels.list_files().get("gt", ()))
+    return any(isinstance(mask, list) or not mask.lower().endswith(LOSSLESS) for mask in masks)
 
 
 def _match_with_earlier(

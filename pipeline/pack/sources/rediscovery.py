@@ -6,6 +6,7 @@ import tempfile
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import cache, cached_property
+from itertools import chain
 from pathlib import Path
 
 from vsodpipe.datasets import folders
@@ -52,11 +53,14 @@ class Rediscovery:
 
     def compare_patterns(self) -> Iterator[ChangedVideo]:
         """Yield a change for each pattern of masks that matches other files by now."""
-        for choice in self._choices:
+        repeated: set[str] = set()
+        for choice in reversed(self._choices):
+            sources = [source for source in choice.sources if source not in repeated]
+            repeated.update(sources)
             if self._limit.is_set and choice.file_count > MAX_FILES:
                 self._limit.left_out["names of masks"] = choice.file_count
             elif choice.pattern and choice.has_other_files():
-                for source in filter(self._is_still_source, choice.sources):
+                for source in filter(self._is_still_source, sources):
                     yield ChangedVideo("", source, [choice.pattern], choice.pattern)
 
     def _is_still_source(self, source: str) -> bool:
@@ -93,12 +97,10 @@ class Rediscovery:
         if not self._places or not (has_images or any(map(patterns.is_pattern, self._places))):
             return 0
         paths = {*map(patterns.locate_base, self._places), *map(os.path.dirname, self._urls)}
-        paths.update(url for url in self._urls if not url.lower().endswith(_VIDEO_SUFFIXES))
+        paths.update(url for url in self._urls if not _is_video_file(url))
         packed = os.path.getmtime(os.path.join(self._store.url, SOURCES))
-        steps = self._limit.split(sorted(paths), "source folders")
-        return sum(
-            os.path.isdir(p) and os.path.getmtime(p) > packed for step in steps for p in step
-        )
+        checked = chain.from_iterable(self._limit.split(sorted(paths), "source folders"))
+        return sum(os.path.getmtime(path) > packed for path in checked if os.path.isdir(path))
 
     def _needs_discovery(self, source: str) -> bool:
         """Return whether a source has more than the video files that `named_places` lists."""
@@ -106,12 +108,10 @@ class Rediscovery:
             return True
         everything = os.path.join(glob.escape(source), "*") if os.path.isdir(source) else source
         paths = glob.glob(everything, recursive=True)
-        others = [path for path in paths if not path.lower().endswith(_VIDEO_SUFFIXES)]
+        others = [path for path in paths if not _is_video_file(path)]
         if not others or (everything == source and listing.is_archive(source)):  # unpacks nothing
             return False
-        listed = {
-            os.path.dirname(url) for url in self._urls if url.lower().endswith(_VIDEO_SUFFIXES)
-        }
+        listed = {os.path.dirname(url) for url in self._urls if _is_video_file(url)}
         return any(
             locations.is_image_file(path) or os.path.isdir(path)
             for path in others
@@ -126,11 +126,8 @@ class Rediscovery:
         `mask_roots` have the masks of the others; if these are not nearby, the user has chosen
         against what is. The search may render labels, so a check with a time limit leaves it out.
         """
-        if self._limit.is_set or any(
-            c.pattern or c.export or c.ignores_nearby for c in self._choices
-        ):
-            return
-        if len(with_masks) == len(self._urls):
+        has_chosen = any(c.pattern or c.export or c.ignores_nearby for c in self._choices)
+        if self._limit.is_set or has_chosen or len(with_masks) == len(self._urls):
             return
         sources = self._list_nearby_sources()
         # the root of `clips/cat/masks` is `clips`
@@ -150,10 +147,13 @@ class Rediscovery:
         nearby = NearbyMasks()
         local = (url for url in self._urls if "://" not in url)
         # one video file stands for all in its folder
-        examples = {
-            os.path.dirname(u) if u.lower().endswith(_VIDEO_SUFFIXES) else u: u for u in local
-        }
+        examples = {os.path.dirname(u) if _is_video_file(u) else u: u for u in local}
         return {path for url in examples.values() for path in nearby.list_sources(Path(url))}
+
+
+def _is_video_file(path: str) -> bool:
+    """Do the same as `locations.is_video_file` for a local path, in a fraction of the time."""
+    return path.lower().endswith(_VIDEO_SUFFIXES)
 
 
 def _find_masks(videos: Sequence[FoundVideo]) -> list[FoundVideo]:
@@ -161,7 +161,6 @@ def _find_masks(videos: Sequence[FoundVideo]) -> list[FoundVideo]:
     with tempfile.TemporaryDirectory(prefix="vsodpipe-labels-") as folder, suppress(DataError):
         work = Path(folder, annotation_masks.FOLDER)
         request = MaskRequest(None, work, lambda file: Path(folder, *file.parts[1:]))
-        return search.Discovery(Dataset("", work, ()), listing.SilentReporter(), videos).find_masks(
-            request
-        )
+        discovery = search.Discovery(Dataset("", work, ()), listing.SilentReporter(), videos)
+        return discovery.find_masks(request)
     return []
