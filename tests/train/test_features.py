@@ -72,9 +72,10 @@ def train(vsodpipe, source):
 
 
 @pytest.mark.slow
-def test_an_hdf5_store_gets_its_features_in_a_zarr_copy(train, source, tmp_path):
+def test_an_hdf5_store_gets_its_features_in_a_zarr_copy(vsodpipe, source, tmp_path):
     pack_train(source, tmp_path / "TINY_train.h5", container="hdf5")
-    assert "streams from TINY_train.32x40.zarr" in train("--manifest", "TINY_train.h5")
+    code, _, err = vsodpipe("train", "probe.py", "--manifest", "TINY_train.h5", *SMALL)
+    assert code == 0 and "streams from TINY_train.32x40.zarr" in err
 
 
 def find_array(source):
