@@ -128,10 +128,13 @@
   const costColumns = (rows) => [
     { title: "parameters", less: true, value: (row) => row.parameters, form: withPrefix },
     { title: "FLOPs", less: true, value: (row) => row.flops, form: withPrefix },
-    { title: "frames per second", value: (row) => row.fps, form: (value) => Number(value.toPrecision(3)) },
+    { title: "FPS", value: (row) => row.fps, form: (value) => Number(value.toPrecision(3)) },
   ].filter(({ value }) => rows.some((row) => value(row) != null)).map((column) => ({
     ...column, cell: (row) => h("span", { title: column.value(row) }, column.value(row) == null ? "-" : column.form(column.value(row))),
   }));
+
+  const costNote = (method) =>
+    [method.fps && `frames per second of the network alone, on ${method.device}`, method.flops_note].filter(Boolean).join("; ");
 
   const totals = (dataset) => {
     const rows = [...dataset.methods, ...(dataset.quoted ?? [])]
@@ -159,10 +162,7 @@
       h("h3", {}, name(dataset.name)),
       h("p", { class: "note" }, `protocol ${dataset.protocol.name}${usual}, ${count}`),
       holder,
-      dataset.methods.filter((method) => method.fps).map((method) =>
-        h("p", { class: "note" }, name(method.name), `: frames per second of the network alone, on ${method.device}`)),
-      dataset.methods.filter((method) => method.flops_note).map((method) =>
-        h("p", { class: "note" }, name(method.name), `: ${method.flops_note}`)),
+      dataset.methods.filter(costNote).map((method) => h("p", { class: "note" }, name(method.name), `: ${costNote(method)}`)),
       dataset.methods.some((method) => method.flops) &&
         h("p", { class: "note" }, "A multiply-add counts as two FLOPs. Attention is counted, but not computing the flow."),
       (dataset.quoted ?? []).map((method) => h("p", { class: "note" }, name(method.name), `: quoted from ${method.source}`)),
