@@ -1,5 +1,6 @@
 """Comparing flow files, samples, network inputs, saliency maps and metrics with the reference."""
 
+import json
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -19,6 +20,7 @@ Arrays = dict[str, np.ndarray]
 Place = tuple[str, str, int]
 """Dataset, video and number of a frame."""
 
+SPARSE_MAPS = ("object_ids", "ignore", "edge", "height")
 MAX_ERRORS = {"img": 2, "depth": 2, "flow": 6, "vectors": 0.03, "backward_vectors": 0.03}
 MAX_ERRORS["height"] = 0.5
 """What rounding may change, in grey levels or pixels. Masks have to be equal."""
@@ -55,6 +57,7 @@ class Sampling:
     length: int = 1
     step: int = 1
     gap: int = 1
+    references: int = 0
     is_flipped: bool = False
     mean: tuple[float, ...] = (0, 0, 0)
     std: tuple[float, ...] = (1, 1, 1)
@@ -104,6 +107,21 @@ def check_flow_files(pattern: Path, form: str, key: str, frames: list[Frame]) ->
     lossy = {"flow"} if form == "jpg" else set()
     for frame, actual in zip(frames, found, strict=True):
         compare_array((str(pattern), frame.number), key, actual, frame.arrays[key], lossy)
+
+
+# Stores
+
+
+def check_store_format(path: Path, compression: str, stored_flow: str) -> None:
+    """Raise Fault unless a store has this compression, and only the forms of flow asked for."""
+    if compression == "hdf5":
+        require(path.read_bytes().startswith(b"\x89HDF"), "other format", str(path))
+        return
+    attributes = json.loads((path / "zarr.json").read_text())["attributes"]
+    require(attributes["compression"] == compression, "other compression", str(path))
+    forms = {"images": {"flow_picture"}, "vectors": {"flow"}, "both": {"flow", "flow_picture"}}
+    found = forms["both"].intersection(attributes["arrays"])
+    require(found == forms[stored_flow], "other flow", f"{path} has {found}")
 
 
 # Samples
@@ -156,9 +174,11 @@ def check_valid(place: object, valid: Iterable, shot: list[Frame], clip: list[in
     require(actual == expected, "other valid frames", f"{place}: {actual}, not {expected}")
 
 
-def check_flags(place: object, sample: Mapping, shot: list[Frame], clip: list[int]) -> None:
+def check_flags(
+    place: object, sample: Mapping, shot: list[Frame], clip: list[int], sampling: Sampling
+) -> None:
     """Raise Fault unless each `has_KEY` of a sample tells the frames that have this array."""
-    for key in (key for key in sample if key.startswith("has_")):
+    for key in (f"has_{name}" for name in sampling.inputs if name in SPARSE_MAPS):
         expected = [key[4:] in shot[min(position, len(shot) - 1)].arrays for position in clip]
         actual = np.atleast_1d(np.asarray(sample[key])).tolist()
         require(actual == expected, f"other {key}", f"{place}: {actual}, not {expected}")
@@ -187,7 +207,7 @@ def check_dataset(dataset, expected: Expected, sampling: Sampling) -> None:
                 place, convert_sample(sample, sampling), shot, clip, sampling, expected.lossy
             )
             check_valid(place, sample["valid"], shot, clip)
-            check_flags(place, sample, shot, clip)
+            check_flags(place, sample, shot, clip, sampling)
 
 
 def split_batches(batches: list[dict]) -> list[dict]:
@@ -228,8 +248,8 @@ def check_training(
     weights: Mapping[str, int],
     sampling: Sampling,
     stages: int,
-) -> None:
-    """Compare the batches of all stages, of one epoch each, with the reference."""
+) -> int:
+    """Compare the batches of all stages, of one epoch each; return how many there have to be."""
     wanted = list_training_samples(datasets, sampling)
     epoch = Counter({place: weights.get(place[0], 1) for place in wanted})
     steps = max(1, epoch.total() // probe.BATCH_SIZE)
@@ -242,17 +262,21 @@ def check_training(
             remaining[place] -= 1
             require(remaining[place] >= 0, "other samples", f"{place} comes too often")
             _check_training_sample(place, sample, *wanted[place], sampling, datasets[dataset].lossy)
+    return stages * steps
 
 
 def _check_training_sample(place, sample, shot, clips, sampling: Sampling, lossy) -> None:
+    has_time_axis = sample["img"].ndim == 4
+    require(has_time_axis == (sampling.length > 1), "other axes", f"{place}: {sample['img'].shape}")
     arrays = convert_sample(sample, sampling)
     positions = identify_frames(arrays["img"], shot)
     fitting = [clip for clip in clips if [min(n, len(shot) - 1) for n in clip] == positions]
     require(fitting, "other frames", f"{place} has the frames {positions}, not one of {clips}")
     check_clip(place, arrays, shot, fitting[0], sampling, lossy)
     check_valid(place, sample["valid"], shot, fitting[0])
-    check_flags(place, sample, shot, fitting[0])
-    if "ref_img" in arrays:
+    check_flags(place, sample, shot, fitting[0], sampling)
+    if sampling.references:
+        require(len(arrays["ref_img"]) == sampling.references, "other references", f"{place}")
         positions = identify_frames(arrays["ref_img"], shot)
         _check_references(place, arrays, [shot[n] for n in positions], sampling, lossy)
     for prefix in ("", "ref_"):
@@ -305,8 +329,8 @@ def predict_maps(
         place = video, [frames[position].number for position in group]
         sample, arrays = _find_sample(place, samples, [frames[n] for n in group], sampling)
         check_clip(place, arrays, frames, list(group), sampling, lossy)
-        if "ref_img" in arrays:
-            positions = reference.select_test_references(len(frames), len(arrays["ref_img"]))
+        if sampling.references:
+            positions = reference.select_test_references(len(frames), sampling.references)
             _check_references(place, arrays, [frames[n] for n in positions], sampling, lossy)
         inputs = {
             key: np.moveaxis(np.asarray(tensor).reshape(-1, *tensor.shape[-3:]), 1, -1)

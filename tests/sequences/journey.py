@@ -11,8 +11,9 @@ import shutil
 import signal
 import tempfile
 from collections.abc import Iterator
-from contextlib import ExitStack, chdir, contextmanager
+from contextlib import ExitStack, chdir, contextmanager, suppress
 from dataclasses import replace
+from fnmatch import fnmatch
 from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
@@ -47,12 +48,22 @@ WORLD = {
         "dog_sparse": replace(SHORT, recording=6, size=(42, 70), without_masks=(2, 3, 5)),
         "dog_twin": replace(SHORT, recording=1, brightness=8),
     },
-    OTHER: {"cat_pan": replace(BRIEF, recording=5), "cow_still": replace(BRIEF, recording=4)},
+    OTHER: {
+        "cat_pan": replace(BRIEF, recording=5),
+        "cow_still": replace(BRIEF, recording=4),
+        "cow_walk": replace(BRIEF, recording=11),
+    },
 }
 WITH_DUPLICATE = ("--sample", "no duplicates")
 """The selections for which, as for a split, the world has `dog_twin`."""
+SEED = 3
+"""That of a sample and of a split; with the default, both have other videos."""
+HELD_OUT_SHARE = 0.3
+INFERENCE_BATCH = 3
 ENGINE = Path(__file__).with_name("engine.py")
 NETWORK = Path(probe.__file__)
+MASKS = "far/from/frames"
+"""Where no command finds the masks without --masks."""
 RUN = Path("run")
 MEAN = (0.5, 0.4, 0.3)
 STD = (0.5, 0.75, 1.25)
@@ -132,13 +143,18 @@ class Journey:
         """The image files of each dataset, if the user's manifest lists files."""
         self.stores: dict[str, Expected] = {}
         """The store that the user has packed of each dataset."""
-        self.store_paths: dict[str, str] = {}
         self.sources: dict[str, str] = {}
         """What names each dataset in the next command."""
         self.originals = {name: dict(videos) for name, videos in WORLD.items()}
         """The whole videos that each dataset is made of."""
         if self.choices.selection not in WITH_DUPLICATE and not self.choices.hold_out:
             del self.originals[MAIN]["dog_twin"]
+        self.is_mixed_first = self.choices.mixture == "before the selection"
+        if not self.is_mixed_first:
+            del self.originals[OTHER]["cow_walk"]
+        if self.choices.gap == 2 and self.choices.stride != 1:  # that flow needs four frames
+            videos = self.originals[OTHER].items()
+            self.originals[OTHER] = {k: replace(video, frames=SHORT.frames) for k, video in videos}
         self._interruption = self.choices.interruption
 
     def travel(self) -> None:
@@ -151,6 +167,7 @@ class Journey:
         self.load()
         self.train()
         self.evaluate(self.test())
+        self.predict()
         if self.choices.arrays == "objects":
             self.evaluate_objects("davis17")
             self.evaluate_objects("davis17-unsupervised")
@@ -191,16 +208,50 @@ class Journey:
             "corrected masks": videos | {"cat_cut": replace(CUT, empty_masks=(1, 2, 6))},
             "other frames": videos | {"cat_cut": replace(CUT, recording=12, has_cut=False)},
         }[update]
-        self.write_files(name, before)
-        self.process(name)
+        self.add_videos(name, before)
         if update == "removed video":
             files.remove_video(".", "cat_gone")
-            if self.choices.size:
-                self.type("pack", self.store_paths[name], "--remove", "cat_gone")
+            if self.choices.form == "write_store":
+                options = {"engine": str(ENGINE), "remove": ["cat_gone"], "quiet": True}
+                vp.write_store(self.locate_store(name), {}, **options)
+            elif self.choices.size:
+                self.type("pack", self.locate_store(name), "--remove", "cat_gone")
         if update != "none":
-            self.write_files(name, {k: v for k, v in videos.items() if before.get(k) != v})
-            self.process(name, is_update=True)
+            changed = {
+                title: video for title, video in videos.items() if before.get(title) != video
+            }
+            self.add_videos(name, changed, is_update=True)
         self.expect_dataset(name)
+
+    def add_videos(self, name: str, videos: dict[str, Video], is_update: bool = False) -> None:
+        """Hand new or changed videos to the program, as files or as arrays."""
+        if self.choices.form != "write_store":
+            self.write_files(name, videos)
+            self.process(name, is_update)
+        elif videos:
+            self.write_store(name, videos, is_update)
+
+    def write_store(self, name: str, videos: dict[str, Video], is_update: bool) -> None:
+        """Call `vp.write_store`. An update repeats none of the settings."""
+        choices = self.choices
+        keys = ["img", *(["object_ids", "ignore"] if choices.masks == "IDs" else ["gt"])]
+        keys += ["edge:mask", "height:float"] if choices.arrays == "pack --map" else []
+        arrays = {title: _record_arrays(video, keys) for title, video in videos.items()}
+        options = {"engine": str(ENGINE), "quiet": True}
+        if not is_update:
+            named = ("size", "compression", "direction", "occlusion")
+            options |= {key: getattr(choices, key) for key in named} | {"flow": choices.stored_flow}
+        self.log.append(f"write_store({self.locate_store(name)!r}, {list(videos)}, **{options})")
+        if self._interruption == "pack":
+            self._interruption = None
+            with press_ctrl_c("pack"), suppress(KeyboardInterrupt):
+                vp.write_store(self.locate_store(name), arrays, **options)
+        vp.write_store(self.locate_store(name), arrays, **options)
+
+    def locate_store(self, name: str) -> str:
+        """Return the path of the store that the user packs of a dataset."""
+        folder = "datasets/" if self.choices.form in IN_DATA_ROOT else ""
+        return f"{folder}{name}.{'h5' if self.choices.compression == 'hdf5' else 'zarr'}"
 
     def write_files(self, name: str, videos: dict[str, Video]) -> None:
         """Write some videos of a dataset in the chosen form."""
@@ -222,7 +273,7 @@ class Journey:
                     for key, own in footage.render_own_maps(video, frame).items():
                         files.save_image(Path(f"{key}/{name}/{title}/{frame:05d}.png"), own)
                 if frame in video.annotated:
-                    file = Path(f"masks/{name}/{title}/{frame:05d}.png")
+                    file = Path(f"{MASKS}/{name}/{title}/{frame:05d}.png")
                     file = _locate(folder, "GT", *place) if is_laid_out else file
                     files.save_labels(file, footage.render_labels(video, frame), self.choices.masks)
         if form == "list":
@@ -247,7 +298,7 @@ class Journey:
     def process(self, name: str, is_update: bool = False) -> None:
         """Type `import`, `flow` and `pack`. An update of a store repeats none of its settings."""
         choices = self.choices
-        masks = ("--masks", f"masks/{name}")
+        masks = ("--masks", f"{MASKS}/{name}")
         masks_as = ("--masks-as", "black") if choices.masks == "black" else ()
         maps = ("--map", f"edge=edge/{name}", "--map", f"height=height/{name}")
         if choices.form in IMPORTED:
@@ -267,7 +318,7 @@ class Journey:
         options = ["--format", "hdf5"] if choices.compression == "hdf5" else []
         options += masks if choices.form == "video files" else []
         if choices.form not in IN_DATA_ROOT:
-            options += ["--out", f"{name}.{'h5' if choices.compression == 'hdf5' else 'zarr'}"]
+            options += ["--out", self.locate_store(name)]
         if choices.way == "pack --engine":
             options += ["--engine", ENGINE]
         if not is_update:
@@ -279,8 +330,7 @@ class Journey:
         if not is_update and choices.way == "pack --engine":
             strides = {"pack --stride": ("--stride", 2), "pack --fps": ("--fps", 12.5)}
             options += [*both, *strides.get(choices.stride, ())]
-        result = self.type("pack", self.name_files(name), *options)
-        self.store_paths[name] = os.path.relpath(result.value["path"])
+        self.type("pack", self.name_files(name), *options)
 
     def expect_dataset(self, name: str) -> None:
         """Compute what the files and the store of a dataset have to hold, and check both."""
@@ -305,9 +355,9 @@ class Journey:
             is_rendered = choices.way == "pack --engine" or choices.stored_flow == "vectors"
             store = self.expect_store(name, self.files[name], choices.size, is_rendered)
             self.stores[name] = store = self.compress(store, choices.compression)
-            self.check_store(self.store_paths[name], store)
+            self.check_store(self.locate_store(name), store)
         if choices.reading == "store":
-            self.sources[name] = self.store_paths[name]
+            self.sources[name] = self.locate_store(name)
             del self.files[name]
         elif choices.masks == "black" and choices.form not in IMPORTED:
             self.type("manifest", self.sources[name], "--masks-as", "black", "--name", name[0])
@@ -342,6 +392,8 @@ class Journey:
             native = self.originals[name][title].size
             own = _parse_size(size, frames[0].arrays["img"].shape[:2])
             videos[title] = reference.resize_for_store(frames, own)
+            if self.choices.stored_flow == "vectors":
+                videos[title] = reference.round_vectors(videos[title])
             if is_rendered:
                 videos[title] = reference.add_flow_images(videos[title], rule, native)
         return replace(source, videos=videos)
@@ -355,6 +407,9 @@ class Journey:
     def check_store(self, path: str, store: Expected) -> None:
         """Compare every array of the annotated frames of a store with the reference."""
         choices = self.choices
+        is_copy_of_hdf5 = choices.compression == "hdf5" and path.endswith(".zarr")
+        compression = "lossless" if is_copy_of_hdf5 else choices.compression
+        checks.check_store_format(Path(path), compression, choices.stored_flow)
         inputs = {"img": "img", "gt": "gt", "flow": "flow"}
         options = {}
         inputs |= {"depth": "depth"} if choices.depth else {}
@@ -389,26 +444,35 @@ class Journey:
         return {title: [frame.number for frame in frames] for title, frames in videos.items()}
 
     def select(self) -> None:
-        """Write a manifest with a part of the main dataset."""
+        """Write a manifest with a part of the main dataset, or of the whole mixture."""
         selection = self.choices.selection
         if selection == "none":
             return
+        names = [MAIN]
+        patterns = ["dog_s*", "cat_cut"]
+        if self.is_mixed_first:  # later commands have to keep the weight
+            names.append(OTHER)
+            patterns.append("cow_*")
+            sources = [self.sources.pop(name) for name in names]
+            self.type("manifest", *sources, "--weight", f"{OTHER}={WEIGHT}", "--name", "mixed")
+            self.sources[MAIN] = "manifests/mixed.json"
         options = {
-            "--video": ("--video", "dog_s*", "--video", "cat_cut"),
-            "--sample": ("--sample", 3, "--seed", 1),
+            "--video": [word for pattern in patterns for word in ("--video", pattern)],
+            "--sample": ("--sample", 3, "--seed", SEED),
             "frames": ("--where", "frame != 2"),
             "no duplicates": ("--where", "not duplicate"),
         }[selection]
         self.type("manifest", self.sources[MAIN], *options, "--name", "part")
         self.sources[MAIN] = "manifests/part.json"
-        frames = self.list_frames(MAIN)
-        kept = {
-            "--video": ["cat_cut", "dog_sparse"],
-            "--sample": _read_videos("part")[MAIN][:3],
-            "no duplicates": ["cat_cut", "cat_pan", "dog_sparse"],
-        }.get(selection, frames)
         left_out = 2 if selection == "frames" else None
-        self.keep_frames(MAIN, {k: [n for n in frames[k] if n != left_out] for k in kept})
+        for name in names:
+            frames = self.list_frames(name)
+            kept = {
+                "--video": [title for title in frames if any(fnmatch(title, p) for p in patterns)],
+                "--sample": reference.sample_videos(name, list(frames), 3, SEED),
+                "no duplicates": [title for title in frames if title != "dog_twin"],
+            }.get(selection, frames)
+            self.keep_frames(name, {k: [n for n in frames[k] if n != left_out] for k in kept})
 
     def copy(self) -> None:
         """Go on with a copy of the main dataset, or of its part."""
@@ -438,22 +502,19 @@ class Journey:
     def write_manifest(self) -> None:
         """Write the manifest for the training, with the chosen split and mixture."""
         options = ["--name", "final"]
-        options += ["--hold-out", 0.3] if self.choices.hold_out else []
-        options += ["--weight", f"{OTHER}={WEIGHT}"] if self.choices.mixture else []
-        self.type("manifest", *(self.sources[name] for name in self.names), *options)
-        listed = _read_videos("final")
-        for name in list(self.names):
+        options += ["--hold-out", HELD_OUT_SHARE, "--seed", SEED] if self.choices.hold_out else []
+        options += ["--weight", f"{OTHER}={WEIGHT}"] if OTHER in self.sources else []
+        self.type("manifest", *self.sources.values(), *options)
+        for name in list(self.names) if self.choices.hold_out else ():
             frames = self.list_frames(name)
-            sides = [side for side in (name.replace("train", "val"), name) if side in listed]
-            videos = sorted(title for side in sides for title in listed[side])
-            require(videos == sorted(frames), "other videos", f"{name}: {listed}")
-            recordings = [{self.originals[name][k].recording for k in listed[s]} for s in sides]
-            require(len(sides) == 1 or not set.intersection(*recordings), "leak", str(listed))
-            for side in sides:
-                self.keep_frames(name, {title: frames[title] for title in listed[side]}, side)
-        self.names = list(listed)
-        has_val = any(name.endswith("_val") for name in listed)
-        require(has_val == self.choices.hold_out, "other split", str(listed))
+            videos = {title: self.originals[name][title] for title in frames}
+            held_out = reference.hold_out_videos(videos, HELD_OUT_SHARE, SEED)
+            self.names.append(name.replace("train", "val"))
+            self.keep_frames(name, {title: frames.pop(title) for title in held_out}, self.names[-1])
+            self.keep_frames(name, frames)
+        expected = {name: sorted(self.list_frames(name)) for name in self.names}
+        listed = _read_videos("final")
+        require(listed == expected, "other videos", f"{listed}, not {expected}")
 
     # Loading, training, inference and evaluation
 
@@ -465,7 +526,8 @@ class Journey:
             inputs["flow_backward"] = "backward_vectors"
         length = SETTINGS[choices.sample].get("data.clip", 1)
         step = 2 if choices.sample == "clips at a step" else 1
-        return Sampling(inputs, choices.sample, length, step, choices.gap or 1)
+        references = SETTINGS[choices.sample].get("data.references", 0)
+        return Sampling(inputs, choices.sample, length, step, choices.gap or 1, references)
 
     def load(self) -> None:
         """Read the first dataset of the manifest as in a training script of one's own."""
@@ -543,7 +605,9 @@ class Journey:
             sampling, inputs=sampling.inputs | {"gt": "gt"} | self.maps, is_flipped=choices.flip
         )
         batches = seen.training_batches
-        checks.check_training(batches, datasets, {OTHER: WEIGHT}, sampling, choices.stages)
+        self.steps = checks.check_training(
+            batches, datasets, {OTHER: WEIGHT}, sampling, choices.stages
+        )
         has_features = all(("features" in batch) == choices.features for batch in batches)
         require(has_features, "other features", "cached features were not used as chosen")
 
@@ -554,28 +618,72 @@ class Journey:
         seen.inference_batches.clear()
         self.type(
             *("test", NETWORK, "--checkpoint", RUN, "--manifest", "final", "--dataset", name),
-            *("--device", "cpu", *(("--batch", 3) if choices.inference == "--batch" else ())),
-        )
-        settings = SETTINGS.get(choices.inference, {})
-        inference = Inference(
-            bias=probe.STEP * len(seen.training_batches),
-            length=self.sampling.length,
-            steps=settings.get("maps.steps", ("sigmoid", "resize")),
-            is_aligned=settings.get("maps.aligned", False),
-            keeps_first=settings.get("maps.twice") == "first",
+            *(
+                "--device",
+                "cpu",
+                *(("--batch", INFERENCE_BATCH) if choices.inference == "--batch" else ()),
+            ),
         )
         listed = self.files.get(name) or self.stores[name]
         source = listed if choices.flow == "images" else self.expect_stored_vectors(name)
+        self.check_batch_size(source)
         maps = {}
         for title, frames in source.videos.items():
             size = listed.videos[title][0].arrays["img"].shape[:2]
-            input_size = _keep_shape(size) if choices.inference == "own shape" else probe.INPUT_SIZE
-            frames = reference.resize_for_network(frames, input_size)
-            expected = checks.predict_maps(
-                title, seen.inference_batches, frames, size, self.sampling, inference, source.lossy
-            )
-            maps[title] = checks.check_maps(RUN / "maps" / name / title, frames, expected)
+            maps[title] = self.check_maps(RUN / "maps" / name / title, frames, size, source.lossy)
         return maps
+
+    def predict(self) -> None:
+        """Segment a new video. Only the engine's file is named: all else is as in the training."""
+        choices = self.choices
+        if choices.prediction == "none":
+            return
+        video = replace(SHORT, recording=3) if choices.prediction == "frames" else CUT
+        if choices.prediction == "frames":
+            for frame in video.frames:
+                files.save_image(Path(f"new/{frame:05d}.png"), footage.render_image(video, frame))
+        else:
+            files.save_video_file(Path("new.avi"), video)
+        seen.inference_batches.clear()
+        self.type(
+            *("predict", "./new" if choices.prediction == "frames" else "new.avi", "--no-overlay"),
+            *("--checkpoint", RUN, "--network", NETWORK, "--engine", ENGINE, "--device", "cpu"),
+            *(("--batch", INFERENCE_BATCH) if choices.inference == "--batch" else ()),
+        )
+        frames = reference.record_video(video, ("img",))
+        frames = reference.add_flow(video, frames, choices.gap or 1, choices.tail or "backward")
+        frames = reference.add_flow_images(frames, choices.colour or "frame")
+        self.check_batch_size(Expected({"new": frames}))
+        is_unpacked_as_jpeg = choices.copy == "unpack" and choices.compression == "jpeg"
+        lossy = {"flow"} if choices.image_format == "jpg" or is_unpacked_as_jpeg else set()
+        self.check_maps(Path("new_maps"), frames, video.size, lossy, may_stretch=False)
+
+    def check_batch_size(self, dataset: Expected) -> None:
+        """Raise Fault unless inference has taken as many clips at a time as the user chose."""
+        chosen = INFERENCE_BATCH if self.choices.inference == "--batch" else 1
+        most_clips = math.ceil(max(map(len, dataset.videos.values())) / self.sampling.length)
+        largest = max(len(batch["img"]) for batch in seen.inference_batches)
+        require(largest == min(chosen, most_clips), "other batch", f"{largest} clips at a time")
+
+    def check_maps(
+        self, folder: Path, frames: list[reference.Frame], size, lossy, may_stretch: bool = True
+    ) -> dict[Path, np.ndarray]:
+        """Compare the inputs of the network and the saliency maps of a video; return the maps."""
+        settings = SETTINGS.get(self.choices.inference, {})
+        steps = settings.get("maps.steps", ("sigmoid", "resize"))
+        inference = Inference(
+            bias=probe.STEP * self.steps,
+            length=self.sampling.length,
+            steps=[step for step in steps if may_stretch or step != "min-max"],
+            is_aligned=settings.get("maps.aligned", False),
+            keeps_first=settings.get("maps.twice") == "first",
+        )
+        input_size = _keep_shape(size) if settings.get("data.keep_shape") else probe.INPUT_SIZE
+        frames = reference.resize_for_network(frames, input_size)
+        expected = checks.predict_maps(
+            folder.name, seen.inference_batches, frames, size, self.sampling, inference, lossy
+        )
+        return checks.check_maps(folder, frames, expected)
 
     def expect_stored_vectors(self, name: str) -> Expected:
         """Return the frames that `test` reads for a network that takes flow vectors."""
@@ -645,6 +753,17 @@ def _locate(folder: str, kind: str, layout: str, video: str, frame: int) -> Path
     return files.locate_file(folder, layout, kind, video, frame)
 
 
+def _record_arrays(video: Video, keys: list[str]) -> dict[str, object]:
+    """Return a video as `write_store` takes it: a list of frames, and the other keys by frame."""
+    arrays = {}
+    for key in keys:
+        name = key.partition(":")[0]
+        dtype = np.float32 if name == "height" else np.uint8
+        frames = [frame for frame in reference.record_video(video, (name,)) if frame.arrays]
+        arrays[key] = {frame.number: frame.arrays[name].squeeze().astype(dtype) for frame in frames}
+    return arrays | {"img": list(arrays["img"].values())}
+
+
 def _rename_for_dpa(videos: dict) -> dict:
     """Its loader takes the text before the first underscore as the name of the video."""
     return {title.replace("_", "-"): video for title, video in videos.items()}
@@ -669,7 +788,7 @@ def _keep_shape(size: tuple[int, int]) -> tuple[int, int]:
 def _read_videos(manifest: str) -> dict[str, list[str]]:
     """Return the names of the videos in each dataset of a manifest."""
     datasets = json.loads(Path(f"manifests/{manifest}.json").read_text())["datasets"]
-    return {own["dataset"]: [video["name"] for video in own["videos"]] for own in datasets}
+    return {own["dataset"]: sorted(video["name"] for video in own["videos"]) for own in datasets}
 
 
 def _save_maps(name: str, written: dict, encoding: str) -> tuple[str, dict[str, list[np.ndarray]]]:

@@ -4,6 +4,7 @@ A video is a list of `Frame`s, and each step of the pipeline is a function from 
 another. All arrays are float (H, W, C): images in 0..255, masks in 0..1, and vectors in pixels.
 """
 
+import hashlib
 from dataclasses import dataclass, replace
 from itertools import groupby
 
@@ -67,6 +68,26 @@ def select_frames(frames: list[Frame], numbers: list[int]) -> list[Frame]:
         for position, frame in enumerate(frames)
         if frame.number in numbers
     ]
+
+
+def sample_videos(dataset: str, videos: list[str], count: int, seed: int) -> list[str]:
+    """Return the videos of `--sample`. The rule must stay, or users' commands select others."""
+    chosen = sorted(videos, key=lambda video: _rank(f"{seed}/{dataset}/{video}"))[:count]
+    return [video for video in videos if video in chosen]
+
+
+def hold_out_videos(videos: dict[str, Video], fraction: float, seed: int) -> list[str]:
+    """Return the videos of `--hold-out`: whole recordings, at least one, and never all."""
+    ranks: dict[int, float] = {}
+    for name in sorted(videos):
+        ranks.setdefault(videos[name].recording, _rank(f"{seed}/{name}"))
+    count = sum(rank < fraction for rank in ranks.values())
+    recordings = sorted(ranks, key=ranks.get)[: np.clip(count, 1, len(ranks) - 1)]
+    return [name for name, video in videos.items() if video.recording in recordings]
+
+
+def _rank(text: str) -> float:
+    return int(hashlib.sha256(text.encode()).hexdigest(), 16) / 2**256
 
 
 # Flow
@@ -166,6 +187,12 @@ def resize_for_store(frames: list[Frame], size: Size) -> list[Frame]:
         return np.atleast_3d(cv2.resize(array, size[::-1], interpolation=rule))
 
     return [_resize(frame, size, interpolate) for frame in frames]
+
+
+def round_vectors(frames: list[Frame]) -> list[Frame]:
+    """Return frames with flow in steps of 1/64 pixel. The colour wheel jumps where v is 0."""
+    steps = [np.rint(frame.arrays["vectors"] * 64).astype(np.int16) for frame in frames]
+    return [f.add(vectors=flow / np.float32(64)) for f, flow in zip(frames, steps, strict=True)]
 
 
 def resize_for_network(frames: list[Frame], size: Size) -> list[Frame]:

@@ -11,10 +11,19 @@ WITH_STORE = ("flow and pack", "pack --engine")
 ONLY_DECODED = {"way": ("pack --engine",)}
 NOT_EXPORTED = {"copy": ("none", "pack", "unpack")}
 WITH_VECTORS = ("vectors", "both")
+SELECTIONS = ("--video", "--sample", "frames", "no duplicates")
 
 TABLE = Table(
     # The user's files
-    form=Choice(*LAID_OUT, *IMPORTED, ("video files", ONLY_DECODED | {"reading": ("store",)})),
+    form=Choice(
+        *LAID_OUT,
+        *IMPORTED,
+        ("video files", ONLY_DECODED | {"reading": ("store",)}),
+        (
+            "write_store",
+            ONLY_DECODED | {"reading": ("store",), "masks": ("0 and 1", "IDs"), "stride": (1,)},
+        ),
+    ),
     masks=Choice(
         *("white", "black", "0 and 1", "IDs", "palette", "colours", "alpha"),
         ("a file per object", {"form": (*IMPORTED, "video files")}),
@@ -52,7 +61,7 @@ TABLE = Table(
         ("store beside files", {"way": ("flow and pack",), "form": IN_DATA_ROOT}),
         ("store", {"way": WITH_STORE}),
     ),
-    selection=Choice("none", "--video", "--sample", "frames", "no duplicates"),
+    selection=Choice("none", *SELECTIONS),
     copy=Choice(
         "none",
         ("pack", {"reading": ("store",)}),
@@ -60,7 +69,9 @@ TABLE = Table(
         ("export", {"reading": ("files", "automatic store"), "flow": ("images",)}),
     ),
     hold_out=Choice(False, True),
-    mixture=Choice(False, True),
+    mixture=Choice(
+        False, True, ("before the selection", {"selection": SELECTIONS, "copy": ("none",)})
+    ),
     arrays=Choice(
         "none",
         ("objects", {"masks": ("IDs", "palette", "colours", "a file per object"), **NOT_EXPORTED}),
@@ -94,6 +105,7 @@ TABLE = Table(
     ),
     # Inference and evaluation
     inference=Choice("default", "--batch", "stretched", "resized first", "own shape"),
+    prediction=Choice("none", "frames", "video file with a cut"),
     maps=Choice("as written", "0 and 1", "palette", "flat RGB", "zip", "half size"),
     protocol=Choice("davis16", "davsod", "pysod", "a2s", "fbms", "ytobj"),
 )

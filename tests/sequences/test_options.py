@@ -9,6 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
+import vsodpipe as vp
 from helpers import ROOT
 from sequences import files, footage, journey
 from sequences.model import LENGTH, Video
@@ -81,6 +82,24 @@ def test_commands_that_read_masks_are_told_their_encoding():
     succeed("stats data/A_test --masks-as black --csv frames.csv")
     with open("frames.csv") as table:
         assert all(float(row["mask_area"]) > 0.8 for row in csv.DictReader(table))
+
+
+@pytest.mark.parametrize(
+    "line, result",
+    [
+        ("import --own B data/A/v0/RGB --masks data/A/v0/GT", "B"),
+        ("manifest data/A --name b", "manifests/b.json"),
+        ("pack data/A --size native --out b.zarr", "b.zarr"),
+        ("pack data/A --size native --out b.zarr --engine dis", "b.zarr"),
+    ],
+)
+def test_the_encoding_of_masks_reaches_the_samples(line, result):
+    """The option says the opposite of what would be detected, unlike in the journey."""
+    files.add_dataset("data/A", 1)
+    succeed(f"{line} --masks-as black")
+    succeed(f"manifest {result} --sample 1 --name part")
+    gt = vp.VideoDataset("manifests/part.json")[0]["gt"][0].numpy()
+    assert (gt == (footage.render_mask(Video(0), 0) == 0)).all()
 
 
 def test_frames_and_protocol_reach_eval_and_report():
