@@ -48,7 +48,7 @@ def import_(
             (default: found near the videos).
         class_: With own: only masks of this class; or a list.
         map: Add maps of your own as the key NAME; or a list. NAME:ROLE sets the role: image, mask,
-            labels, scalar or float (default: detected). FOLDER may be a pattern.
+            labels, scalar, float or float3 (default: detected). FOLDER may be a pattern.
         stride: Import every Nth frame (default: as the card says).
         damaged: With own: accept video files with corrupt frames.
         masks_as: What counts as foreground in the masks (default: detected).
@@ -436,7 +436,7 @@ def pack(
             labelling tool, or a pattern such as 'gt/{video}_{frame+1}.png'.
         masks_as: What counts as foreground in the masks (default: detected).
         map: Add maps of your own as the key NAME; or a list. NAME:ROLE sets the role: image, mask,
-            labels, scalar or float (default: detected). FOLDER may be a pattern.
+            labels, scalar, float or float3 (default: detected). FOLDER may be a pattern.
         stride: Store every Nth frame of a video.
         fps: Store at most this many frames per second.
         skip_bad: List videos that cannot be read, and continue without them.
