@@ -21,6 +21,8 @@ from vsodpipe.errors import counted
 from vsodpipe.models.recipe import FLOW_KEYS, Data, Stage, without_backbone_weights
 
 CONVENTION = "a multiply-add counts as two; with attention, without computing the flow"
+MAX_PIXELS = 2**27
+"""Pixels in the frames of a sample, above which no inputs are made; a recipe may be corrupt."""
 
 
 def measure_flops(
@@ -35,6 +37,8 @@ def measure_flops(
         return {"flops_problem": "the work of a tracker depends on the video"}
     data = stage.data
     frames = _count_clip_frames(model, data)
+    if ((frames or 1) + data.references) * math.prod(data.size) > MAX_PIXELS:
+        return {"flops_problem": "its input is too large"}
     try:
         with torch.random.fork_rng(devices=[]):
             total = _count_forward_pass(model, stage, network, maps)

@@ -16,6 +16,7 @@ from torch import Tensor, nn
 
 from vsodpipe.models.networks import _downloads, _hub
 from vsodpipe.models.networks._layers import attention, gelu_
+from vsodpipe.models.networks._precision import set_autocast
 
 PATCH = 14
 """Pixels along a token."""
@@ -118,7 +119,6 @@ def extract_tokens(img: Tensor, half: bool = False) -> Tensor:
     a pixel changes its outline.
     """
     mean, std = (img.new_tensor(levels).view(3, 1, 1) for levels in (MEAN, STD))
-    device_type = "cpu" if img.is_meta else img.device.type
-    with torch.no_grad(), torch.autocast(device_type, enabled=half and img.is_cuda):
+    with torch.no_grad(), set_autocast(img, enabled=half and img.is_cuda):
         all_tokens: Tensor = load_backbone(img.device)((img.float() - mean) / std)
     return all_tokens.float()

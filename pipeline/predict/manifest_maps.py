@@ -49,7 +49,7 @@ from vsodpipe.runtime.background import check_cancelled, map_in_threads, run_beh
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads, use_cores
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.stream import loader
-from vsodpipe.stream.readers import FileReader, find_sparse_maps
+from vsodpipe.stream.readers import FileReader, find_sparse_maps, is_zero_flow
 
 CRF_BYTES_PER_PIXEL = 750
 """Memory of a thread that refines a saliency map with the CRF."""
@@ -475,7 +475,10 @@ def _open_dataset(saved: checkpoint.Checkpoint, source: Source, split: Split) ->
 
 def _computes_flow(saved: checkpoint.Checkpoint, files: FileReader) -> bool:
     """Return whether flow is computed on the fly, because no stored vectors are read."""
-    return saved.stage.data.flow == "vectors" and not isinstance(files, stored.StoredVectors)
+    data = saved.stage.data
+    if is_zero_flow("flow", files, data) and not flow_settings.chooses_own_flow(saved):
+        return False
+    return data.flow == "vectors" and not isinstance(files, stored.StoredVectors)
 
 
 @dataclass(frozen=True)

@@ -13,10 +13,11 @@ from torchvision.transforms import v2
 
 import vsodpipe as vp
 from helpers.made_frames import Made
-from helpers.stores import serve_folder
+from helpers.stores import pack_train, serve_folder, use_small_shards
 from helpers.systems import needs_posix
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.models.recipe import Data, Stage
+from vsodpipe.store.reader import Store
 from vsodpipe.stream import whole_video
 from vsodpipe.stream.clip_samplers import Anchor
 from vsodpipe.stream.readers import Packing
@@ -262,3 +263,15 @@ def test_every_store_gives_the_chosen_frames_with_any_workers(mixture, kind):
         for position, frame in enumerate(batch["frame_names"][0]):
             expected = frames[batch["video"][0], frame]
             assert all(batch[key][0, position].equal(expected[key]) for key in keys)
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")
+@pytest.mark.usefixtures("s3_server")
+def test_clips_span_the_cached_shards_of_a_bucket(source, tmp_path, monkeypatch):
+    pytest.importorskip("s3fs")
+    use_small_shards(monkeypatch, frames=2)
+    local = vp.VideoDataset(pack_train(source, tmp_path / "t.zarr").path)
+    remote = Store(pack_train(source, "s3://bucket/t.zarr").path, cache=tmp_path / "cache")
+    for batch in vp.VideoLoader(vp.VideoDataset(remote, clip_sampler=three_frames), shuffle=True):
+        assert batch["img"][0].equal(local.read(batch["video"][0], batch["frame_index"][0])["img"])

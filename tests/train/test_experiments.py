@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,7 +10,9 @@ import pytest
 import torch
 from torch import nn
 
+import vsodpipe as vp
 from helpers.stills import as_stills
+from vsodpipe import models
 from vsodpipe.models import flops
 from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.stream.loader import Clips
@@ -118,3 +121,35 @@ def test_flops_include_attention_also_in_fused_layers():
     for device in ("cpu", "meta"):
         inputs = [torch.ones(1, tokens, width, device=device)]
         assert flops.count_flops(layer.to(device), inputs) == 2 * multiply_adds
+
+
+@pytest.mark.slow
+def test_still_images_get_zero_vectors_in_training_validation_and_test(source, tmp_path):
+    class Vectors(nn.Conv2d):
+        def __init__(self):
+            super().__init__(2, 1, 1)
+
+        def forward(self, flow):
+            return super().forward(flow)
+
+    for number, frame in enumerate(source.split("TINY_train").videos[0].frames[:2]):
+        for kind, file in {"RGB": frame.img, "GT": frame.gt}.items():
+            folder = tmp_path / f"stills/image{number}/{kind}"
+            folder.mkdir(parents=True)
+            shutil.copy(source.path(file), folder)
+    stills = str(tmp_path / "stills")
+    settings = [
+        "data.flow=vectors",
+        "data.without_flow=zero",
+        "validate.split=train",
+        "data.source=files",
+    ]
+    run = vp.fit(Vectors, stills, run=tmp_path / "run", size=(16, 16), epochs=1, settings=settings)
+    vp.commands.test("Vectors", checkpoint=run, manifest=stills)
+    assert len(list((run / "maps").rglob("*.png"))) == 2
+
+
+@pytest.mark.slow
+def test_the_flops_of_a_cpu_variant_need_no_weights():
+    measurement = flops.measure_flops("dbsnet", models.stages("dbsnet")["cpu"], network=None)
+    assert 1e10 < measurement["flops"] < 1e11

@@ -16,6 +16,7 @@ from vsodpipe.models.networks._dinov2_features import (
     TOKEN_STRIDE,
     build_downsampling,
 )
+from vsodpipe.models.networks._precision import set_autocast
 
 
 class AppearanceEncoder(nn.Module):
@@ -55,7 +56,7 @@ class MotionEncoder(nn.Module):
 
     def forward(self, flow: Tensor, features: Tensor) -> list[Tensor]:
         """Map flow (see `motion_cues.to_vectors`) and the frames' features to four maps."""
-        with torch.no_grad(), torch.autocast(flow.device.type, enabled=False):
+        with torch.no_grad(), set_autocast(flow, enabled=False):
             cues = motion_cues.compute_cues(motion_cues.to_vectors(flow))
             speed = F.avg_pool2d(cues[:, :2], TOKEN_STRIDE // 2)
             spread = motion_cues.spread_motion(speed, features[:, -_dinov2.WIDTH :])

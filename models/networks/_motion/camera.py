@@ -8,6 +8,8 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor
 
+from vsodpipe.models.networks._precision import set_autocast
+
 INVERSION_ITERATIONS = 3
 """Fixed-point iterations that invert a flow field."""
 FIT_ITERATIONS = 14
@@ -57,7 +59,7 @@ def camera_flow(flow: Tensor) -> Tensor:
     The model is a plane seen by a moving camera, with 8 parameters (Longuet-Higgins and Prazdny,
     1980). Mixed precision does not apply here.
     """
-    with torch.autocast(flow.device.type, enabled=False):
+    with set_autocast(flow, enabled=False):
         x, y = (value / (flow.shape[-1] / 2) for value in _pixel_coordinates(flow))
         a = _fit_camera(flow, x, y)[..., None, None].unbind(1)  # 8 of (N, 1, 1)
         quadratic = a[6] * x + a[7] * y

@@ -42,8 +42,7 @@ class StoredVectors(FileReader):
 
 def needs_vectors(split: Split, data: Data) -> bool:
     """Return whether a network with this recipe needs the flow vectors of a dataset."""
-    has_zero_images = data.flow == "picture" and is_zero_flow("flow", split, data)
-    return data.needs_vectors and not has_zero_images
+    return data.needs_vectors and not is_zero_flow("flow", split, data)
 
 
 def open_vectors(source: Source, split: Split, data: Data) -> StoredVectors | None:
