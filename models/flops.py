@@ -18,6 +18,7 @@ from torch.overrides import TorchFunctionMode
 
 from vsodpipe import arrays, models
 from vsodpipe.errors import counted
+from vsodpipe.models.layout import make_contiguous
 from vsodpipe.models.recipe import FLOW_KEYS, Data, Stage, without_backbone_weights
 
 CONVENTION = "a multiply-add counts as two; with attention, without computing the flow"
@@ -26,12 +27,12 @@ MAX_PIXELS = 2**27
 
 
 def measure_flops(
-    model: str, stage: Stage, network: nn.Module, maps: Mapping[str, arrays.Array] = {}
+    model: str, stage: Stage, network: nn.Module, example: Mapping[str, Tensor] = {}
 ) -> dict[str, Any]:
     """Return `flops` for one frame and the `flops_input`; or else `flops_problem`, the reason.
 
-    `network` is the network `model` of `stage`, and stays as it is. `maps` describes the user's own
-    maps among its inputs; any other counts as one channel of floats.
+    `network` is the network `model` of `stage`, and stays as it is. `example` has a real frame
+    (1, C, H, W) of each input. Without one, inputs are random, and a user's map has one channel.
     """
     if models.get_inference_traits(model).tracking:
         return {"flops_problem": "the work of a tracker depends on the video"}
@@ -41,8 +42,8 @@ def measure_flops(
         return {"flops_problem": "its input is too large"}
     try:
         with torch.random.fork_rng(devices=[]):
-            total = _count_forward_pass(model, stage, network, maps)
-    except Exception as error:  # of the user's code, on random inputs
+            total = _count_forward_pass(model, stage, network, example)
+    except Exception as error:  # of the user's code
         return {"flops_problem": " ".join(f"{type(error).__name__}: {error}".split())[:200]}
     details = [f"{data.size[0]}x{data.size[1]} px"]
     if frames and frames > 1:
@@ -70,10 +71,10 @@ def _count_clip_frames(model: str, data: Data) -> int | None:
 
 
 def _count_forward_pass(
-    model: str, stage: Stage, network: nn.Module, maps: Mapping[str, arrays.Array]
+    model: str, stage: Stage, network: nn.Module, example: Mapping[str, Tensor]
 ) -> int:
     frames = _count_clip_frames(model, stage.data)
-    inputs = [_make_input(key, stage.data, frames, maps) for key in stage.data.inputs]
+    inputs = [_make_input(key, stage.data, frames, example) for key in stage.data.inputs]
     if not models.is_own(model):
         with suppress(RuntimeError, TypeError):  # the network's code depends on values
             options = without_backbone_weights(stage.network)
@@ -91,14 +92,16 @@ def _count_from_shapes(model: str, options: Any, shapes: tuple[torch.Size, ...])
     return count_flops(network, [torch.empty(shape, device="meta") for shape in shapes])
 
 
-def _make_input(
-    key: str, data: Data, frames: int | None, maps: Mapping[str, arrays.Array]
-) -> Tensor:
-    """Return a random batch of one sample for an input: (1, C, H, W), or (1, T, C, H, W)."""
+def _make_input(key: str, data: Data, frames: int | None, example: Mapping[str, Tensor]) -> Tensor:
+    """Return a batch of one sample for an input: (1, C, H, W), or (1, T, C, H, W)."""
     name = key.removeprefix("ref_")
-    is_flow_image = name in FLOW_KEYS and data.flow == "picture"
-    array = maps.get(name) or arrays.TABLE.get("flow_picture" if is_flow_image else name)
     length = data.references if key.startswith("ref_") else frames
+    if name in example:
+        return make_contiguous(
+            example[name].repeat(1, length, 1, 1, 1) if length else example[name]
+        )
+    is_flow_image = name in FLOW_KEYS and data.flow == "picture"
+    array = arrays.TABLE.get("flow_picture" if is_flow_image else name)
     values = torch.rand(length or 1, array.channels if array else 1, *data.size)
     if array and array.role.tensor == "int64":
         values = values.round().long()

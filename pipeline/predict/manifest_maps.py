@@ -38,6 +38,7 @@ from vsodpipe.pack.sources import changes
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.predict.flow import stored
 from vsodpipe.predict.inference import frame_predictor, video_pass
+from vsodpipe.predict.inference.batches import load_sample
 from vsodpipe.predict.inference.frame_pass import NetworkTask
 from vsodpipe.predict.inputs import scene, video_source
 from vsodpipe.predict.inputs.scene_check import SceneLog
@@ -144,11 +145,16 @@ def _record_flops(
     predictor: Predictor, readers: Mapping[str, FileReader], todo: Mapping[str, dict[str, Record]]
 ) -> None:
     """Note the FLOPs of the network beside the new maps, where the report finds them."""
-    records = [record for by_video in todo.values() for record in by_video.values()]
-    if records:
-        maps = next(iter(readers.values())).maps
-        cost = flops.measure_flops(predictor.model, predictor.stage, predictor.network, maps)
-        for record in records:
+    files = next((readers[name] for name, records in todo.items() if records), None)
+    if files is None:
+        return
+    example = {}
+    if models.is_own(predictor.model) and not _computes_flow(predictor.saved, files):
+        video = files.videos.index(next(iter(todo[files.dataset])))
+        example = load_sample(files, video, [0], replace(predictor.stage.data, keep_shape=False))
+    cost = flops.measure_flops(predictor.model, predictor.stage, predictor.network, example)
+    for records in todo.values():
+        for record in records.values():
             record.made.update(cost)
 
 

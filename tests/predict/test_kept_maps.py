@@ -71,10 +71,10 @@ def test_copies_and_the_same_flow_change_nothing(
     shutil.copytree(tmp_path / "copy", root, copy_function=shutil.copyfile)
     for file in root.rglob("*.jpg"):
         os.utime(file, (1, 1))
-    assert stamps() == before and not HEARD
+    assert stamps() == before and all("reusing the maps of 2 of 2" in line for line in HEARD)
     shutil.rmtree(root / "TINY_train/ball/FLOW")
     flow(source)
-    assert stamps() == before and not HEARD
+    assert stamps() == before and all("reusing the maps of 2 of 2" in line for line in HEARD)
 
 
 @pytest.mark.slow
@@ -88,7 +88,8 @@ def test_corrected_frames_get_new_maps(
     flow(source)
     after = stamps()
     assert after["ball"] == before["ball"] and after["cube"] != before["cube"]
-    assert len(HEARD) == 1 and "TINY_train/cube: recreating it, because the input has" in HEARD[0]
+    assert len(HEARD) == 2 and "reusing the maps of 1 of 2 videos" in HEARD[1]
+    assert "TINY_train/cube: recreating it, because the input has" in HEARD[0]
 
 
 @pytest.mark.slow

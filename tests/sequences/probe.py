@@ -34,7 +34,7 @@ class Probe(nn.Module):
 
     def forward(self, *tensors, features=None, ref_features=None):
         inputs = dict(zip(self.inputs, tensors, strict=True))
-        if not self.training:
+        if not self.training and self.bias.requires_grad:  # not the copy whose FLOPs are counted
             seen.inference_batches.append(_copy(inputs))
         red = inputs["img"][..., :1, :, :]
         logits = 12 * (red - red.mean((-1, -2), keepdim=True) - 0.2) + self.bias
