@@ -4,7 +4,7 @@ import os
 import shutil
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import chain, count, filterfalse
 from pathlib import Path
@@ -62,6 +62,8 @@ class StageStore:
     @cached_property
     def _settings(self) -> PackSettings:
         settings = for_stage.choose_options(self.data)
+        if self.split.is_still and self.split.flow is None:  # there are no vectors to pack
+            settings = replace(settings, flow="picture")
         if self.size == "exact":
             return make_settings_exact(settings, self.split, self.source.root)
         return settings
