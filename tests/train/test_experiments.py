@@ -138,12 +138,7 @@ def test_still_images_get_zero_vectors_in_training_validation_and_test(source, t
             folder.mkdir(parents=True)
             shutil.copy(source.path(file), folder)
     stills = str(tmp_path / "stills")
-    settings = [
-        "data.flow=vectors",
-        "data.without_flow=zero",
-        "validate.split=train",
-        "data.source=files",
-    ]
+    settings = ["data.flow=vectors", "data.without_flow=zero", "validate.split=train"]
     run = vp.fit(Vectors, stills, run=tmp_path / "run", size=(16, 16), epochs=1, settings=settings)
     vp.commands.test("Vectors", checkpoint=run, manifest=stills)
     assert len(list((run / "maps").rglob("*.png"))) == 2
