@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -298,11 +299,16 @@ def list_files(dataset: catalogue.Dataset, root: Path) -> DatasetFiles:
     """Return the files of a `dataset`, relative to the data root `root`."""
     base = Path(os.path.abspath(root))
     files = DatasetFiles(dataset.name, imported=data_folder.is_imported(dataset.root))
+
+    @cache  # by folder, since a path keeps its text in memory once it is asked for it
+    def locate_folder(folder: Path) -> Path:
+        return Path(os.path.abspath(folder)).relative_to(base)
+
     for video in dataset.videos:
         own = files.videos[video.name] = {}
         for frame in video.frames:
             for kind, file in frame.files().items():
-                path = Path(os.path.abspath(file)).relative_to(base).as_posix()
+                path = (locate_folder(file.parent) / file.name).as_posix()
                 own.setdefault(kind, {})[frame.name] = path
     return files
 

@@ -6,7 +6,7 @@ results. Both steps read only the files that have changed.
 
 import hashlib
 import os
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 
 from vsodpipe import arrays
@@ -182,15 +182,17 @@ def _find_encoding_change(source: Source, split: Split) -> str | None:
 
 def hash_file_names(dataset: catalogue.Dataset) -> str:
     """Return a hash of the file names of a dataset: frames, masks and maps."""
-    rows = []
+    return _hash_rows(_list_name_rows(dataset))
+
+
+def _list_name_rows(dataset: catalogue.Dataset) -> Iterator[str]:
     for video in dataset.videos:
         for frame in video.frames:
             files = [frame.img, frame.gt, *map(frame.maps.get, arrays.USUAL_MAPS)]
             names = " ".join(file.name if file else "-" for file in files)
             for kind in sorted(frame.maps.keys() - arrays.USUAL_MAPS):
                 names += f" {kind}/{frame.maps[kind].name}"
-            rows.append(f"{video.name}/{frame.name} {names}")
-    return _hash_rows(rows)
+            yield f"{video.name}/{frame.name} {names}"
 
 
 def find_flow_fault(split: Split, root: Path | str, source: Source | None = None) -> str | None:
@@ -264,4 +266,9 @@ def format_remedy(source: Source, split: Split) -> str:
 
 
 def _hash_rows(rows: Iterable[str]) -> str:
-    return hashlib.sha256("\n".join(rows).encode(errors="surrogateescape")).hexdigest()[:16]
+    digest = hashlib.sha256()
+    separator = b""
+    for row in rows:
+        digest.update(separator + row.encode(errors="surrogateescape"))
+        separator = b"\n"
+    return digest.hexdigest()[:16]
