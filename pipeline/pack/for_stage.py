@@ -11,9 +11,11 @@ from vsodpipe.resolve import store_names
 from vsodpipe.store.reader import Store
 
 
-def choose_options(data: Data) -> PackSettings:
+def choose_options(data: Data, split: Split | None = None) -> PackSettings:
     """Return the size and the kind of flow with which a stage's data is packed."""
-    return PackSettings(size=data.size, flow="raw" if data.needs_vectors else "picture")
+    has_no_motion = split is not None and split.is_still and split.flow is None
+    has_vectors = data.needs_vectors and not has_no_motion
+    return PackSettings(size=data.size, flow="raw" if has_vectors else "picture")
 
 
 def select_training_splits(splits: tuple[Split, ...]) -> tuple[Split, ...]:

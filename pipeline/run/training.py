@@ -198,7 +198,7 @@ def pack_stores(network: Network, source: Source, options: RunOptions, reporter:
         for split in splits or for_stage.select_training_splits(source.manifest.datasets):
             source = source.of(split)
             if open_dataset(source, split, describe_need(split, stage.data)).store is None:
-                how = for_stage.choose_options(stage.data)
+                how = for_stage.choose_options(stage.data, split)
                 target = for_stage.choose_target(source, split, stage.data, how)
                 pack_job.pack(split, source.root, target, how, reporter, where=options.cluster)
 

@@ -4,7 +4,7 @@ import os
 import shutil
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 from itertools import chain, count, filterfalse
 from pathlib import Path
@@ -61,9 +61,7 @@ class StageStore:
 
     @cached_property
     def _settings(self) -> PackSettings:
-        settings = for_stage.choose_options(self.data)
-        if self.split.is_still and self.split.flow is None:  # there are no vectors to pack
-            settings = replace(settings, flow="picture")
+        settings = for_stage.choose_options(self.data, self.split)
         if self.size == "exact":
             return make_settings_exact(settings, self.split, self.source.root)
         return settings
@@ -142,7 +140,7 @@ class StageStore:
             name = shorten_location(str(folder))
         elif len(self.source.names()) > 1:
             return ""
-        flow = "vectors" if self.data.needs_vectors else None
+        flow = "vectors" if for_stage.choose_options(self.data, self.split).has_vectors else None
         size = format_size(self.data.size)
         if self.size == "exact":  # by names alone, as the files may be remote
             size = "native"

@@ -241,8 +241,9 @@ def test_a_stage_uses_a_store_only_if_it_fits(source, tmp_path, quiet):
 
     assert name_reader() == "TINY_train.zarr"
     assert name_reader("data.size=[32, 32]") == "TINY_train.32x32.zarr"
-    for change in ("source=files", "masks=soft", "resize=bicubic"):
-        assert name_reader(f"data.{change}") == "files", change
+    assert name_reader("data.source=files") == "files"
+    for change in ("masks=soft", "resize=bicubic"):
+        assert name_reader(f"data.{change}") == "TINY_train.exact.zarr", change
     first, second = sorted(Path(source.root, "TINY_train/ball/GT").iterdir())[:2]
     first.write_bytes(second.read_bytes())
     assert name_reader() == "TINY_train.32x40.zarr", "an outdated store is not used"

@@ -144,6 +144,9 @@ def _plan_member(
         settings = choose_file_settings(context, place, {}, has_vectors)
     else:
         settings = choose_copy_settings(context, place, store)
+    if context.stage is not None and settings["flow"].origin == plan.RECIPE:
+        flow = for_stage.choose_options(context.stage.data, split).flow  # none for still images
+        settings["flow"] = plan.Setting(flow, plan.RECIPE)
     chosen = check_settings(context, PackSettings(**plan.list_values(settings)))
     if split.flow is None and not chosen.has_vectors:
         remedy = flow_record.format_remedy(split.original_name, source.root, "", source.local_file)
