@@ -253,6 +253,8 @@ def _find_or_advise(folder: Path, reporter: Reporter) -> list[Dataset]:
     try:
         return _find_in_folder(folder, folder.name, reporter)
     except DataError as error:
+        if not str(error).endswith("."):  # it ends with words to copy, which are the remedy
+            raise
         raise DataError(f"{error}{advice.propose_for_frames(folder)}") from error
 
 
