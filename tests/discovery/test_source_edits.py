@@ -88,6 +88,23 @@ def test_a_pattern_is_repaired_without_a_removed_video(run, repair):
     assert list_labelled(PACK) == [[0, 2]]
 
 
+@pytest.mark.parametrize("command", READERS)
+@pytest.mark.parametrize("form", ["folders", "layout", "patterns"])
+def test_an_edit_that_discovery_refuses_is_noticed(run, vsodpipe, form, command):
+    frames, masks, arguments = FORMS[form]
+    write_videos(frames)
+    write_masks(masks)
+    run(f"{command} {arguments}")
+    second_file = Path(frames.format(v="cat", n="01"))
+    if form != "patterns":
+        second_file = second_file.with_name("1.jpg")
+    save_image(second_file, render_frame(0, 1))
+    later = os.path.getmtime(second_file) + 10  # file times are coarse
+    for folder in second_file.parents[:2]:
+        os.utime(folder, (later, later))
+    assert "OUTDATED" in "".join(vsodpipe("trace")[1:])
+
+
 def test_ignored_masks_are_no_change(run):
     write_videos("clips/{v}.mp4")
     write_masks("masks/{v}/{n}.png")

@@ -81,6 +81,8 @@ class Rediscovery:
                 self._limit.left_out["source folders"] = count
             return
         for source in filter(self._needs_discovery, self._places):
+            if not self._discover(source) and self._is_refused(source):
+                yield ChangedVideo("", source, [source], choose_masks(""))  # `pack` says why
             skipped = {*known, *self._places[source]}
             for video in self._discover(source):
                 if video.url in self._numbers:
@@ -90,6 +92,13 @@ class Rediscovery:
                         yield change._replace(argument=source) if glob.has_magic(source) else change
                 elif video.url not in skipped:
                     yield ChangedVideo(video.name, source, [video.url], choose_masks(video.name))
+
+    def _is_refused(self, source: str) -> bool:
+        """Return whether a source without videos has been edited, and not deleted, since `pack`."""
+        base = patterns.locate_base(source)
+        paths = (Path(url) for url in self._urls if mask_choices.contains(base, url))
+        has_files = any(p.is_file() or (p.is_dir() and folders.list_images(p)) for p in paths)
+        return has_files and self._count_touched_folders() > 0
 
     def _count_touched_folders(self) -> int:
         """Return how many folders of frames or of patterns have changed since the last `pack`."""
