@@ -52,7 +52,7 @@ BASELINES = ["all foreground", "centre blob", "flow magnitude"]
 def networks(data_root: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Three networks beside the data root: one works, one can be interrupted, one fails."""
     monkeypatch.setattr(models, "_registered", {})
-    monkeypatch.setattr("vsodpipe.score.evaluate.count_cores", lambda: 1)
+    monkeypatch.setattr("vsodpipe.score.evaluate.choose_processes", lambda _: 1)
     for name, fault in (("First", ""), ("Second", CTRL_C), ("Broken", "1 / 0")):
         (tmp_path / f"{name.lower()}.py").write_text(NETWORK.format(name=name, fault=fault))
 
