@@ -2,6 +2,7 @@
 
 import logging
 import math
+import os
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
@@ -72,6 +73,8 @@ class StoreReader(Reader):
         sizes = ", ".join("x".join(map(str, group.size)) for group in store.groups)
         compression = str(store.attributes["compression"])
         pixels = f"{sizes} {compression}" if compression in ("jpeg", "small") else sizes
+        if ".exact." in os.path.basename(store.url) and store.is_exact:  # as `train` packs it
+            pixels = "original size"  # which is what a comparison of runs says of image files
         features = None if store.features is None else dict(store.features.layout.provenance)
         attributes = store.attributes
         records = {"picture": attributes["flow"], "vectors": attributes["flow_vectors"]["record"]}

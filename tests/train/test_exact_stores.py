@@ -63,6 +63,8 @@ SETTINGS = {
 def test_jpeg_files_are_copied(train, name):
     check_batches_of_files(train, *SETTINGS[name])
     assert Store(STORE).is_exact and Store(STORE).attributes["compression"] == "jpeg"
+    stores = json.loads(Path("run0/run.json").read_text())["stores"]
+    assert stores == {"TINY_train": "original size"}
 
 
 @pytest.mark.slow

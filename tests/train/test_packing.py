@@ -106,7 +106,7 @@ def test_train_repairs_its_own_store(train, vsodpipe, name):
     (STORE / name).write_bytes(bytes(len(content)))
     if name != "zarr.json":
         assert "vsodpipe store --check" in train(code=2)
-        assert "So does train" in vsodpipe("store", STORE, "--check")[2]
+        assert "the next training" in vsodpipe("store", STORE, "--check")[2]
     assert STREAMS in train("--set", "epochs=1") and (STORE / name).read_bytes() == content
 
 
