@@ -13,7 +13,7 @@ from vsodpipe.pack.shard_writer import ShardWriter
 @pytest.fixture
 def journal(monkeypatch):
     """A journal that has the note of shard 0."""
-    monkeypatch.setattr(encode.Encoder, "submit_segments", Mock())
+    monkeypatch.setattr(encode.Encoder, "submit_segments", lambda *_: encode.PendingRows())
     return Mock(load_notes=lambda keys: [None if key else {} for key in keys])
 
 
