@@ -23,8 +23,8 @@ from torch.utils._pytree import tree_leaves, tree_map_only
 from vsodpipe import models
 from vsodpipe.models import recipe
 from vsodpipe.stream.loader import fed
-from vsodpipe.train import multiscale, optimisers
-from vsodpipe.train.checkpointing import CheckpointedBlocks
+from vsodpipe.train.optimisation import multiscale, optimisers
+from vsodpipe.train.optimisation.gradient_checkpointing import CheckpointedBlocks
 
 NETWORKS = ("dbsnet", "ianet", "smcf", "dpa", "a2s", "cornet", "midnet")
 AUTOCAST = {

@@ -23,8 +23,8 @@ import cv2
 import numpy as np
 
 from timing import measure_variants
-from vsodpipe.datasets import masks
-from vsodpipe.datasets.masks import WHITE_ON_BLACK
+from vsodpipe.datasets.masks import mask_decoding
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.score.metrics.boundary import CUT
 from vsodpipe.score.metrics.frame import frame_scores
 
@@ -59,7 +59,7 @@ def make_frames(folder: Path, count: int) -> Iterator[Frame]:
         sys.exit(f"{folder}: expected files VIDEO/FRAME.png")
     rng = np.random.default_rng(0)
     for place in np.linspace(0, len(files) - 1, count).astype(int):
-        gt = masks.read_mask(files[place], WHITE_ON_BLACK)
+        gt = mask_decoding.read_mask(files[place], WHITE_ON_BLACK)
         moved = np.roll(gt, (3, 5), axis=(0, 1)).astype(np.float32)
         coarse = rng.uniform(-20, 20, (gt.shape[0] // 16 + 1, gt.shape[1] // 16 + 1))
         noise = np.kron(coarse, np.ones((16, 16)))[: gt.shape[0], : gt.shape[1]]

@@ -22,7 +22,7 @@ import torch
 
 from vsodpipe import flows
 from vsodpipe.flows.engines.dis import PRESETS
-from vsodpipe.flows.vector_files import read_with_validity
+from vsodpipe.flows.foreign.vector_files import read_with_validity
 from vsodpipe.io.images import read_image
 from vsodpipe.score.flow import summarise_errors
 from vsodpipe.score.metrics.flow_error import FlowError, measure_flow_error

@@ -21,7 +21,7 @@ import torch
 
 from vsodpipe import flows
 from vsodpipe.flows.engines.resized import Resized
-from vsodpipe.flows.vector_files import read_with_validity
+from vsodpipe.flows.foreign.vector_files import read_with_validity
 from vsodpipe.io.images import read_image
 
 MAX_SIDES = (1920, 960, 768, 384)

@@ -26,8 +26,8 @@ import numpy as np
 import torch
 
 from vsodpipe import flows
-from vsodpipe.flows.creation import create_engine
-from vsodpipe.flows.vector_files import read_with_validity
+from vsodpipe.flows.compute.engine_creation import create_engine
+from vsodpipe.flows.foreign.vector_files import read_with_validity
 from vsodpipe.io.images import read_image
 from vsodpipe.runtime import allocator
 from vsodpipe.score.flow import summarise_errors

@@ -43,15 +43,15 @@ from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models import outputs, recipe
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.settings import PackSettings
 from vsodpipe.predict.predictor import Predictor
 from vsodpipe.runtime import cores, devices
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream.loader import loader
-from vsodpipe.train import data as train_data
 from vsodpipe.train import loop as train_loop
-from vsodpipe.train.distributed import Distributed
-from vsodpipe.train.run_folder import Job
+from vsodpipe.train.inputs import stage_data as train_data
+from vsodpipe.train.outputs.run_folder import Job
+from vsodpipe.train.parallel.distributed import Distributed
 
 QUIET = Reporter(quiet=True)
 SPLIT = "MADE_train"

@@ -16,8 +16,8 @@ import cv2
 import numpy as np
 
 import vsodpipe as vp
-from vsodpipe.pack import metadata
-from vsodpipe.pack.stored import SOURCES
+from vsodpipe.pack.writer import metadata
+from vsodpipe.pack.writer.stored_state import SOURCES
 from vsodpipe.store import schema, zarr_format
 from vsodpipe.store.fetch import Files
 

@@ -35,13 +35,13 @@ from vsodpipe.manifest.faults import DatasetCheck
 from vsodpipe.manifest.schema import Frame, Manifest, Split, Video, read_manifest
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import match_maps
 from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream import loader
-from vsodpipe.stream.anchor_table import Visit
-from vsodpipe.stream.readers import FileReader
+from vsodpipe.stream.reading.readers import FileReader
+from vsodpipe.stream.sampling.anchor_table import Visit
 
 SIZES: dict[str, list[tuple[int, int, int]]] = {
     "rows": [(100, 100, 0), (1000, 100, 0), (10_000, 100, 0)],

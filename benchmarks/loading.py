@@ -35,7 +35,7 @@ from torchvision.io import decode_image
 from torchvision.transforms import v2
 
 import vsodpipe as vp
-from vsodpipe.stream.clip_samplers import Anchor
+from vsodpipe.stream.sampling.clip_samplers import Anchor
 
 VIDEOS = ("bear", "bus", "tennis", "train")
 SIZE = (384, 384)

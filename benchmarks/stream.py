@@ -45,12 +45,12 @@ from vsodpipe.io import images
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import shards
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import batch as stream_batch
+from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream import loader as stream_loader
+from vsodpipe.stream.batching import batch as stream_batch
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.video_loader import VideoLoader
 

@@ -18,7 +18,7 @@ import numpy as np
 import torch
 from PIL import Image
 
-from vsodpipe.stream.buffers import Buffers
+from vsodpipe.stream.batching.buffers import Buffers
 
 MEAN = (0.485, 0.456, 0.406)
 STD = (0.229, 0.224, 0.225)

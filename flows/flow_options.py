@@ -5,8 +5,8 @@ from typing import get_args
 
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.flows import DIRECTIONS
-from vsodpipe.flows import pairs as flow_pairs
-from vsodpipe.flows.formats import FLOW_FORMATS, OCCLUSION
+from vsodpipe.flows.compute import pairs as flow_pairs
+from vsodpipe.flows.output.formats import FLOW_FORMATS, OCCLUSION
 
 VECTORS = "vectors"
 """What users call the format that has the key `raw`."""

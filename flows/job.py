@@ -11,27 +11,25 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import (
-    catalogue,
-    flow_hints,
-    frame_names,
-    manifest_commands,
-    next_step,
-)
+from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.datasets.discovery import local_videos
 from vsodpipe.datasets.discovery.search import discover_videos
+from vsodpipe.datasets.hints import flow_hints, manifest_commands, next_step
 from vsodpipe.datasets.lists.videos import is_list
+from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import counted, few, shell
-from vsodpipe.flows import Engine, advice, continuation, estimate
-from vsodpipe.flows import video as flow_video
-from vsodpipe.flows.compute_video import WrittenFlow, compute_video_flow
-from vsodpipe.flows.creation import create_engine
+from vsodpipe.flows import Engine
+from vsodpipe.flows.compute import video_plan as flow_video
+from vsodpipe.flows.compute.compute_video import WrittenFlow, compute_video_flow
+from vsodpipe.flows.compute.engine_creation import create_engine
+from vsodpipe.flows.compute.video_plan import FlowTask, plan_tasks
+from vsodpipe.flows.compute.workers import EngineSpec, require_engine
 from vsodpipe.flows.engine_options import EngineOptions
 from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.flows.formats import FLOW_FORMATS
-from vsodpipe.flows.video import FlowTask, plan_tasks
-from vsodpipe.flows.workers import EngineSpec, require_engine
+from vsodpipe.flows.output.formats import FLOW_FORMATS
+from vsodpipe.flows.records import continuation
+from vsodpipe.flows.timing import advice, estimate
 from vsodpipe.io import archive
 from vsodpipe.runtime import cluster as clusters
 from vsodpipe.runtime.outcome import Outcome

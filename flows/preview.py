@@ -9,17 +9,18 @@ import numpy as np
 from PIL import Image as PilImage
 from PIL import ImageOps
 
-from vsodpipe.datasets import flat, folders, frame_names
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.datasets.naming import flat, folders, frame_names
 from vsodpipe.errors import DataError, UsageError, check_suffix
 from vsodpipe.flows import Engine
+from vsodpipe.flows.compute.video_plan import list_outputs
 from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.flows.formats import OUTPUT_FORMATS
-from vsodpipe.flows.video import list_outputs
-from vsodpipe.io import contact_sheet, images, video_writer
+from vsodpipe.flows.output.formats import OUTPUT_FORMATS
+from vsodpipe.io import contact_sheet, images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import replace_atomically
-from vsodpipe.io.memory import Image
+from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.video import video_writer
 
 SUFFIXES = (".png", ".jpg", ".mp4")
 SHEET_COLUMNS = 4

@@ -7,8 +7,8 @@ bars, no change is large; there it suffices that the thumbnails show something e
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from vsodpipe.io.memory import Image
-from vsodpipe.io.thumbnails import Change, compare_thumbnails, make_thumbnail
+from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.video.thumbnails import Change, compare_thumbnails, make_thumbnail
 
 THUMBNAIL = (18, 32)
 """(height, width) at which frames are compared."""

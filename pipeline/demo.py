@@ -12,11 +12,13 @@ from pathlib import Path
 import numpy as np
 
 from vsodpipe import flows, models
-from vsodpipe.datasets import catalogue, masks
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.errors import DataError
-from vsodpipe.io import contact_sheet, video_writer
+from vsodpipe.io import contact_sheet
 from vsodpipe.io import images as io_images
 from vsodpipe.io.files import is_free, remove, write_bytes
+from vsodpipe.io.video import video_writer
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models.recipe import Stage
 from vsodpipe.predict import default
@@ -181,7 +183,7 @@ def _write_sheet(path: Path, source: Source, networks: dict[str, Path]) -> None:
         frame = video.frames[FRAMES // 2]
         cells: list[contact_sheet.Cell] = [
             io_images.read_image(source.path(frame.img)),
-            masks.read_mask(source.path(str(frame.gt)), masks.WHITE_ON_BLACK),
+            mask_decoding.read_mask(source.path(str(frame.gt)), mask_decoding.WHITE_ON_BLACK),
             io_images.read_image(source.path(str(frame.flow))),
             *(
                 io_images.read_map(maps / split.dataset / video.name / f"{frame.name}.png")

@@ -162,7 +162,8 @@ def synthetic(
     reporter: Reporter,
 ) -> Outcome:
     """Render synthetic videos with ground-truth masks, for training without real data."""
-    from vsodpipe.datasets import catalogue, next_step, synthetic_dataset
+    from vsodpipe.datasets import catalogue, synthetic_dataset
+    from vsodpipe.datasets.hints import next_step
     from vsodpipe.runtime.cores import count_cores
 
     root = catalogue.data_root(data)

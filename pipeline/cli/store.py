@@ -213,9 +213,9 @@ def store(
 ) -> Outcome:
     """Show the contents of a store, or verify its checksums."""
     from vsodpipe.datasets import catalogue
-    from vsodpipe.pack import inspect as store_inspect
-    from vsodpipe.pack.check import check_store
-    from vsodpipe.pack.interrupted import open_after_finishing
+    from vsodpipe.pack.maintenance import inspect as store_inspect
+    from vsodpipe.pack.maintenance.check import check_store
+    from vsodpipe.pack.transaction.interrupted import open_after_finishing
     from vsodpipe.resolve.names import locate_store
     from vsodpipe.store import reader
 
@@ -260,7 +260,7 @@ def unpack(
 ) -> Outcome:
     """Turn a store back into image files."""
     from vsodpipe.datasets import catalogue
-    from vsodpipe.pack.sources import flow_at_cuts
+    from vsodpipe.provenance import flow_at_cuts
     from vsodpipe.resolve import names, stores
     from vsodpipe.store import unpack as store_unpack
 

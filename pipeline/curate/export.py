@@ -14,8 +14,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from vsodpipe.datasets import catalogue, file_tree, frame_names, masks
+from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.card import Card, find_card_among
+from vsodpipe.datasets.masks import mask_decoding
+from vsodpipe.datasets.naming import file_tree, frame_names
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import link_or_copy, read_bytes, replace_atomically, write_bytes
@@ -54,7 +56,7 @@ class _PlannedFile(NamedTuple):
 
     source: Path | str
     """The file to link, or the text of a list."""
-    reading: masks.MaskEncoding | None = None
+    reading: mask_decoding.MaskEncoding | None = None
     """How a mask is read, as it may need converting."""
 
 
@@ -188,7 +190,7 @@ def format_summary(done: ExportSummary, out: Path) -> Iterator[str]:
     )
 
 
-def _is_same(target: Path, source: Path | str, reading: masks.MaskEncoding | None) -> bool:
+def _is_same(target: Path, source: Path | str, reading: mask_decoding.MaskEncoding | None) -> bool:
     """Return whether a file of an earlier export is what this one would write."""
     if isinstance(source, Path) and not (target.exists() and source.exists()):
         return False
@@ -198,13 +200,15 @@ def _is_same(target: Path, source: Path | str, reading: masks.MaskEncoding | Non
     return os.path.samefile(target, source) or filecmp.cmp(target, source, shallow=False)
 
 
-def _render_content(source: Path | str, reading: masks.MaskEncoding | None) -> bytes | None:
+def _render_content(source: Path | str, reading: mask_decoding.MaskEncoding | None) -> bytes | None:
     """Return the content of a list, or a mask as 0/255 PNG; None for files to link."""
     if isinstance(source, str):
         return source.encode()
-    if reading is None or (reading == masks.WHITE_ON_BLACK and masks.is_grey_png(source)):
+    if reading is None or (
+        reading == mask_decoding.WHITE_ON_BLACK and mask_decoding.is_grey_png(source)
+    ):
         return None
-    return images.encode_png(masks.read_mask(source, reading).astype(np.uint8) * 255)
+    return images.encode_png(mask_decoding.read_mask(source, reading).astype(np.uint8) * 255)
 
 
 def _choose_place(layout: str, split: Split, cards: Mapping[str, Card]) -> FilePlaces:
@@ -249,7 +253,7 @@ class _DatasetPlanner:
     folder: str
     split: Split
     root: Path
-    reading: masks.MaskEncoding
+    reading: mask_decoding.MaskEncoding
     plan: ExportPlan
     changes: dict[str, list[str]] = field(default_factory=dict)
     """The names that are changed or left out, by reason."""

@@ -5,8 +5,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from vsodpipe.curate import read_back
-from vsodpipe.datasets import catalogue, flow_hints, folders, next_step, pixel_check
+from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.card import load_cards
+from vsodpipe.datasets.hints import flow_hints, next_step
 from vsodpipe.datasets.importing import update
 from vsodpipe.datasets.importing.data_folder import (
     ImportCall,
@@ -15,8 +16,10 @@ from vsodpipe.datasets.importing.data_folder import (
     lock_data_root,
 )
 from vsodpipe.datasets.importing.official import import_dataset
-from vsodpipe.datasets.importing.own import import_own
+from vsodpipe.datasets.importing.user_videos import import_own
 from vsodpipe.datasets.lists.videos import is_list
+from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.pixels import pixel_check
 from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.io import images
 from vsodpipe.runtime.outcome import Outcome

@@ -9,10 +9,11 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from vsodpipe.curate import check, hold_out
-from vsodpipe.datasets import catalogue, flow_hints, manifest_commands
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.text import LIST_SUFFIXES
 from vsodpipe.manifest import build, current, mask_reading, pixels, progress, subset
 from vsodpipe.manifest.layouts.read import read_layout

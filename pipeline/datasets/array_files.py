@@ -15,8 +15,8 @@ from PIL import Image, ImageSequence
 
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
-from vsodpipe.datasets import mask_survey, mask_values, masks, objects
-from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
+from vsodpipe.datasets.masks import mask_decoding, mask_survey, mask_values, objects
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.io import images, numpy_files
 from vsodpipe.io.files import read_bytes
@@ -45,7 +45,7 @@ def decode_array(
     """Decode `data`, the content of `path`, as `read_array` does."""
     role = array.role
     if array.origin == "masks":
-        return masks.decode_mask(path, data, encoding).view(np.uint8)
+        return mask_decoding.decode_mask(path, data, encoding).view(np.uint8)
     if _is_numpy(path) and array.key in arrays.USUAL_MAPS:
         return _decode_sensor_array(array, path, data)
     if role.channels == 3 and role.dtype == "uint8" and not _is_numpy(path):
@@ -244,7 +244,7 @@ def detect_role(files: Sequence[str | Path]) -> str:
         return "float"
     coloured = [file for file, values in zip(sample, maps, strict=True) if values.ndim == 3]
     if coloured:
-        pixels = (masks.decode_pixels(f, sample[f]) for f in coloured if not _is_numpy(f))
+        pixels = (mask_decoding.decode_pixels(f, sample[f]) for f in coloured if not _is_numpy(f))
         entries = [len(np.unique(own.index)) if own.index is not None else None for own in pixels]
         are_few = all(count and count <= mask_values.MAX_MASK_COLOURS for count in entries)
         return "labels" if entries and are_few else "image"

@@ -15,7 +15,7 @@ from typing import Annotated, Any
 from pydantic import BeforeValidator, ConfigDict, TypeAdapter, ValidationError, with_config
 
 from vsodpipe import arrays
-from vsodpipe.datasets.own_maps import MapName
+from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError, UsageError, unknown
 from vsodpipe.io.text import make_name_key, parse_toml, read_text, split_cells, split_rows
 

@@ -14,9 +14,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe import arrays, environment
-from vsodpipe.datasets import flat, folders, frame_names
 from vsodpipe.datasets.card import PRIVATE_FOLDER, Card, find_card, find_card_among, load_cards
-from vsodpipe.datasets.folders import NAMES, is_folder, list_entries, list_images
+from vsodpipe.datasets.naming import flat, folders, frame_names
+from vsodpipe.datasets.naming.folders import NAMES, is_folder, list_entries, list_images
 from vsodpipe.errors import (
     KEEP_DATA_ROOT_LOCAL,
     DataError,

@@ -9,9 +9,9 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets.folders import list_entries
 from vsodpipe.datasets.importing.data_folder import mark_unfinished
-from vsodpipe.datasets.importing.own import check_name
+from vsodpipe.datasets.importing.user_videos import check_name
+from vsodpipe.datasets.naming.folders import list_entries
 from vsodpipe.datasets.synthetic_from_images import SourceImages, find_images, render_clip
 from vsodpipe.io import derived
 from vsodpipe.io.files import remove, remove_atomically, replace_atomically, write_bytes

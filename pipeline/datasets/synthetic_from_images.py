@@ -8,7 +8,8 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import catalogue, mask_survey, masks
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.errors import DataError
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.images import check_size, read_image
@@ -32,7 +33,7 @@ class SourceImages:
     dataset: str
     pairs: tuple[tuple[Path, Path], ...]
     """File of each image and of its mask."""
-    reading: masks.MaskEncoding
+    reading: mask_decoding.MaskEncoding
 
     def fingerprint(self) -> str:
         """Return a hash of the content of all images and masks."""
@@ -73,10 +74,10 @@ def render_clip(
 
 @lru_cache(maxsize=512)
 def _load_object(
-    image_file: Path, mask_file: Path, encoding: masks.MaskEncoding
+    image_file: Path, mask_file: Path, encoding: mask_decoding.MaskEncoding
 ) -> photographs.Photo | None:
     image = read_image(image_file)
-    mask = masks.read_soft_mask(mask_file, encoding)
+    mask = mask_decoding.read_soft_mask(mask_file, encoding)
     check_size(mask_file, mask.shape, image.shape[:2], "like its image", "Replace the mask.")
     scale = MAX_SIDE / max(mask.shape)
     if scale < 1:

@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import TypeVar
 
 from vsodpipe.errors import MissingFileError
-from vsodpipe.io import files, remote, remote_listing, sync
+from vsodpipe.io import files, remote, sync
+from vsodpipe.io.remote import url_listing
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -67,7 +68,7 @@ class OutputFolder:
                 for parent, _, names in os.walk(os.path.join(folder, subfolder))
                 for name in names
             )
-        urls = remote_listing.list_tree(remote.join_url(self.url, subfolder))
+        urls = url_listing.list_tree(remote.join_url(self.url, subfolder))
         return sorted(map(self._name_file, urls))
 
     def match_files(self, pattern: str) -> list[str]:
@@ -75,7 +76,7 @@ class OutputFolder:
         if folder := self._local_folder:
             paths = filter(Path.is_file, folder.glob(pattern))
             return sorted(path.relative_to(folder).as_posix() for path in paths)
-        urls = remote_listing.match_files(remote.join_url(self.url, pattern))
+        urls = url_listing.match_files(remote.join_url(self.url, pattern))
         return sorted(map(self._name_file, urls))
 
     def measure_files(self) -> dict[str, int | None]:
@@ -83,7 +84,7 @@ class OutputFolder:
         if folder := self._local_folder:
             paths = {name: os.path.join(folder, name) for name in self.list_files()}
             return {name: os.path.getsize(p) for name, p in paths.items() if os.path.exists(p)}
-        statuses = remote_listing.list_tree(self.url).items()
+        statuses = url_listing.list_tree(self.url).items()
         return {self._name_file(url): status.size if status else None for url, status in statuses}
 
     def remove(self, names: Iterable[str]) -> None:

@@ -18,14 +18,14 @@ from typing import Any
 
 from vsodpipe import arrays
 from vsodpipe.datasets import card as dataset_card
-from vsodpipe.datasets import catalogue, own_maps
+from vsodpipe.datasets import catalogue, user_maps
 from vsodpipe.datasets.catalogue import group_in as group_in
 from vsodpipe.datasets.discovery.nearby_masks import NearbyMasks
 from vsodpipe.datasets.importing import data_folder
 from vsodpipe.errors import DataError, UsageError, shell, unwritable, use_slashes
-from vsodpipe.flows import alignment, conversion
-from vsodpipe.flows import others as flow_others
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.foreign import adoption as flow_others
+from vsodpipe.flows.foreign import alignment, conversion
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import make_relative, replace_atomically, write_bytes
 from vsodpipe.io.sync import make_folders
@@ -281,7 +281,7 @@ def split_of(
         command = shell("vsodpipe", "import", "--own", "NAME", dataset.root)
         reporter.warn(f"{dataset.name} has no masks; {unused[0]} is not used. To use it: {command}")
     importing = ("import", "--own", "NAME", dataset.root)
-    own_maps.note_unused_folders(frame_folder, dataset.root, (), importing, reporter)
+    user_maps.note_unused_folders(frame_folder, dataset.root, (), importing, reporter)
     cuts = {make_name_key(v.name): flow_record.read_cuts(v) or () for v in dataset.videos}
     names_hash = current.hash_file_names(dataset)
     place = str(dataset.root)

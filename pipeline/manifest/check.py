@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from vsodpipe.datasets.card import find_card
-from vsodpipe.datasets.mask_survey import UnclearMasksError
-from vsodpipe.datasets.masks import WHITE_ON_BLACK
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
+from vsodpipe.datasets.masks.mask_survey import UnclearMasksError
 from vsodpipe.errors import DataError
 from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.faults import NO_DIGEST, PROBLEMS, DatasetCheck, Fault

@@ -10,9 +10,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 
 from vsodpipe import arrays
-from vsodpipe.datasets import catalogue, manifest_commands, mask_survey, masks
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.hints import manifest_commands
+from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.errors import DataError, shell
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
 from vsodpipe.io.text import make_name_key
@@ -163,7 +165,7 @@ def _find_encoding_change(source: Source, split: Split) -> str | None:
     files = mask_reading.list_masks(changed, source.root)
     if not files:
         return None
-    reading = masks.MaskEncoding.parse(split.masks)
+    reading = mask_decoding.MaskEncoding.parse(split.masks)
     try:
         detected = mask_survey.survey_masks(files).reading
     except mask_survey.UnclearMasksError:
@@ -171,8 +173,8 @@ def _find_encoding_change(source: Source, split: Split) -> str | None:
     if detected == reading:
         return None
     for file in images.spaced(files, _COMPARED_MASKS):
-        old_mask = masks.read_mask(file, reading)
-        new_mask = masks.read_mask(file, detected)
+        old_mask = mask_decoding.read_mask(file, reading)
+        new_mask = mask_decoding.read_mask(file, detected)
         if (old_mask != new_mask).sum() > _MAX_MASK_DIFFERENCE * max(1, new_mask.sum()):
             actual = mask_survey.describe_encoding(detected)
             expected = mask_survey.describe_encoding(reading)

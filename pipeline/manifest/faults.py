@@ -16,12 +16,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe import arrays
-from vsodpipe.datasets import array_files, frame_names, mask_survey, masks
+from vsodpipe.datasets import array_files
 from vsodpipe.datasets.card import Card
-from vsodpipe.datasets.folders import FLOW_RECORD
-from vsodpipe.datasets.masks import MaskEncoding
+from vsodpipe.datasets.masks import mask_decoding, mask_survey
+from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
+from vsodpipe.datasets.naming import frame_names
+from vsodpipe.datasets.naming.folders import FLOW_RECORD
 from vsodpipe.errors import DataError
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.text import read_toml
@@ -209,7 +211,9 @@ class DatasetCheck:
             if self.quick:
                 shape = images.image_size(file)
             elif kind == "gt":
-                levels = masks.pixels_to_levels(masks.decode_pixels(file, data), reading)
+                levels = mask_decoding.pixels_to_levels(
+                    mask_decoding.decode_pixels(file, data), reading
+                )
                 shape = levels.shape[0], levels.shape[1]
             elif (array := arrays.get_file_array(kind)).channels == 1 or array.is_own:
                 shape = array_files.decode_array(array, file, data).shape[:2]
@@ -228,7 +232,7 @@ class DatasetCheck:
         """Return the fault of a mask that is not binary."""
         counts = cv2.calcHist([values], [0], None, [256], [0, 256]).reshape(-1)
         maximum = int(np.flatnonzero(counts).max(initial=0))
-        if 0 < maximum <= masks.THRESHOLD:
+        if 0 < maximum <= mask_decoding.THRESHOLD:
             encoding = mask_survey.describe_encoding(reading)
             return (
                 "mask",

@@ -6,8 +6,9 @@ from numpy.typing import NDArray
 
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
-from vsodpipe.datasets import array_files, objects
-from vsodpipe.datasets.masks import MaskEncoding
+from vsodpipe.datasets import array_files
+from vsodpipe.datasets.masks import objects
+from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Frame, Split, full_path
 

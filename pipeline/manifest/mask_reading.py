@@ -7,10 +7,10 @@ from pathlib import Path
 
 import numpy as np
 
-from vsodpipe.datasets import cut_outs, mask_survey
 from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.importing.data_folder import is_imported
-from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
+from vsodpipe.datasets.masks import cut_outs, mask_survey
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io.text import LIST_SUFFIXES

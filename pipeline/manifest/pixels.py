@@ -1,9 +1,9 @@
-"""Run the check of pixels, `datasets.pixel_check`, on the datasets of a manifest."""
+"""Run the check of pixels, `datasets.pixels.pixel_check`, on the datasets of a manifest."""
 
 from collections.abc import Iterator
 from functools import partial
 
-from vsodpipe.datasets import pixel_check
+from vsodpipe.datasets.pixels import pixel_check
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.faults import Fault
 from vsodpipe.manifest.schema import Source, Split, full_path

@@ -8,7 +8,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import Array
-from vsodpipe.datasets import array_files, masks
+from vsodpipe.datasets import array_files
+from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.io import contact_sheet, images
 from vsodpipe.manifest import maps, mask_reading
 from vsodpipe.manifest.schema import Frame, Source, Split, full_path
@@ -78,14 +79,14 @@ def _read_row(
     video: str,
     frame: Frame,
     root: str,
-    reading: masks.MaskEncoding,
+    reading: mask_decoding.MaskEncoding,
     shown: Iterable[Array],
 ) -> Row:
     image = images.read_image(full_path(root, frame.img))
     mask = None
     if frame.gt:
         place = full_path(root, frame.gt)
-        mask = masks.read_mask(place, reading)
+        mask = mask_decoding.read_mask(place, reading)
         images.check_size(place, mask.shape, image.shape[:2], "like its frame", "Resize the mask.")
     flow = images.read_image(full_path(root, frame.flow)) if frame.flow else None
     others: dict[str, contact_sheet.Cell] = {"flow": flow}

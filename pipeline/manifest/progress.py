@@ -1,11 +1,12 @@
-"""Describe a manifest for `datasets.next_step`, which proposes the command that follows."""
+"""Describe a manifest for `datasets.hints.next_step`, which proposes the command that follows."""
 
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue, manifest_commands, next_step
-from vsodpipe.datasets.next_step import DatasetProgress, ManifestProgress
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.hints import manifest_commands, next_step
+from vsodpipe.datasets.hints.next_step import DatasetProgress, ManifestProgress
 from vsodpipe.errors import shell
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest.schema import Source, Split

@@ -32,9 +32,9 @@ from pydantic import (
 from pydantic.dataclasses import dataclass as pydantic_dataclass
 
 from vsodpipe import arrays
-from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError, has_drive, unknown, use_slashes
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.remote import STORE_SCHEME

@@ -12,9 +12,10 @@ from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue, folders
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, few, shell, unknown, use_slashes
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import remove
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.build import group_in, row_files

@@ -7,13 +7,13 @@ from typing import Any
 
 from vsodpipe.datasets import card
 from vsodpipe.datasets.catalogue import VideoFiles
-from vsodpipe.datasets.lists.places import attach_own_flow
+from vsodpipe.datasets.lists.flow_locations import attach_own_flow
 from vsodpipe.datasets.lists.videos import FrameList, VideoRows, read_list
 from vsodpipe.errors import DataError, use_slashes
-from vsodpipe.flows import others as flow_others
-from vsodpipe.flows import record as flow_record
-from vsodpipe.flows import vector_files
-from vsodpipe.flows.video import hash_all_sources
+from vsodpipe.flows.compute.video_plan import hash_all_sources
+from vsodpipe.flows.foreign import adoption as flow_others
+from vsodpipe.flows.foreign import vector_files
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.build import DatasetFiles, Files, entry, group_in, with_published_flow
 from vsodpipe.manifest.schema import Manifest, valid

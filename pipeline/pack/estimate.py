@@ -6,11 +6,11 @@ from collections import defaultdict
 from dataclasses import dataclass
 from typing import Any
 
-from vsodpipe.pack import encode, layout
-from vsodpipe.pack.settings import Size
-from vsodpipe.pack.soft_masks import add_soft_array
 from vsodpipe.pack.source import PackSource, SourceSample
+from vsodpipe.pack.writer import encode, layout
+from vsodpipe.pack.writer.soft_masks import add_soft_array
 from vsodpipe.store import h264, schema, shards
+from vsodpipe.store.settings import Size
 
 MEASURED_FRAMES = 4
 """Frames that are encoded to measure size and time; of the compression `video`, whole groups."""

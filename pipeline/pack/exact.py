@@ -6,8 +6,8 @@ from vsodpipe.arrays import get_file_array
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.manifest.schema import Split, full_path
-from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.store import shards
+from vsodpipe.store.settings import PackSettings, Size
 
 
 def is_copyable_jpeg(data: bytes, size: Size) -> bool:

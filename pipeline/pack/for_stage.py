@@ -5,10 +5,10 @@ from pathlib import Path
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
-from vsodpipe.pack.settings import PackSettings
-from vsodpipe.pack.sources.settings import parse_settings
+from vsodpipe.provenance.records.decode_settings import parse_settings
 from vsodpipe.resolve import store_names
 from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import PackSettings
 
 
 def choose_options(data: Data, split: Split | None = None) -> PackSettings:

@@ -8,33 +8,37 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from vsodpipe.datasets import next_step, own_maps
+from vsodpipe.datasets import user_maps
+from vsodpipe.datasets.hints import next_step
 from vsodpipe.errors import DataError, UsageError, shell, use_slashes
-from vsodpipe.flows import advice
+from vsodpipe.flows.timing import advice
 from vsodpipe.io import archive
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
-from vsodpipe.pack import ledger, manifest, summary
+from vsodpipe.pack import summary
 from vsodpipe.pack.estimate import estimate_pack
-from vsodpipe.pack.interrupted import open_after_finishing
-from vsodpipe.pack.layout import ShardLayout
+from vsodpipe.pack.maintenance import ledger
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner import workload
 from vsodpipe.pack.planner.choose import plan_packs
 from vsodpipe.pack.planner.context import PlanContext
 from vsodpipe.pack.planner.memory import plan_arrays
-from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.source import PackSource
-from vsodpipe.pack.sources import pixels, video_changes
+from vsodpipe.pack.sources import pixels
 from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.sources.memory.columns import Videos
-from vsodpipe.pack.tasks import ShardTask
-from vsodpipe.pack.write import PackRequest, PackResult, pack_store
+from vsodpipe.pack.transaction.interrupted import open_after_finishing
+from vsodpipe.pack.writer import manifest
+from vsodpipe.pack.writer.layout import ShardLayout
+from vsodpipe.pack.writer.tasks import ShardTask
+from vsodpipe.pack.writer.write import PackRequest, PackResult, pack_store
+from vsodpipe.provenance import video_changes
 from vsodpipe.runtime.cluster import Cluster, check_cluster, parse_local_workers
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.settings import PackSettings
 
 
 class _Packed(NamedTuple):
@@ -65,7 +69,7 @@ def _pack_stores(
     options: PackOptions, plan_stores: Callable[[Stage | None], list[PackPlan]], reporter: Reporter
 ) -> Outcome:
     check_cluster(options.cluster)
-    maps = own_maps.parse_options(options.maps)
+    maps = user_maps.parse_options(options.maps)
     stage = _choose_stage(options)
     if stage is not None:
         reporter.say(f"packing for stage {stage.name} of {options.network}")

@@ -9,10 +9,10 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.errors import shell
 from vsodpipe.flows import Engine
 from vsodpipe.flows import job as flow_job
+from vsodpipe.flows.compute.workers import EngineSpec
 from vsodpipe.flows.engine_options import EngineOptions
-from vsodpipe.flows.workers import EngineSpec
-from vsodpipe.pack.settings import FLOW_WORDS, Container, Flow
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.settings import FLOW_WORDS, Container, Flow
 
 _FLAGS = {"container": "--format", "network": "--for", "maps": "--map"}
 """The options whose flags differ from their names."""

@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.pack.options import PackOptions
-from vsodpipe.pack.settings import FLOW_WORDS, PackSettings, format_size, parse_size
 from vsodpipe.pack.source import PackSource
+from vsodpipe.store.settings import FLOW_WORDS, PackSettings, format_size, parse_size
 
 DEFAULT = "default"
 SOURCE = "as the source"

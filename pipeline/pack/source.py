@@ -5,11 +5,11 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol, TypeVar
 
 from vsodpipe.io.derived import Record
-from vsodpipe.pack.journal import PackJournal
-from vsodpipe.pack.rows import ReadContext, RowReader
-from vsodpipe.pack.settings import PackSettings, Size
+from vsodpipe.pack.transaction.journal import PackJournal
+from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.settings import PackSettings, Size
 
 
 class PackVideo(Protocol):

@@ -7,10 +7,10 @@ from typing import Any
 
 from vsodpipe.errors import counted, few, shell
 from vsodpipe.pack.estimate import PackEstimate
-from vsodpipe.pack.layout import ShardLayout
-from vsodpipe.pack.settings import format_size
-from vsodpipe.pack.write import PackResult
+from vsodpipe.pack.writer.layout import ShardLayout
+from vsodpipe.pack.writer.write import PackResult
 from vsodpipe.runtime.progress import Reporter, format_duration
+from vsodpipe.store.settings import format_size
 
 LISTED_FAULTS = 10
 """Skipped videos that the summary names; the store has all."""

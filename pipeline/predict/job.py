@@ -9,7 +9,7 @@ from vsodpipe.datasets.catalogue import Dataset
 from vsodpipe.datasets.discovery.search import discover_videos
 from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.flows import job as flow_job
-from vsodpipe.io import video_writer
+from vsodpipe.io.video import video_writer
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint as checkpoints
 from vsodpipe.models import own_file

@@ -20,21 +20,20 @@ from typing import Any
 import torch
 
 from vsodpipe import models
-from vsodpipe.datasets import folders, manifest_commands
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, data_option, data_root
+from vsodpipe.datasets.hints import manifest_commands
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.io import derived, images
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import make_relative, remove
 from vsodpipe.io.fingerprints import compute_digests
-from vsodpipe.io.memory import Image
+from vsodpipe.io.images.in_memory import Image
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import checkpoint, choose, flops, trained
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.models.recipe import FLOW_KEYS
-from vsodpipe.pack import remedies
-from vsodpipe.pack.sources import changes
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.predict.flow import stored
 from vsodpipe.predict.inference import frame_predictor, video_pass
@@ -43,6 +42,7 @@ from vsodpipe.predict.inference.frame_pass import NetworkTask
 from vsodpipe.predict.inputs import scene, video_source
 from vsodpipe.predict.inputs.scene_check import SceneLog
 from vsodpipe.predict.predictor import Predictor
+from vsodpipe.provenance import changes, remedies
 from vsodpipe.redaction import redact
 from vsodpipe.resolve import stores
 from vsodpipe.runtime import devices, locks
@@ -50,7 +50,7 @@ from vsodpipe.runtime.background import check_cancelled, map_in_threads, run_beh
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads, use_cores
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.stream import loader
-from vsodpipe.stream.readers import FileReader, find_sparse_maps, is_zero_flow
+from vsodpipe.stream.reading.readers import FileReader, find_sparse_maps, is_zero_flow
 
 CRF_BYTES_PER_PIXEL = 750
 """Memory of a thread that refines a saliency map with the CRF."""

@@ -18,14 +18,14 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from vsodpipe.datasets.catalogue import VideoFiles
-from vsodpipe.datasets.folders import MAPS_RECORD
+from vsodpipe.datasets.naming.folders import MAPS_RECORD
 from vsodpipe.errors import UsageError
-from vsodpipe.flows import video as flow_video
-from vsodpipe.flows.formats import JPEG_QUALITY
+from vsodpipe.flows.compute import video_plan as flow_video
+from vsodpipe.flows.output.formats import JPEG_QUALITY
 from vsodpipe.io import derived
 from vsodpipe.io import images as io_images
 from vsodpipe.io.files import remove, shorten_path
-from vsodpipe.io.memory import Image
+from vsodpipe.io.images.in_memory import Image
 from vsodpipe.predict.inference import video_pass
 from vsodpipe.predict.inference.frame_pass import NetworkTask, PredictedFrame
 from vsodpipe.predict.inference.tracking_state import StateRelay

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe import __version__
-from vsodpipe.datasets.folders import find_run_folder
+from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import DataError, UsageError, check_suffix, few
 from vsodpipe.io.files import shorten_path, write_bytes
 from vsodpipe.manifest.schema import Source
-from vsodpipe.pack.sources import changes
+from vsodpipe.provenance import changes
 from vsodpipe.report import page, reproduce
 from vsodpipe.report import runs as report_runs
 from vsodpipe.report import scores as report_scores

@@ -5,21 +5,22 @@ from contextlib import suppress
 from pathlib import Path
 
 from vsodpipe import models
-from vsodpipe.datasets import card, catalogue, flow_hints, manifest_commands
-from vsodpipe.datasets.folders import find_run_folder
+from vsodpipe.datasets import card, catalogue
+from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.importing.data_folder import read_calls
+from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import VsodpipeError, few, shell
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.pack import plan
-from vsodpipe.pack.settings import FLOW_WORDS, format_size
-from vsodpipe.pack.sources.settings import parse_settings
+from vsodpipe.provenance.records.decode_settings import parse_settings
 from vsodpipe.report.runs import find_training_manifest, locate_manifest, read_run_record
 from vsodpipe.resolve import stores
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
 from vsodpipe.score.match_maps import Folder
+from vsodpipe.store.settings import FLOW_WORDS, format_size
 
 Row = tuple[str, list[object]]
 """Description and words of a command."""

@@ -17,7 +17,7 @@ from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
 from vsodpipe.score.frames import VALUES
 from vsodpipe.score.match_maps import Folder
-from vsodpipe.train import data_hashes
+from vsodpipe.train.inputs import data_hashes
 
 MAX_CURVE_POINTS = 400
 """Maximum number of points in a training curve; each is the mean of several steps."""

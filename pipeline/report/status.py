@@ -6,15 +6,18 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue, flow_hints, folders, manifest_commands
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.hints import flow_hints, manifest_commands
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import VsodpipeError, counted, few, shell
-from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.flow_options import name_format
-from vsodpipe.flows.formats import FLOW_FORMATS
+from vsodpipe.flows.output.formats import FLOW_FORMATS
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import current, schema
-from vsodpipe.pack import ledger
-from vsodpipe.pack.sources import changes, dataset_changes, origin
+from vsodpipe.pack.maintenance import ledger
+from vsodpipe.provenance import changes, dataset_changes
+from vsodpipe.provenance.records import origin
 from vsodpipe.report.runs import compare_run_data, read_run_record
 from vsodpipe.report.trace import Step
 from vsodpipe.resolve import compact, source_files, store_names, stores

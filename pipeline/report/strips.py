@@ -16,9 +16,9 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image as PILImage
 
-from vsodpipe.datasets import mask_survey
+from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.io import images
-from vsodpipe.io.memory import Image
+from vsodpipe.io.images.in_memory import Image
 from vsodpipe.manifest import mask_reading
 from vsodpipe.report.scores import collect_video_scores, rank_videos
 from vsodpipe.runtime.progress import Reporter, escape_unprintable

@@ -11,16 +11,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import catalogue, folders
+from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing import data_folder
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.files import read_bytes, read_json, shorten_path
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source, Split
 from vsodpipe.models import checkpoint, trained
-from vsodpipe.pack.sources import changes
+from vsodpipe.provenance import changes
 from vsodpipe.report.runs import compare_training_data
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved, tables

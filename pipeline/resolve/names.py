@@ -15,8 +15,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import card, catalogue, folders, manifest_commands
+from vsodpipe.datasets import card, catalogue
+from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.importing import repair
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io import images
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key

@@ -8,7 +8,8 @@ from pathlib import Path
 import numpy as np
 
 from vsodpipe.arrays import SOFT_MASKS
-from vsodpipe.datasets import array_files, catalogue, manifest_commands
+from vsodpipe.datasets import array_files, catalogue
+from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import derived

@@ -15,9 +15,9 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.lists.rows import Row as ListRow
 from vsodpipe.datasets.lists.videos import group_rows
 from vsodpipe.errors import DataError
-from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.flow_options import name_format
-from vsodpipe.flows.formats import FLOW_FORMATS
+from vsodpipe.flows.output.formats import FLOW_FORMATS
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.manifest.schema import REWRITE, Split
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema

@@ -12,7 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Literal
 
-from vsodpipe.datasets import catalogue, folders
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Source, Split
 

@@ -11,8 +11,10 @@ from pathlib import Path
 import numpy as np
 
 from vsodpipe.arrays import FILE_KINDS, get_array, is_map_kind
-from vsodpipe.datasets import card, catalogue, folders, manifest_commands
-from vsodpipe.datasets.masks import WHITE_ON_BLACK
+from vsodpipe.datasets import card, catalogue
+from vsodpipe.datasets.hints import manifest_commands
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io.text import make_name_key

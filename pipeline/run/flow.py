@@ -5,8 +5,8 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe import flows
-from vsodpipe.datasets import flow_hints
 from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.engine_options import DEFAULT_ENGINE
 from vsodpipe.run.datasets import Splits, has_videos

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from vsodpipe.datasets.catalogue import Dataset
-from vsodpipe.datasets.folders import MAPS_RECORD
+from vsodpipe.datasets.naming.folders import MAPS_RECORD
 from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.manifest.schema import Source

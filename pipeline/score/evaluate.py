@@ -14,12 +14,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import manifest_commands, mask_survey
 from vsodpipe.datasets.discovery import patterns
+from vsodpipe.datasets.hints import manifest_commands
+from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.errors import DataError, few, use_slashes
 from vsodpipe.manifest import mask_reading
 from vsodpipe.manifest.schema import Video
-from vsodpipe.pack.sources import changes
+from vsodpipe.provenance import changes
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.cores import choose_processes
 from vsodpipe.runtime.progress import Reporter

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets.folders import MAPS_RECORD, find_run_folder
+from vsodpipe.datasets.naming.folders import MAPS_RECORD, find_run_folder
 from vsodpipe.errors import DataError, counted
 from vsodpipe.io import derived
 from vsodpipe.io.files import read_json

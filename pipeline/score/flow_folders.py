@@ -11,12 +11,14 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import folders, frame_names
+from vsodpipe.datasets.naming import folders, frame_names
 from vsodpipe.errors import DataError, few
-from vsodpipe.flows import Flow, pairs, vector_files
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows import Flow
+from vsodpipe.flows.compute import pairs
 from vsodpipe.flows.files import STEPS
-from vsodpipe.flows.formats import FLOW_FORMATS
+from vsodpipe.flows.foreign import vector_files
+from vsodpipe.flows.output.formats import FLOW_FORMATS
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
@@ -119,7 +121,7 @@ def _list_fields(folder: Path) -> dict[str, FlowField]:
 
 
 def _list_raw_fields(folder: Path) -> dict[str, FlowField]:
-    from vsodpipe.flows import raw  # zarr takes half a second to import
+    from vsodpipe.flows.output import raw
 
     names, array = raw.open_raw_flow(folder)
 

@@ -16,8 +16,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe import arrays
-from vsodpipe.datasets import array_files, masks, objects
-from vsodpipe.datasets.masks import WHITE_ON_BLACK, MaskEncoding
+from vsodpipe.datasets import array_files
+from vsodpipe.datasets.masks import mask_decoding as masks
+from vsodpipe.datasets.masks import objects
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.images import check_size
 from vsodpipe.runtime.opencv import use_one_thread

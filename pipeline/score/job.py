@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets.folders import find_run_folder
+from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import UsageError, shell
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.outcome import Outcome

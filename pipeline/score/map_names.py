@@ -6,8 +6,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from vsodpipe.datasets import frame_names
 from vsodpipe.datasets.discovery import advice
+from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import DataError
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.schema import Frame, Split

@@ -20,11 +20,12 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from vsodpipe.datasets import card, catalogue, file_tree, folders
+from vsodpipe.datasets import card, catalogue
 from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.discovery import advice, matching, patterns
 from vsodpipe.datasets.discovery.mask_folders import is_object_folder
-from vsodpipe.datasets.file_tree import Tree
+from vsodpipe.datasets.naming import file_tree, folders
+from vsodpipe.datasets.naming.file_tree import Tree
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source, Split

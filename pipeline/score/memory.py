@@ -7,10 +7,10 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets.objects import MAX_ID, Objects
+from vsodpipe.datasets.masks.objects import MAX_ID, Objects
 from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.io.images import check_size
-from vsodpipe.io.memory import quantise_maps, to_array
+from vsodpipe.io.images.in_memory import quantise_maps, to_array
 from vsodpipe.runtime.opencv import use_one_thread
 from vsodpipe.score import objects, protocols
 from vsodpipe.score.averages import average_videos

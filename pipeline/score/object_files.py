@@ -4,7 +4,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import array_files, mask_survey
+from vsodpipe.datasets import array_files
+from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.manifest import mask_reading

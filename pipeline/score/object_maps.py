@@ -7,8 +7,9 @@ from pathlib import Path
 import numpy as np
 
 from vsodpipe import arrays
-from vsodpipe.datasets import array_files, masks, objects
+from vsodpipe.datasets import array_files
 from vsodpipe.datasets.discovery.mask_folders import is_object_folder
+from vsodpipe.datasets.masks import mask_decoding, objects
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
@@ -57,8 +58,10 @@ def merge_maps(
 
 
 def _read_object(file: Path) -> objects.IDs:
-    pixels = masks.decode_pixels(file, read_bytes(file))
-    values = masks.extract_values(pixels, "colour") if pixels.index is None else pixels.index
+    pixels = mask_decoding.decode_pixels(file, read_bytes(file))
+    values = (
+        mask_decoding.extract_values(pixels, "colour") if pixels.index is None else pixels.index
+    )
     is_object = values > 0
     if (values[is_object] != values.max()).any():
         raise DataError(

@@ -13,7 +13,7 @@ from typing import Any
 from vsodpipe import __version__
 from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets import card
-from vsodpipe.datasets.folders import MAPS_RECORD, find_run_folder
+from vsodpipe.datasets.naming.folders import MAPS_RECORD, find_run_folder
 from vsodpipe.errors import DataError, VsodpipeError, few
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.derived import Record

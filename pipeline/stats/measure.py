@@ -14,7 +14,8 @@ from numpy.typing import NDArray
 
 from vsodpipe.flows import Flow, shots, warping
 from vsodpipe.flows.engines.dis import MIN_SIDE
-from vsodpipe.io import bars, images
+from vsodpipe.io import images
+from vsodpipe.io.video import bars
 from vsodpipe.manifest.schema import Video
 from vsodpipe.stats.columns import EVIDENCE, MEASURES
 from vsodpipe.stats.readers import DatasetReader

@@ -15,18 +15,18 @@ from typing import Any, Self
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import masks
+from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import Flow, Image
-from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.files import STEPS
-from vsodpipe.flows.formats import FLOW_FORMATS
+from vsodpipe.flows.output.formats import FLOW_FORMATS
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
 from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import REWRITE, Manifest, Source, Split, Video, full_path
-from vsodpipe.pack.sources.file_rows import VectorFiles
+from vsodpipe.pack.sources.dataset.file_rows import VectorFiles
 from vsodpipe.resolve.store_inputs import find_vectors, list_folder_files
 from vsodpipe.store import filesystem
 from vsodpipe.store.read_ahead import ReadAhead
@@ -129,7 +129,7 @@ class FilesReader(DatasetReader):
             return None
         path = full_path(self.root, relative)
         encoding = mask_reading.get_mask_reading(self.split, self.root)
-        return _check_size(path, masks.read_mask(path, encoding), video)
+        return _check_size(path, mask_decoding.read_mask(path, encoding), video)
 
     def read_flow(self, video: Video, frame: int) -> Flow:
         """See `DatasetReader.read_flow`."""

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
-from vsodpipe.datasets import frame_names
+from vsodpipe.datasets.naming import frame_names
 from vsodpipe.manifest.schema import Video
 from vsodpipe.stats.candidates import find_candidates
 from vsodpipe.stats.thumbnails import MAX_DISTANCE, Thumbnails, measure_lengths, normalise

@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.errors import counted
 from vsodpipe.flows import shots
-from vsodpipe.io.thumbnails import compare_thumbnails
+from vsodpipe.io.video.thumbnails import compare_thumbnails
 from vsodpipe.manifest.schema import Source, Video
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import duplicates

@@ -20,7 +20,7 @@ from typing import Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import frame_names
+from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import DataError, UsageError, similar, unknown
 from vsodpipe.io.text import make_name_key
 from vsodpipe.stats.columns import COLUMNS, FLAGS, MEASURES, TEXTS

@@ -22,7 +22,7 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError, check_local
 from vsodpipe.io import remote
 from vsodpipe.io.files import read_bytes
-from vsodpipe.io.remote_file import RemoteFile
+from vsodpipe.io.remote.seekable_file import RemoteFile
 from vsodpipe.redaction import redact
 from vsodpipe.store.cache import ShardCache
 from vsodpipe.store.shards import CorruptError, Data, corruption_error

@@ -6,11 +6,12 @@ from pathlib import Path
 import numpy as np
 
 from vsodpipe.arrays import SOFT_MASKS, TABLE, VECTOR_ARRAYS, get_array, sort_names
-from vsodpipe.datasets import array_files, catalogue, folders
-from vsodpipe.flows import record as flow_record
+from vsodpipe.datasets import array_files, catalogue
+from vsodpipe.datasets.naming import folders
 from vsodpipe.flows.files import STEPS, write_flo
-from vsodpipe.flows.formats import FLOW_FORMATS
-from vsodpipe.flows.record import FlowAtCuts
+from vsodpipe.flows.output.formats import FLOW_FORMATS
+from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
 from vsodpipe.runtime.background import map_in_threads

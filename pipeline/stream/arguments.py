@@ -15,10 +15,10 @@ from vsodpipe.arrays import is_sparse_key
 from vsodpipe.errors import UsageError, check_whole, names_of, unknown
 from vsodpipe.models.data_hooks import can_call
 from vsodpipe.models.recipe import is_size
-from vsodpipe.pack import settings as pack_settings
-from vsodpipe.pack.settings import Size
-from vsodpipe.stream import sample_keys
-from vsodpipe.stream.sample_keys import FlowForm
+from vsodpipe.store import settings as pack_settings
+from vsodpipe.store.settings import Size
+from vsodpipe.stream.reading import sample_keys
+from vsodpipe.stream.reading.sample_keys import FlowForm
 
 log = logging.getLogger(__name__)
 

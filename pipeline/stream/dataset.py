@@ -22,19 +22,22 @@ from torch.utils.data import Dataset
 from vsodpipe.errors import UsageError, counted, few
 from vsodpipe.models.recipe import Data
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import arguments, batch_steps, clip_samplers, whole_video
-from vsodpipe.stream.anchor_table import AnchorTable, Visit
-from vsodpipe.stream.batch_steps import SampleIndex
-from vsodpipe.stream.collate import Batch, Fields, split_batches
-from vsodpipe.stream.epoch_planner import EpochPlanner
-from vsodpipe.stream.order import EpochPlan
-from vsodpipe.stream.readers import Allocator, find_sparse_maps
-from vsodpipe.stream.sources import Place
+from vsodpipe.stream import arguments
+from vsodpipe.stream.batching import batch_steps
+from vsodpipe.stream.batching.batch_steps import SampleIndex
+from vsodpipe.stream.batching.collate import Batch, Fields, split_batches
+from vsodpipe.stream.reading import whole_video
+from vsodpipe.stream.reading.readers import Allocator, find_sparse_maps
+from vsodpipe.stream.reading.sources import Place
+from vsodpipe.stream.reading.visit_reader import VisitReader
+from vsodpipe.stream.sampling import clip_samplers
+from vsodpipe.stream.sampling.anchor_table import AnchorTable, Visit
+from vsodpipe.stream.sampling.epoch_planner import EpochPlanner
+from vsodpipe.stream.sampling.order import EpochPlan
 from vsodpipe.stream.spec import DatasetSpec, specify_arguments, specify_recipe
 from vsodpipe.stream.transforms.own_generators import OwnGenerators
 from vsodpipe.stream.transforms.runner import Transform, TransformRunner
 from vsodpipe.stream.transforms.training_transform import TrainingTransform
-from vsodpipe.stream.visit_reader import VisitReader
 
 
 class VideoDataset(Dataset[Any]):

@@ -17,12 +17,13 @@ from vsodpipe.manifest.schema import Split
 from vsodpipe.models.data_hooks import NO_HOOKS, DataHooks
 from vsodpipe.models.recipe import Stage
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import buffers, sources
-from vsodpipe.stream.anchor_table import Visit
+from vsodpipe.stream.batching import buffers
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.epoch_sampler import EpochSampler
-from vsodpipe.stream.ranks import Ranks
-from vsodpipe.stream.readers import Reader, Sample, is_zero_flow, require_backward_flow
+from vsodpipe.stream.reading import sources
+from vsodpipe.stream.reading.readers import Reader, Sample, is_zero_flow, require_backward_flow
+from vsodpipe.stream.sampling.anchor_table import Visit
+from vsodpipe.stream.sampling.epoch_sampler import EpochSampler
+from vsodpipe.stream.sampling.ranks import Ranks
 from vsodpipe.stream.spec import specify_stage
 
 Item = tuple[int, int, int]

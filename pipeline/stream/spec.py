@@ -10,12 +10,13 @@ from vsodpipe.models import own_file
 from vsodpipe.models.data_hooks import NO_HOOKS, DataHooks, get_data_hooks
 from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.models.recipe_toml import list_assignments
-from vsodpipe.pack.settings import PackSettings
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import arguments, packed, sample_keys, sources
-from vsodpipe.stream.clip_samplers import ClipSampler
-from vsodpipe.stream.readers import Reader, is_zero_flow
-from vsodpipe.stream.sources import Place
+from vsodpipe.store.settings import PackSettings
+from vsodpipe.stream import arguments
+from vsodpipe.stream.reading import sample_keys, sources, store_choice
+from vsodpipe.stream.reading.readers import Reader, is_zero_flow
+from vsodpipe.stream.reading.sources import Place
+from vsodpipe.stream.sampling.clip_samplers import ClipSampler
 from vsodpipe.stream.transforms.runner import Transform
 
 
@@ -109,7 +110,7 @@ def specify_recipe(
     data = recipe.data
     readers = sources.open_readers(source, split)
     if data.needs_vectors:
-        readers = [packed.choose_vectors(reader) for reader in readers]
+        readers = [store_choice.choose_vectors(reader) for reader in readers]
     for reader in readers:
         needed = [key for key in sample_keys.KEYS if key in data.inputs or key == "img"]
         needed = [key for key in needed if not is_zero_flow(key, reader, data)]
@@ -202,7 +203,9 @@ def specify_arguments(
 
 def _choose_fastest(reader: Reader, keys: Sequence[str], data: Data) -> Reader:
     """Return the fastest reader of those `keys` that are read, and not filled with 0."""
-    return packed.choose_fastest(reader, [k for k in keys if not is_zero_flow(k, reader, data)])
+    return store_choice.choose_fastest(
+        reader, [k for k in keys if not is_zero_flow(k, reader, data)]
+    )
 
 
 def _list_sizes(reader: Reader, settings: PackSettings) -> list[tuple[int, int]]:

@@ -8,12 +8,13 @@ from multiprocessing.context import BaseContext
 from typing import Any, Never, Self
 
 from vsodpipe.errors import UsageError, check_whole
-from vsodpipe.stream import arguments, buffers
-from vsodpipe.stream.anchor_table import Visit
+from vsodpipe.stream import arguments
+from vsodpipe.stream.batching import buffers
+from vsodpipe.stream.batching.workers import Workers
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.epoch_sampler import EpochSampler
-from vsodpipe.stream.ranks import Ranks, is_distributed
-from vsodpipe.stream.workers import Workers
+from vsodpipe.stream.sampling.anchor_table import Visit
+from vsodpipe.stream.sampling.epoch_sampler import EpochSampler
+from vsodpipe.stream.sampling.ranks import Ranks, is_distributed
 
 log = logging.getLogger(__name__)
 

@@ -22,7 +22,8 @@ from vsodpipe.models import checkpoint, frozen, recipe
 from vsodpipe.models.choose import name_cpu_stages
 from vsodpipe.models.networks import _downloads
 from vsodpipe.models.networks._dinov2_features import NetworkWithDino
-from vsodpipe.train import nodes, run_folder
+from vsodpipe.train.outputs import run_folder
+from vsodpipe.train.parallel import nodes
 
 StateDict = Mapping[str, Tensor]
 

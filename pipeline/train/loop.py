@@ -26,34 +26,29 @@ from vsodpipe.errors import few
 from vsodpipe.io.files import shorten_location
 from vsodpipe.models import checkpoint, data_hooks, recipe
 from vsodpipe.models.recipe import Stage
-from vsodpipe.pack.sources import changes
+from vsodpipe.provenance import changes
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.signals import Stop, catch_stop_signals
 from vsodpipe.stream.loader import Clips, Sample, StreamState, loader
-from vsodpipe.train import (
-    accounting,
-    batch_norm,
-    distributed,
-    initial_weights,
-    leaks,
-    loggers,
-    micro_batches,
-    nodes,
-    optimisers,
-    run_folder,
-    saving,
-    validate,
+from vsodpipe.train import initial_weights, validate
+from vsodpipe.train.inputs import accounting, leaks
+from vsodpipe.train.inputs import stage_data as train_data
+from vsodpipe.train.inputs.splits import StageData
+from vsodpipe.train.optimisation import batch_norm, micro_batches, optimisers
+from vsodpipe.train.optimisation.gradients import GradientWatch
+from vsodpipe.train.optimisation.state import TrainState, create_state
+from vsodpipe.train.optimisation.step import (
+    agree_on_micro_batches,
+    detect_probabilities,
+    train_step,
 )
-from vsodpipe.train import data as train_data
-from vsodpipe.train.gradients import GradientWatch
-from vsodpipe.train.run_folder import Job, Position
-from vsodpipe.train.splits import StageData
+from vsodpipe.train.outputs import loggers, run_folder, saving
+from vsodpipe.train.outputs.run_folder import Job, Position
+from vsodpipe.train.outputs.step_log import PendingStep, StepLog
+from vsodpipe.train.outputs.throughput import Throughput
+from vsodpipe.train.parallel import distributed, nodes
 from vsodpipe.train.stage_run import StageRun
-from vsodpipe.train.state import TrainState, create_state
-from vsodpipe.train.step import agree_on_micro_batches, detect_probabilities, train_step
-from vsodpipe.train.step_log import PendingStep, StepLog
-from vsodpipe.train.throughput import Throughput
 
 SAVE_SECONDS = 300.0
 """Maximum time between two saves of last.pt."""

@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe import models
-from vsodpipe.datasets import next_step
+from vsodpipe.datasets.hints import next_step
 from vsodpipe.errors import UsageError, VsodpipeError, WeightsError, shell
 from vsodpipe.manifest import progress
 from vsodpipe.manifest.schema import Source
@@ -18,9 +18,11 @@ from vsodpipe.runtime.cores import choose_loader_threads
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import loader
-from vsodpipe.train import continuing, distributed, loop, nodes
+from vsodpipe.train import loop
 from vsodpipe.train.options import TrainOptions
-from vsodpipe.train.run_folder import Job
+from vsodpipe.train.outputs import continuing
+from vsodpipe.train.outputs.run_folder import Job
+from vsodpipe.train.parallel import distributed, nodes
 
 
 def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:

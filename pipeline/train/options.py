@@ -10,7 +10,7 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.downloads import DownloadError
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import continuing
+from vsodpipe.train.outputs import continuing
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -32,7 +32,7 @@ from vsodpipe.runtime.global_state import keep_global_state
 from vsodpipe.runtime.progress import Reporter, is_main_process
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.store_reader import StoreReader
+from vsodpipe.stream.reading.store_reader import StoreReader
 from vsodpipe.train import job
 
 DEFAULT_SIZE = (384, 384)

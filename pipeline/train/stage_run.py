@@ -6,9 +6,9 @@ from typing import Any
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream.loader import Clips
-from vsodpipe.train.loggers import Logger
-from vsodpipe.train.run_folder import Job, Position
-from vsodpipe.train.splits import StageData
+from vsodpipe.train.inputs.splits import StageData
+from vsodpipe.train.outputs.loggers import Logger
+from vsodpipe.train.outputs.run_folder import Job, Position
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -19,20 +19,20 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models import outputs
 from vsodpipe.models.recipe import Augment, Stage
-from vsodpipe.pack import remedies
 from vsodpipe.predict.flow import stored
 from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency, eval_mode
+from vsodpipe.provenance import remedies
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.metrics.frame import FrameScores, frame_scores
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.readers import FileReader, Sample
-from vsodpipe.train import data as train_data
-from vsodpipe.train import stores
-from vsodpipe.train.run_folder import Job
+from vsodpipe.stream.reading.readers import FileReader, Sample
+from vsodpipe.train.inputs import stage_data as train_data
+from vsodpipe.train.inputs import stores
+from vsodpipe.train.optimisation.state import TrainState
+from vsodpipe.train.outputs.run_folder import Job
 from vsodpipe.train.stage_run import StageRun
-from vsodpipe.train.state import TrainState
 
 METRICS = ("j", "f_boundary", "s", "f_adaptive", "mae")
 """Metrics, as fields of `FrameScores`."""

@@ -13,8 +13,8 @@ from helpers.package import nodes, sources
 
 WINGS = (
     *("environment", "redaction", "errors", "arrays", "synthetic", "runtime", "io", "datasets"),
-    *("flows", "manifest", "models", "store", "resolve", "pack", "stats", "curate", "score"),
-    *("stream", "predict", "train", "report", "run", "demo", "doctor", "cli", "commands"),
+    *("flows", "manifest", "models", "store", "resolve", "provenance", "pack", "stats", "curate"),
+    *("score", "stream", "predict", "train", "report", "run", "demo", "doctor", "cli", "commands"),
     *("service", "__main__"),
 )
 """Sub-packages in order of the data flow; each only imports from those before it."""

@@ -16,18 +16,18 @@ from typer._completion_classes import BashComplete
 from vsodpipe import flows, models
 from vsodpipe.__main__ import app
 from vsodpipe.cli import choices
-from vsodpipe.datasets import mask_survey
-from vsodpipe.flows import formats as flow_formats
-from vsodpipe.flows import pairs as flow_pairs
+from vsodpipe.datasets.masks import mask_survey
+from vsodpipe.flows.compute import pairs as flow_pairs
 from vsodpipe.flows.engines import dis
 from vsodpipe.flows.engines.raft import engine as raft_engine
+from vsodpipe.flows.output import formats as flow_formats
 from vsodpipe.manifest.layouts import table as layouts_table
 from vsodpipe.manifest.schema import Source
-from vsodpipe.pack import settings as pack_settings
 from vsodpipe.predict import crf
 from vsodpipe.score import protocols
 from vsodpipe.store import schema as store_schema
-from vsodpipe.train import loggers
+from vsodpipe.store import settings as pack_settings
+from vsodpipe.train.outputs import loggers
 
 Run = Callable[..., tuple[int, str, str]]
 BINARY = Path(sys.executable).with_name("vsodpipe")

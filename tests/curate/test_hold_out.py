@@ -13,8 +13,9 @@ from vsodpipe.curate import hold_out
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import one_network, run_folder
+from vsodpipe.train import one_network
 from vsodpipe.train.options import TrainOptions
+from vsodpipe.train.outputs import run_folder
 
 NETWORK = """
 from torch import nn

@@ -5,7 +5,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from vsodpipe.datasets import catalogue, file_tree, folders
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.naming import file_tree, folders
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes

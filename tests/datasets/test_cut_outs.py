@@ -5,8 +5,9 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from vsodpipe.datasets import catalogue, masks
-from vsodpipe.datasets.importing.own import import_own
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.importing.user_videos import import_own
+from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.build import split_of
 from vsodpipe.runtime.progress import Reporter
@@ -39,7 +40,7 @@ def test_import_finds_stripes_of_the_background_colour(
     video = write_video(tmp_path / "clip", background, contrast, stripe, quality)
     import_own("mine", [video], tmp_path / "data", QUIET)
     for frame in catalogue.find("mine", tmp_path / "data").videos[0].frames:
-        mask = masks.read_mask(frame.gt, masks.WHITE_ON_BLACK)
+        mask = mask_decoding.read_mask(frame.gt, mask_decoding.WHITE_ON_BLACK)
         assert (mask & OBJECT).sum() / (mask | OBJECT).sum() > 0.99
 
 

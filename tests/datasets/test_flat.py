@@ -7,10 +7,11 @@ import shutil
 import pytest
 
 from helpers import write_video
-from vsodpipe.datasets import catalogue, flow_hints
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import DataError
 from vsodpipe.flows import job as flow_job
-from vsodpipe.flows import shared_folder
+from vsodpipe.flows.output import shared_folder
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from vsodpipe.datasets import frame_names
+from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import DataError
 
 FRAMES = [f"{t:05d}" for t in range(12)]

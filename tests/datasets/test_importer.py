@@ -7,9 +7,11 @@ import pytest
 from PIL import Image
 
 from helpers import files_below
-from vsodpipe.datasets import catalogue, folders, masks
+from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing.official import import_dataset
-from vsodpipe.datasets.masks import WHITE_ON_BLACK
+from vsodpipe.datasets.masks import mask_decoding
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
@@ -171,5 +173,7 @@ def test_real_davis(davis: Path, tmp_path: Path, quiet: Reporter) -> None:
     counts = {d.dataset: (d.videos, d.frames) for d in done}
     assert counts == {"DAVIS_train": (4, 210), "DAVIS_test": (2, 110)}
     dog = catalogue.find("DAVIS_test", tmp_path / "datasets").videos[1]
-    share = np.mean([masks.read_mask(str(f.gt), WHITE_ON_BLACK).mean() for f in dog.frames[:5]])
+    share = np.mean(
+        [mask_decoding.read_mask(str(f.gt), WHITE_ON_BLACK).mean() for f in dog.frames[:5]]
+    )
     assert 0.05 < share < 0.15

@@ -27,10 +27,11 @@ from helpers.label_files import (
 from helpers.moving_discs import KeptLines, render_discs, save_image
 from vsodpipe import commands
 from vsodpipe.curate import job as manifest_job
-from vsodpipe.datasets import catalogue, frame_names
+from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import name_rules
 from vsodpipe.datasets.importing.data_folder import ImportSettings
-from vsodpipe.datasets.importing.own import import_own
+from vsodpipe.datasets.importing.user_videos import import_own
+from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import write_flo
 from vsodpipe.io.files import write_bytes
@@ -38,7 +39,7 @@ from vsodpipe.io.text import parse_toml
 from vsodpipe.manifest import build
 from vsodpipe.manifest.layouts.read import read_layout
 from vsodpipe.manifest.txt import read_txt_manifest
-from vsodpipe.pack.sources import listing
+from vsodpipe.pack.sources.decoded import listing
 from vsodpipe.score import match_maps
 
 

@@ -13,11 +13,12 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from vsodpipe.datasets import catalogue, masks
-from vsodpipe.datasets.importing import image_names, label_files, polygons
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.importing.annotations import image_names, label_files, polygons
 from vsodpipe.datasets.importing.data_folder import ImportSettings
-from vsodpipe.datasets.importing.own import import_own
-from vsodpipe.datasets.masks import WHITE_ON_BLACK
+from vsodpipe.datasets.importing.user_videos import import_own
+from vsodpipe.datasets.masks import mask_decoding
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
@@ -208,7 +209,8 @@ def imported(frames: Path, source: Path | None, *classes: str) -> list[np.ndarra
     import_own("mine", [str(frames)], root, quiet, ImportSettings(masks=source, classes=classes))
     (video,) = catalogue.find("mine", root).videos
     return [
-        masks.read_mask(frame.gt, WHITE_ON_BLACK) if frame.gt else None for frame in video.frames
+        mask_decoding.read_mask(frame.gt, WHITE_ON_BLACK) if frame.gt else None
+        for frame in video.frames
     ]
 
 
@@ -392,7 +394,8 @@ def import_two_videos(frames, export):
     import_own("mine", [str(frames.parent / "videos")], root, Reporter(quiet=True), settings)
     videos = catalogue.find("mine", root).videos
     return [
-        [masks.read_mask(f.gt, WHITE_ON_BLACK) if f.gt else None for f in v.frames] for v in videos
+        [mask_decoding.read_mask(f.gt, WHITE_ON_BLACK) if f.gt else None for f in v.frames]
+        for v in videos
     ]
 
 

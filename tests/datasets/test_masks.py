@@ -8,8 +8,9 @@ import pytest
 from numpy.typing import NDArray
 from PIL import Image
 
-from vsodpipe.datasets import mask_survey, mask_values, masks
-from vsodpipe.datasets.masks import MaskEncoding
+from vsodpipe.datasets.masks import mask_decoding as masks
+from vsodpipe.datasets.masks import mask_survey, mask_values
+from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.runtime.progress import Reporter
 

@@ -14,11 +14,13 @@ from PIL import Image
 from helpers import ROOT, files_below, write_video
 from vsodpipe import synthetic
 from vsodpipe.curate import import_job
-from vsodpipe.datasets import card, catalogue, inventory, masks, next_step
+from vsodpipe.datasets import card, catalogue, inventory
+from vsodpipe.datasets.hints import next_step
 from vsodpipe.datasets.importing.data_folder import ImportedDataset, ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
-from vsodpipe.datasets.importing.own import import_own
-from vsodpipe.datasets.masks import WHITE_ON_BLACK
+from vsodpipe.datasets.importing.user_videos import import_own
+from vsodpipe.datasets.masks import mask_decoding as masks
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files

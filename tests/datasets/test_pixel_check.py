@@ -11,9 +11,9 @@ import pytest
 from helpers.moving_discs import KeptLines, render_discs, save_image
 from vsodpipe import commands
 from vsodpipe.curate import import_job
-from vsodpipe.datasets import pixel_check, pixel_measures
 from vsodpipe.datasets.discovery import roboflow
-from vsodpipe.datasets.pixel_check import CheckedVideo
+from vsodpipe.datasets.pixels import pixel_check, pixel_measures
+from vsodpipe.datasets.pixels.pixel_check import CheckedVideo
 
 
 @pytest.fixture(autouse=True)

@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from vsodpipe.datasets import folders
 from vsodpipe.datasets.discovery import local_videos
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import UsageError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.images import encode_jpeg

@@ -22,9 +22,9 @@ from helpers.layouts import (
     write_videos,
 )
 from helpers.moving_discs import save_image
-from vsodpipe.datasets import flow_hints
-from vsodpipe.datasets.importing import label_files
-from vsodpipe.datasets.importing.labelled_frame import LabelledFrame
+from vsodpipe.datasets.hints import flow_hints
+from vsodpipe.datasets.importing.annotations import label_files
+from vsodpipe.datasets.importing.annotations.labelled_frame import LabelledFrame
 from vsodpipe.io.files import write_bytes
 
 

@@ -14,7 +14,7 @@ from helpers.videos import read_store
 from helpers.zygote import Zygote
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import is_leftover
-from vsodpipe.pack.interrupted import open_after_finishing
+from vsodpipe.pack.transaction.interrupted import open_after_finishing
 
 NAMES = (
     *("flow", "flow-force", "flow-flat", "flow-flat-force", "manifest"),
@@ -22,7 +22,7 @@ NAMES = (
     *("pack-videos", "pack-videos-grow", "pack-videos-force", "train-packed"),
 )
 """The commands with this promise."""
-OFTEN = "from vsodpipe.flows import compute_video; compute_video.CHECKPOINT_PAIRS = 2\n"
+OFTEN = "from vsodpipe.flows.compute import compute_video; compute_video.CHECKPOINT_PAIRS = 2\n"
 
 
 class PowerFailures:

@@ -17,7 +17,7 @@ from helpers.videos import read_store, render_shot, write_file, write_masks
 from vsodpipe.errors import DataError, VsodpipeError, WeightsError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.models import checkpoint
-from vsodpipe.pack.shard_writer import ShardWriter
+from vsodpipe.pack.writer.shard_writer import ShardWriter
 from vsodpipe.store import spare_metadata
 from vsodpipe.store.reader import Store
 

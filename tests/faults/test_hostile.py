@@ -33,16 +33,17 @@ from fuzz.targets import TARGETS
 from helpers import files_below, map_sets, write_video
 from vsodpipe import models
 from vsodpipe.cli import main as cli_main
-from vsodpipe.datasets import card, mask_survey, masks
+from vsodpipe.datasets import card
 from vsodpipe.datasets.importing import mask_rules
 from vsodpipe.datasets.importing.data_folder import read_stride
-from vsodpipe.datasets.masks import WHITE_ON_BLACK
+from vsodpipe.datasets.masks import mask_decoding, mask_survey
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.errors import WeightsError
 from vsodpipe.flows import files as flow_files
-from vsodpipe.flows import raw as flow_raw
-from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.engines.raft import weights
-from vsodpipe.flows.formats import Entry
+from vsodpipe.flows.output import raw as flow_raw
+from vsodpipe.flows.output.formats import Entry
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import archive as io_archive
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
@@ -57,7 +58,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import attributes as score_attributes
 from vsodpipe.store import hdf5_format, reader, shards
 from vsodpipe.store import unpack as store_unpack
-from vsodpipe.train import run_folder
+from vsodpipe.train.outputs import run_folder
 
 NEST = 100_000
 ROOM = 2**29
@@ -153,7 +154,7 @@ def test_pictures_of_60000_pixels(kind: str, tmp_path: Path) -> None:
     readers: list[Callable[[], object]] = [
         lambda: images.image_size(file),
         lambda: images.read_image(file),
-        lambda: masks.read_mask(file, WHITE_ON_BLACK),
+        lambda: mask_decoding.read_mask(file, WHITE_ON_BLACK),
         lambda: mask_survey.survey_masks([file]),
         lambda: images.read_map(file),
         lambda: mask_survey.survey_masks([file], maps=True),
@@ -172,7 +173,7 @@ def test_a_picture_is_never_postscript(tmp_path: Path) -> None:
     for read in (
         images.image_size,
         images.read_image,
-        masks.is_grey_png,
+        mask_decoding.is_grey_png,
         images.read_map,
     ):
         refused(lambda read=read: read(file), "not an image")

@@ -12,7 +12,7 @@ from helpers import s3
 from helpers.slow import slow_except
 from helpers.stores import have_same_files, pack_train, use_small_shards
 from vsodpipe.errors import RemoteError, VsodpipeError
-from vsodpipe.io import remote_retry
+from vsodpipe.io.remote import retries
 from vsodpipe.manifest.schema import Source
 from vsodpipe.store import reader
 
@@ -30,7 +30,7 @@ URL = "s3://bucket/t.zarr"
 def between(s3_server: s3.S3Server, monkeypatch: pytest.MonkeyPatch) -> Iterator[Proxy]:
     """A proxy in front of an empty bucket."""
     use_small_shards(monkeypatch)
-    monkeypatch.setattr(remote_retry, "FIRST_WAIT", 0.001)
+    monkeypatch.setattr(retries, "FIRST_WAIT", 0.001)
     monkeypatch.setattr("botocore.retryhandler.delay_exponential", lambda **_: 0.01)
     with proxy(s3.HOST, s3_server.port) as started, pytest.MonkeyPatch.context() as patch:
         patch.setenv("AWS_ENDPOINT_URL", f"http://{s3.HOST}:{started.port}")

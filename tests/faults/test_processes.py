@@ -18,7 +18,7 @@ from vsodpipe.models import networks
 from vsodpipe.runtime import cluster
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train import loop as train_loop
-from vsodpipe.train import run_folder
+from vsodpipe.train.outputs import run_folder
 
 EXTRA = TESTS / "extra_models"
 

@@ -18,10 +18,10 @@ import torch
 from helpers import TESTS, write_video
 from helpers.raw_sets import RAW, Raw
 from helpers.zygote import Zygote
-from vsodpipe.datasets.folders import MAPS_RECORD
+from vsodpipe.datasets.naming.folders import MAPS_RECORD
 
 SMALL_STEPS = f"""
-from vsodpipe.flows import raw
+from vsodpipe.flows.output import raw
 from vsodpipe.models import networks
 from vsodpipe.store import schema
 from vsodpipe.train import loop

@@ -12,9 +12,9 @@ from helpers.raft_clips import network
 from helpers.videos import render_shot, write_file
 from vsodpipe import commands, flows
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.flows import advice, trials
 from vsodpipe.flows.engines.raft import engine as raft_engine
 from vsodpipe.flows.engines.raft.engine import Raft
+from vsodpipe.flows.timing import advice, trials
 from vsodpipe.store.reader import Store
 
 SIZE = (16, 24)

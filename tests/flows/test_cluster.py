@@ -21,7 +21,7 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.flows import job as flow_job
-from vsodpipe.flows import workers
+from vsodpipe.flows.compute import workers
 from vsodpipe.flows.job import EngineSpec, FlowOptions
 from vsodpipe.io.files import remove, write_bytes
 from vsodpipe.runtime import cluster, devices, locks

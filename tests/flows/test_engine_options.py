@@ -6,9 +6,9 @@ import pytest
 from typer.main import get_command
 
 from vsodpipe.cli.main import app
-from vsodpipe.datasets import flow_hints
+from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import UsageError
-from vsodpipe.flows.creation import create_engine
+from vsodpipe.flows.compute.engine_creation import create_engine
 from vsodpipe.flows.engine_options import EngineOptions
 from vsodpipe.flows.flow_options import FlowOptions
 

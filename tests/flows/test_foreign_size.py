@@ -7,8 +7,8 @@ import pytest
 
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import write_flo
-from vsodpipe.flows.foreign_size import fit_flow
-from vsodpipe.flows.vector_files import read_vectors
+from vsodpipe.flows.foreign.foreign_size import fit_flow
+from vsodpipe.flows.foreign.vector_files import read_vectors
 
 FILE = Path("00000.flo")
 

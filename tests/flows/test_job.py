@@ -13,13 +13,13 @@ from helpers import files_below
 from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.flows import estimate as flow_estimate
 from vsodpipe.flows import job as flow_job
-from vsodpipe.flows import record as flow_record
-from vsodpipe.flows import video as flow_video
 from vsodpipe.flows.colour import flow_to_picture
+from vsodpipe.flows.compute import video_plan as flow_video
 from vsodpipe.flows.engines.raft import weights
 from vsodpipe.flows.job import FlowOptions
+from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.timing import estimate as flow_estimate
 from vsodpipe.io import images
 from vsodpipe.io.files import remove, write_bytes
 from vsodpipe.runtime.progress import Reporter

@@ -10,9 +10,9 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import local_videos
 from vsodpipe.flows import job as flow_job
-from vsodpipe.flows import record as flow_record
 from vsodpipe.flows.files import read_flo
 from vsodpipe.flows.flow_options import FlowOptions
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.runtime.progress import Reporter

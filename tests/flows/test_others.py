@@ -9,10 +9,11 @@ import pytest
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, shell
-from vsodpipe.flows import Flow, others, vector_files
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows import Flow
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.files import write_flo, write_kitti
+from vsodpipe.flows.foreign import adoption, vector_files
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import split_of
@@ -82,7 +83,7 @@ def test_images_without_a_record(tmp_path: Path) -> None:
     for t in range(3):  # numbered from 0, but the frames from 1
         write_bytes(folder / f"{t:05d}.jpg", images.encode_jpeg(flow_to_picture(motion(t))))
     made = split_at(tmp_path)
-    assert made.flow == {**others.UNKNOWN_METADATA, "tail": "repeat"}
+    assert made.flow == {**adoption.UNKNOWN_METADATA, "tail": "repeat"}
     assert [Path(frame.flow or "").stem for frame in made.videos[0].frames] == [
         "00000",
         "00001",

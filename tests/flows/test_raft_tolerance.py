@@ -12,11 +12,11 @@ from helpers.raft_clips import assert_same_flow, made_clip, network
 from helpers.videos import write_file
 from vsodpipe import flows
 from vsodpipe.errors import UsageError
-from vsodpipe.flows import advice, trials
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.engines.raft import refinement
 from vsodpipe.flows.engines.raft.refinement import PairBatch, Refinement
 from vsodpipe.flows.engines.raft.volume import KINDS, create_volume
+from vsodpipe.flows.timing import advice, trials
 from vsodpipe.runtime.progress import Reporter
 
 

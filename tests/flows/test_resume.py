@@ -9,12 +9,13 @@ import pytest
 
 from faults.world import differences, tree
 from vsodpipe.datasets import catalogue
-from vsodpipe.flows import compute_video, pairwise
 from vsodpipe.flows import job as flow_job
-from vsodpipe.flows import raw as flow_raw
-from vsodpipe.flows import video as flow_video
+from vsodpipe.flows import pairwise
+from vsodpipe.flows.compute import compute_video
+from vsodpipe.flows.compute import video_plan as flow_video
 from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.flows.journal import Journal
+from vsodpipe.flows.output import raw as flow_raw
+from vsodpipe.flows.records.journal import Journal
 from vsodpipe.io import derived, images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.runtime.progress import Reporter

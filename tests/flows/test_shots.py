@@ -8,8 +8,8 @@ from helpers.videos import write_file
 from vsodpipe import flows
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import shots
-from vsodpipe.flows.pairs import compute_shot_flows
-from vsodpipe.io import video_index
+from vsodpipe.flows.compute.pairs import compute_shot_flows
+from vsodpipe.io.video import video_index
 from vsodpipe.runtime.progress import Reporter
 
 

@@ -13,15 +13,16 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
-from vsodpipe.flows import Flow, compute_video, pairwise
-from vsodpipe.flows import raw as flow_raw
-from vsodpipe.flows import record as flow_record
-from vsodpipe.flows import video as flow_video
+from vsodpipe.flows import Flow, pairwise
 from vsodpipe.flows.colour import flow_to_picture
-from vsodpipe.flows.compute_video import WrittenFlow
+from vsodpipe.flows.compute import compute_video
+from vsodpipe.flows.compute import video_plan as flow_video
+from vsodpipe.flows.compute.compute_video import WrittenFlow
+from vsodpipe.flows.compute.video_plan import FlowTask, Output
 from vsodpipe.flows.files import read_flo, read_kitti
 from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.flows.video import FlowTask, Output
+from vsodpipe.flows.output import raw as flow_raw
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import remove, write_bytes
 

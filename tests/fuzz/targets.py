@@ -27,14 +27,15 @@ from safetensors.torch import save
 
 from fuzz.engine import Parser
 from vsodpipe import models
-from vsodpipe.datasets import card, catalogue, mask_survey, masks
+from vsodpipe.datasets import card, catalogue
 from vsodpipe.datasets.importing import mask_rules
 from vsodpipe.datasets.importing.data_folder import read_stride
-from vsodpipe.datasets.masks import WHITE_ON_BLACK
+from vsodpipe.datasets.masks import mask_decoding, mask_survey
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.flows import files as flow_files
-from vsodpipe.flows import raw as flow_raw
-from vsodpipe.flows import record as flow_record
-from vsodpipe.flows.formats import Entry
+from vsodpipe.flows.output import raw as flow_raw
+from vsodpipe.flows.output.formats import Entry
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import archive as io_archive
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
@@ -45,15 +46,15 @@ from vsodpipe.models import checkpoint, identify, recipe
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.networks import _hub
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack import settings as pack_settings
 from vsodpipe.report import reproduce
 from vsodpipe.report import runs as report_runs
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import attributes
 from vsodpipe.store import hdf5_format, reader, shards
+from vsodpipe.store import settings as pack_settings
 from vsodpipe.store import unpack as store_unpack
-from vsodpipe.train import run_folder
+from vsodpipe.train.outputs import run_folder
 
 Made = tuple[Sequence[bytes], Parser]
 QUIET = Reporter(quiet=True)
@@ -293,7 +294,7 @@ def picture(folder: Path) -> Made:
             lambda: images.image_size(file),
             lambda: images.read_image(file),
             lambda: images.decode_image(file, data, luma=True),
-            lambda: masks.read_mask(file, WHITE_ON_BLACK),
+            lambda: mask_decoding.read_mask(file, WHITE_ON_BLACK),
             lambda: mask_survey.survey_masks([file]),
             lambda: images.read_map(file),
             lambda: mask_survey.survey_masks([file], maps=True),

@@ -26,11 +26,11 @@ from vsodpipe.manifest.build import build_manifests, split_of, write_manifest
 from vsodpipe.manifest.schema import Manifest, Source, read_manifest
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime import devices, hints
 from vsodpipe.runtime.devices import ACCELERATORS, count_devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema as store_schema
+from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream import video_loader
 
 # The same examples in every run, without a time limit.

@@ -19,8 +19,9 @@ from PIL import Image
 
 from helpers import ROOT, backbone, write_video
 from vsodpipe import flows, models, synthetic
-from vsodpipe.datasets import objects, synthetic_dataset
-from vsodpipe.io.video_writer import VideoWriter
+from vsodpipe.datasets import synthetic_dataset
+from vsodpipe.datasets.masks import objects
+from vsodpipe.io.video.video_writer import VideoWriter
 from vsodpipe.models.recipe import Stage
 from vsodpipe.train import one_network
 

@@ -8,7 +8,8 @@ import numpy as np
 
 from helpers.moving_discs import save_image
 from helpers.videos import write_file
-from vsodpipe.datasets import catalogue, objects
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.masks import objects
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.store.reader import Store

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.stream.readers import Reader
+from vsodpipe.stream.reading.readers import Reader
 
 
 @dataclass(frozen=True)

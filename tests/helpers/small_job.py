@@ -5,7 +5,7 @@ from pathlib import Path
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Stage
-from vsodpipe.train import run_folder
+from vsodpipe.train.outputs import run_folder
 
 NETWORK = "plainnet"
 """In `tests/extra_models`; the tests of training know it."""

@@ -15,15 +15,15 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
 from vsodpipe.manifest.schema import Source
-from vsodpipe.pack import remedies
 from vsodpipe.pack.job import pack
-from vsodpipe.pack.settings import PackSettings
-from vsodpipe.pack.write import PackResult
+from vsodpipe.pack.writer.write import PackResult
+from vsodpipe.provenance import remedies
 from vsodpipe.resolve.choice import open_dataset
 from vsodpipe.resolve.differences import Need
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader, view
 from vsodpipe.store import schema as store_schema
+from vsodpipe.store.settings import PackSettings
 
 SIZE = (32, 40)
 # unordered frames, one of them twice
@@ -53,8 +53,8 @@ def pack_train(source: Source, target: Path | str, **options: Any) -> PackResult
 
 def open_reader(source: Source, dataset: str, kind: str, **cache: Any) -> Any:
     """Return a reader of the files or the store (`kind`) of a dataset."""
-    from vsodpipe.stream.readers import FileReader  # these import torch
-    from vsodpipe.stream.store_reader import StoreReader
+    from vsodpipe.stream.reading.readers import FileReader  # these import torch
+    from vsodpipe.stream.reading.store_reader import StoreReader
 
     split = source.split(dataset)
     if kind == "store":

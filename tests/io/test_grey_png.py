@@ -6,7 +6,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from vsodpipe.io import grey_png, images
+from vsodpipe.io import images
+from vsodpipe.io.images import grey_png
 
 LEVELS = np.random.default_rng(0).integers(0, 256, (5, 7), np.uint8)
 

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 from PIL import Image, ImageOps
 
-from vsodpipe.datasets import mask_survey, masks
+from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.io import images
 
 SHAPE = 24, 40
@@ -55,7 +55,7 @@ def test_masks_are_upright(tmp_path: Path, mode: str, orientation: int) -> None:
         picture.putpalette([0, 0, 0, 128, 0, 0])
     file = save(tmp_path / "m.png", picture.convert("1") if mode == "1" else picture, orientation)
     np.testing.assert_array_equal(
-        masks.read_mask(file, mask_survey.survey_masks([file]).reading), mask > 0
+        mask_decoding.read_mask(file, mask_survey.survey_masks([file]).reading), mask > 0
     )
 
 

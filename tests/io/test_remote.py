@@ -10,9 +10,10 @@ import pytest
 
 from helpers.web import DROP, SHORT, serve_site
 from vsodpipe.errors import DataError, MissingFileError, RefusedError, RemoteError
-from vsodpipe.io import remote, remote_file, remote_listing, remote_retry
+from vsodpipe.io import remote
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.io.remote_file import RemoteFile
+from vsodpipe.io.remote import retries, seekable_file, url_listing
+from vsodpipe.io.remote.seekable_file import RemoteFile
 
 pytest.importorskip("aiohttp", reason="aiohttp is not installed")
 
@@ -28,9 +29,9 @@ with_bucket = pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::
 
 @pytest.fixture
 def site(tmp_path, monkeypatch):
-    monkeypatch.setattr(remote_retry, "FIRST_WAIT", 0)
-    monkeypatch.setattr(remote_file, "MAX_IN_MEMORY_BYTES", 100)
-    monkeypatch.setattr(remote_file, "BLOCK_BYTES", 100)
+    monkeypatch.setattr(retries, "FIRST_WAIT", 0)
+    monkeypatch.setattr(seekable_file, "MAX_IN_MEMORY_BYTES", 100)
+    monkeypatch.setattr(seekable_file, "BLOCK_BYTES", 100)
     (tmp_path / "a.bin").write_bytes(DATA)
     with serve_site(tmp_path) as server:
         yield server
@@ -122,9 +123,9 @@ GLOBS = {
 
 def check_globs(folder):
     for pattern, names in GLOBS.items():
-        urls = remote_listing.match_files(f"{folder}/{pattern}")
+        urls = url_listing.match_files(f"{folder}/{pattern}")
         assert sorted(remote.read_file(url).decode() for url in urls) == sorted(names), pattern
-    assert len(remote_listing.list_folder(folder)) == 4
+    assert len(url_listing.list_folder(folder)) == 4
 
 
 def test_a_web_folder_is_listed_whole_in_spite_of_faults(site, tmp_path):
@@ -144,7 +145,7 @@ def test_a_bucket_with_odd_names_and_empty_folders(s3_server):
     for name in NAMES:
         output.write(name, name.encode())
     check_globs(output.url)
-    assert list(remote_listing.match_files(f"{output.url}/[ab].mp4")) == [f"{output.url}/a.mp4"]
+    assert list(url_listing.match_files(f"{output.url}/[ab].mp4")) == [f"{output.url}/a.mp4"]
     assert output.list_files("set [1]") == sorted(NAMES[4:])
     output.write("empty", b"")
     assert list(output.read_many(["empty", "none", "a.mp4"])) == [b"", None, b"a.mp4"]
@@ -160,9 +161,7 @@ def test_listed_urls_keep_host_and_user(monkeypatch):
     remote.write_file("memory://clips/a.mp4", b"a")
     memory = fsspec.filesystem("memory")
     monkeypatch.setattr(remote, "open_filesystem", lambda _: (memory, "/clips"))  # as ftp does
-    assert list(remote_listing.list_folder("ftp://ada@host/clips")) == [
-        "ftp://ada@host/clips/a.mp4"
-    ]
+    assert list(url_listing.list_folder("ftp://ada@host/clips")) == ["ftp://ada@host/clips/a.mp4"]
 
 
 SIGNED = "/Surf%20%281%29.mp4?response-content-type=video%2Fmp4&Signature=a~b%2B_"
@@ -197,14 +196,14 @@ def make_error(kind=Exception, text="no", **attributes):
     [
         (make_error(OSError, "Forbidden: b/bucket/o"), RefusedError, 1),  # gcsfs
         (make_error(code=401), RefusedError, 1),  # its HttpError
-        (make_error(code=429), RemoteError, remote_retry.ATTEMPTS),
+        (make_error(code=429), RemoteError, retries.ATTEMPTS),
         (make_error(status_code=403), RefusedError, 1),  # Azure
         (make_error(status_code=404), MissingFileError, 1),
-        (make_error(status_code=None), RemoteError, remote_retry.ATTEMPTS),
+        (make_error(status_code=None), RemoteError, retries.ATTEMPTS),
     ],
 )
 def test_refusals_of_other_clouds_are_not_repeated(error, kind, attempts, monkeypatch):
-    monkeypatch.setattr(remote_retry, "FIRST_WAIT", 0)
+    monkeypatch.setattr(retries, "FIRST_WAIT", 0)
     calls = []
 
     def request():
@@ -212,7 +211,7 @@ def test_refusals_of_other_clouds_are_not_repeated(error, kind, attempts, monkey
         raise error
 
     with pytest.raises(kind) as caught:
-        remote_retry.retry(request, "gs://bucket/a")
+        retries.retry(request, "gs://bucket/a")
     assert type(caught.value) is kind and len(calls) == attempts
 
 

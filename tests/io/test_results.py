@@ -20,18 +20,18 @@ from helpers import write_video
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError
 from vsodpipe.flows import job as flow_job
-from vsodpipe.flows import others
 from vsodpipe.flows.files import write_flo
 from vsodpipe.flows.flow_options import FlowOptions
+from vsodpipe.flows.foreign import adoption
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import split_of
-from vsodpipe.pack import commit
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.settings import PackSettings
+from vsodpipe.pack.transaction import commit
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import PackSettings
 from vsodpipe.store.unpack import unpack
 
 
@@ -166,7 +166,7 @@ KINDS = {
     ),
     "images of foreign flow": Kind(
         begin=write_frames_and_flows,
-        make=lambda root, reporter, *_: others.find_existing_flow(
+        make=lambda root, reporter, *_: adoption.find_existing_flow(
             catalogue.find("S_train", root), reporter
         ),
         change=lambda root: write_flows(root, length=2),

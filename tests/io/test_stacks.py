@@ -11,7 +11,8 @@ import pytest
 from PIL import Image
 
 from vsodpipe.errors import DataError
-from vsodpipe.io import images, stacks, video, video_writer
+from vsodpipe.io import images, video
+from vsodpipe.io.video import stacks, video_writer
 
 FRAMES = np.random.default_rng(0).integers(0, 256, (5, 32, 48, 3), np.uint8)
 FRAMES[:, 0, 0] = 255

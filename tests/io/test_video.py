@@ -12,7 +12,7 @@ import pytest
 
 from vsodpipe.errors import DataError
 from vsodpipe.io import video
-from vsodpipe.io.video_colour import RgbConverter
+from vsodpipe.io.video.video_colour import RgbConverter
 
 PATCHES = np.array(
     [(255, 0, 0), (0, 255, 0), (0, 0, 255), (255, 255, 255), (0, 0, 0), (200, 120, 60)], np.uint8

@@ -6,7 +6,9 @@ import pytest
 
 from helpers.videos import render_shot, write_file
 from vsodpipe.errors import DataError
-from vsodpipe.io import remote_file, video, video_index
+from vsodpipe.io import video
+from vsodpipe.io.remote import seekable_file
+from vsodpipe.io.video import video_index
 
 THUMBNAIL = (18, 32)
 FORMATS = [
@@ -107,11 +109,11 @@ def test_an_open_decoder_serves_neither_earlier_frames_nor_a_changed_file(tmp_pa
 @pytest.mark.parametrize("whole_bytes", [0, 2**20])
 @pytest.mark.parametrize("name", ["a.mp4", "a.mkv"])
 def test_a_video_at_a_url_reads_as_the_file(tmp_path, monkeypatch, whole_bytes, name):
-    monkeypatch.setattr(remote_file, "MAX_IN_MEMORY_BYTES", whole_bytes)
+    monkeypatch.setattr(seekable_file, "MAX_IN_MEMORY_BYTES", whole_bytes)
     file = write_file(tmp_path / name, render_shot(0, 20))
     url = f"memory://{tmp_path.name}/{name}"
     fsspec.filesystem("memory").pipe_file(url, file.read_bytes())
-    remote = remote_file.RemoteFile(url, file.stat().st_size)
+    remote = seekable_file.RemoteFile(url, file.stat().st_size)
     index = video_index.index_video(remote, THUMBNAIL, 100)
     assert index == video_index.index_video(file, THUMBNAIL, 100)
     (last,) = video_index.read_frames(remote, [19], index.seek_points[-1])

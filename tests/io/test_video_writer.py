@@ -6,7 +6,7 @@ import av
 import numpy as np
 import pytest
 
-from vsodpipe.io.video_writer import VideoWriter
+from vsodpipe.io.video.video_writer import VideoWriter
 
 
 def write(file, rate, times):

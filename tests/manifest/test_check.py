@@ -11,7 +11,7 @@ import pytest
 
 from helpers.systems import needs_links, needs_posix
 from vsodpipe.curate.check import check_sources
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_manifests, write_manifest

@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from vsodpipe.errors import DataError
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source, read_manifest

@@ -12,10 +12,11 @@ from PIL import Image
 from helpers import number_of, require_sample
 from helpers.systems import HAS_LINKS
 from vsodpipe.curate import export as layouts_export
-from vsodpipe.datasets import catalogue, masks
-from vsodpipe.datasets.masks import WHITE_ON_BLACK
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.masks import mask_decoding
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import split_of
@@ -82,7 +83,7 @@ def read_back(made: Manifest) -> Rows:
                     file = Path(made.root, path) if path else None
                     shown.append(int(images.read_image(file)[0, 0, 0]) if file else -1)
                 gt = (
-                    int(masks.read_mask(Path(made.root, frame.gt), WHITE_ON_BLACK).sum())
+                    int(mask_decoding.read_mask(Path(made.root, frame.gt), WHITE_ON_BLACK).sum())
                     if frame.gt
                     else -1
                 )
@@ -488,7 +489,7 @@ def test_masks_are_what_the_loaders_expect(tmp_path: Path, quiet: Reporter) -> N
     written = [out / "TOY_test" / "v" / "GT" / f"v_{n:05d}.png" for n in range(4)]
     assert not any(file.is_symlink() for file in written)
     grey = [images.read_map(file) for file in written]
-    assert all(masks.is_grey_png(file) for file in written)
+    assert all(mask_decoding.is_grey_png(file) for file in written)
     assert [int((g == 255).sum()) for g in grey] == [64] * 4
     assert all(set(np.unique(g)) <= {0, 255} for g in grey)
     assert not layouts_export.run(["PLAIN_test"], "dpa", tmp_path / "plain", root, quiet).converted

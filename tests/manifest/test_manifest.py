@@ -18,7 +18,7 @@ from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import job as flow_job
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_manifests, split_of, write_manifest

@@ -10,8 +10,9 @@ import pytest
 
 from helpers import write_video
 from helpers.systems import set_home
-from vsodpipe.datasets import catalogue, frame_names
+from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import local_videos
+from vsodpipe.datasets.naming import frame_names
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.score import match_maps

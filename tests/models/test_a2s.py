@@ -29,7 +29,7 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint
 from vsodpipe.models.networks import _a2s_losses as losses
 from vsodpipe.models.networks import _moco, a2s
-from vsodpipe.train import optimisers
+from vsodpipe.train.optimisation import optimisers
 
 Run = Callable[..., tuple[int, str, str]]
 PARTS = {

@@ -21,7 +21,7 @@ from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.models import checkpoint
 from vsodpipe.models.networks import midnet
-from vsodpipe.train import optimisers
+from vsodpipe.train.optimisation import optimisers
 
 PARTS = {
     "encoder.": 23_508_032,

@@ -34,8 +34,8 @@ from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.synthetic import training
 from vsodpipe.synthetic.textures import BANK, fill_bank
-from vsodpipe.train import run_folder
 from vsodpipe.train.loop import train
+from vsodpipe.train.outputs import run_folder
 
 
 @pytest.fixture(autouse=True)

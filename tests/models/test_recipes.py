@@ -21,10 +21,13 @@ from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.predict.inference import frame_predictor as predictor
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream import clip_frames, loader, transforms
-from vsodpipe.train import data as train_data
-from vsodpipe.train import initial_weights, optimisers, run_folder
+from vsodpipe.stream import loader, transforms
+from vsodpipe.stream.sampling import clip_frames
+from vsodpipe.train import initial_weights
 from vsodpipe.train import loop as train_loop
+from vsodpipe.train.inputs import stage_data as train_data
+from vsodpipe.train.optimisation import optimisers
+from vsodpipe.train.outputs import run_folder
 
 Run = Callable[..., tuple[int, str, str]]
 SLIM = [

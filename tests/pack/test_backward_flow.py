@@ -15,7 +15,8 @@ from helpers.videos import SIZE, read_store, render_shot
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.engines import resized
-from vsodpipe.pack.sources import decode, settings
+from vsodpipe.pack.sources.decoded import decode
+from vsodpipe.provenance.records import decode_settings
 from vsodpipe.store.reader import Store
 
 ENGINE = """
@@ -50,7 +51,7 @@ def read_motion(url, array, video=0):
 
 @pytest.fixture
 def pack(vsodpipe, monkeypatch):
-    monkeypatch.setattr(settings, "MAX_SHARD_FRAMES", 3)
+    monkeypatch.setattr(decode_settings, "MAX_SHARD_FRAMES", 3)
     Path("exact.py").write_text(ENGINE)
     add_video("a")
 

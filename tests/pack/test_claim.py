@@ -6,12 +6,13 @@ import pytest
 
 from helpers.stores import add_feature_array
 from helpers.videos import read_store, render_shot, write_file
-from vsodpipe.io import remote, remote_listing
+from vsodpipe.io import remote
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack import commit
-from vsodpipe.pack.shard_writer import ShardWriter
-from vsodpipe.pack.sources import settings as decode_settings
-from vsodpipe.pack.sources.scan import Scanner
+from vsodpipe.io.remote import url_listing
+from vsodpipe.pack.sources.decoded.scan import Scanner
+from vsodpipe.pack.transaction import commit
+from vsodpipe.pack.writer.shard_writer import ShardWriter
+from vsodpipe.provenance.records import decode_settings
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")
 
@@ -86,7 +87,7 @@ def test_adding_a_video_takes_the_same_requests_in_a_larger_store(pack, monkeypa
 
         with monkeypatch.context() as patch:
             patch.setattr(remote, "retry", count)
-            patch.setattr(remote_listing, "retry", count)
+            patch.setattr(url_listing, "retry", count)
             assert pack("a.mp4", url)[0] == 0
         costs.append(cost)
         assert any(name.startswith(f"{features}/c/") for name in OutputFolder(url).list_files())

@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 
 from helpers.stores import add_feature_array, add_vectors, pack_train
-from vsodpipe.datasets import masks
-from vsodpipe.datasets.masks import WHITE_ON_BLACK
+from vsodpipe.datasets.masks import mask_decoding
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.store import reader
@@ -42,7 +42,8 @@ def test_pack_show_check_unpack(vsodpipe: Command, source: Source, tmp_path: Pat
         images.read_image(folder / "RGB" / "00003.png"), opened.read(1, 3, "img")
     )
     np.testing.assert_array_equal(
-        masks.read_mask(folder / "GT" / "00003.png", WHITE_ON_BLACK), opened.read(1, 3, "gt") == 1
+        mask_decoding.read_mask(folder / "GT" / "00003.png", WHITE_ON_BLACK),
+        opened.read(1, 3, "gt") == 1,
     )
     code, _, err = vsodpipe("unpack", path, "--out", "again")
     assert code == 0 and "already exists, from the same store" in err

@@ -9,9 +9,9 @@ from helpers.slow import slow_except
 from helpers.stores import pack_train, use_small_shards
 from helpers.videos import read_store, render_shot, write_file
 from vsodpipe import commands
-from vsodpipe.io import video_index
-from vsodpipe.pack import check
-from vsodpipe.pack.sources import file_rows
+from vsodpipe.io.video import video_index
+from vsodpipe.pack.maintenance import check
+from vsodpipe.pack.sources.dataset import file_rows
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 

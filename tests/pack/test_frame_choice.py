@@ -9,9 +9,10 @@ import pytest
 
 from vsodpipe import commands
 from vsodpipe.errors import DataError
-from vsodpipe.io import video, video_index, video_writer
-from vsodpipe.pack.sources import scan
-from vsodpipe.pack.sources.settings import DecodeSettings
+from vsodpipe.io import video
+from vsodpipe.io.video import video_index, video_writer
+from vsodpipe.pack.sources.decoded import scan
+from vsodpipe.provenance.records.decode_settings import DecodeSettings
 from vsodpipe.store.reader import Store
 
 RATE = 30

@@ -11,7 +11,7 @@ from helpers.label_files import FIRST, IDS, POLYGONS, SECOND, H, W, write_robofl
 from helpers.moving_discs import render_discs, save_image
 from helpers.videos import write_file
 from vsodpipe import commands
-from vsodpipe.pack.sources import changes
+from vsodpipe.provenance import changes
 from vsodpipe.store.reader import Store
 
 pytestmark = pytest.mark.slow

@@ -4,10 +4,10 @@ import numpy as np
 import pytest
 
 from helpers.videos import render_shot, write_file
-from vsodpipe.pack.layout import choose_capacity
-from vsodpipe.pack.settings import PackSettings
+from vsodpipe.pack.writer.layout import choose_capacity
 from vsodpipe.store import h264
 from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import PackSettings
 
 WILD_ENGINE = """
 import numpy as np

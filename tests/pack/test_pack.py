@@ -18,10 +18,10 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
-from vsodpipe.pack import settings as pack_settings
 from vsodpipe.pack.estimate import estimate_pack
-from vsodpipe.pack.sources.files import FileSource
+from vsodpipe.pack.sources.dataset.file_source import FileSource
 from vsodpipe.store import reader, zarr_format
+from vsodpipe.store import settings as pack_settings
 
 
 @pytest.fixture(autouse=True)
@@ -111,7 +111,7 @@ def test_a_killed_pack_continues(source: Source, tmp_path: Path, forks: Zygote) 
         "from pathlib import Path\n"
         "from helpers.stores import *\n"
         "from vsodpipe.manifest.schema import read_manifest\n"
-        "from vsodpipe.pack.shard_writer import ShardWriter\n"
+        "from vsodpipe.pack.writer.shard_writer import ShardWriter\n"
         "store_schema.SHARD_BYTES = 4 * 3 * SIZE[0] * SIZE[1]\n"
         "real = ShardWriter.write_files\n"
         "def slow(self, task, rows):\n"

@@ -12,9 +12,9 @@ import pytest
 
 from helpers.videos import read_store, render_shot, write_file, write_masks
 from helpers.web import DROP, SHORT, serve_site
-from vsodpipe.io import remote_file, remote_retry
-from vsodpipe.pack import commit
-from vsodpipe.pack.sources import scan, videos
+from vsodpipe.io.remote import retries, seekable_file
+from vsodpipe.pack.sources.decoded import decoded_source, scan
+from vsodpipe.pack.transaction import commit
 from vsodpipe.store.reader import Store
 
 pytest.importorskip("aiohttp", reason="aiohttp is not installed")
@@ -24,7 +24,7 @@ SECRET = "hush"
 
 @pytest.fixture
 def site(tmp_path, monkeypatch):
-    monkeypatch.setattr(remote_retry, "FIRST_WAIT", 0)
+    monkeypatch.setattr(retries, "FIRST_WAIT", 0)
     for seed, name in enumerate(("a", "b")):
         write_file(tmp_path / f"site/{name}.mp4", render_shot(seed, 3))
     with serve_site(tmp_path / "site") as server:
@@ -68,8 +68,8 @@ def test_a_server_that_fails_one_request_in_five_gives_the_local_store(pack, sit
     for seed, name in enumerate(names):
         write_file(f"site/{name}", render_shot(seed, 3, (24, 32)), preset="ultrafast")
     sizes = sorted(Path("site", name).stat().st_size for name in names)
-    monkeypatch.setattr(remote_file, "MAX_IN_MEMORY_BYTES", sizes[15])  # half are read in blocks
-    monkeypatch.setattr(remote_file, "BLOCK_BYTES", 1024)
+    monkeypatch.setattr(seekable_file, "MAX_IN_MEMORY_BYTES", sizes[15])  # half are read in blocks
+    monkeypatch.setattr(seekable_file, "BLOCK_BYTES", 1024)
     requests = Counter()
     faults = Counter()
 
@@ -94,8 +94,8 @@ def test_a_server_that_fails_one_request_in_five_gives_the_local_store(pack, sit
 
 @pytest.mark.parametrize(("fault", "code"), [(503, 1), (403, 2)])
 def test_an_outage_or_a_refusal_in_the_middle_is_no_bad_video(pack, site, monkeypatch, fault, code):
-    monkeypatch.setattr(remote_file, "MAX_IN_MEMORY_BYTES", 0)
-    monkeypatch.setattr(remote_file, "BLOCK_BYTES", 512)
+    monkeypatch.setattr(seekable_file, "MAX_IN_MEMORY_BYTES", 0)
+    monkeypatch.setattr(seekable_file, "BLOCK_BYTES", 512)
     site.fault = lambda _: fault if len(site.requests) > 2 else None
     assert f"HTTP {fault}" in pack(f"{site.url}/a.mp4?sig={SECRET}", "--skip-bad", code=code)
 
@@ -137,9 +137,9 @@ def test_the_secrets_of_an_older_store_are_reported_and_removed(vsodpipe, pack, 
     write_masks("site/masks/a", [0])
     url = add_password(site)
     with monkeypatch.context() as patch:
-        for module in (videos, scan):
+        for module in (decoded_source, scan):
             patch.setattr(module, "redact_video", lambda video: video)
-        patch.setattr(videos, "redact", lambda text: text)
+        patch.setattr(decoded_source, "redact", lambda text: text)
         pack(f"{url}/a.mp4", f"{url}/none.mp4", "--masks", f"{url}/masks", "--skip-bad")
     content = read_store("s.zarr")
     assert sorted(find_secrets()) == [

@@ -9,10 +9,10 @@ import pytest
 from helpers.stores import use_small_shards
 from helpers.videos import read_store, render_shot, write_file, write_masks
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack.commit import finish_commit
-from vsodpipe.pack.journal import PackJournal
-from vsodpipe.pack.shard_writer import ShardWriter
-from vsodpipe.pack.sources import settings as decode_settings
+from vsodpipe.pack.transaction.commit import finish_commit
+from vsodpipe.pack.transaction.journal import PackJournal
+from vsodpipe.pack.writer.shard_writer import ShardWriter
+from vsodpipe.provenance.records import decode_settings
 from vsodpipe.store.zarr_format import COMMIT
 
 VIDEOS = ("a.mp4", "b.mp4", "--masks", "masks", "--engine", "dis", "--preset", "ultrafast")

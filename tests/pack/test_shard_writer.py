@@ -6,8 +6,8 @@ from unittest.mock import Mock
 import pytest
 
 from helpers.stores import use_small_shards
-from vsodpipe.pack import encode
-from vsodpipe.pack.shard_writer import ShardWriter
+from vsodpipe.pack.writer import encode
+from vsodpipe.pack.writer.shard_writer import ShardWriter
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from helpers import write_video
 from helpers.slow import slow_except
 from helpers.stores import SIZE, have_same_files, use_small_shards
 from vsodpipe.store.reader import Store
-from vsodpipe.stream.store_reader import StoreReader
+from vsodpipe.stream.reading.store_reader import StoreReader
 
 DATASET = Path("datasets/S_train")
 NATIVE = ("--size", "native")

@@ -18,9 +18,10 @@ from helpers.web import serve_site
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest.schema import read_manifest
-from vsodpipe.pack import commit
 from vsodpipe.pack.features import encoder_worker
-from vsodpipe.pack.sources import decode, file_rows
+from vsodpipe.pack.sources.dataset import file_rows
+from vsodpipe.pack.sources.decoded import decode
+from vsodpipe.pack.transaction import commit
 from vsodpipe.stats import measure
 from vsodpipe.store import features
 from vsodpipe.store.reader import Store

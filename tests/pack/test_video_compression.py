@@ -18,9 +18,10 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images, video
 from vsodpipe.manifest.schema import read_manifest
-from vsodpipe.pack import shard_writer, summary
-from vsodpipe.pack.sources import decode
-from vsodpipe.pack.sources import settings as decode_settings
+from vsodpipe.pack import summary
+from vsodpipe.pack.sources.decoded import decode
+from vsodpipe.pack.writer import shard_writer
+from vsodpipe.provenance.records import decode_settings
 from vsodpipe.resolve.differences import Difference, Inputs, Kind, Need, compare
 from vsodpipe.store import h264
 from vsodpipe.store.reader import Store

@@ -13,9 +13,9 @@ import pytest
 from helpers.systems import needs_posix
 from helpers.videos import read_store, render_shot, write_file, write_masks
 from vsodpipe.datasets.discovery import search
-from vsodpipe.pack import settings
-from vsodpipe.pack.sources import listing
+from vsodpipe.pack.sources.decoded import listing
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store import settings
 from vsodpipe.store.reader import Store
 
 SIZE = (36, 48)

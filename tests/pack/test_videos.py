@@ -20,13 +20,14 @@ from helpers.videos import SIZE, SPEED, read_store, render_shot, write_file, wri
 from vsodpipe import flows
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
-from vsodpipe.io import video, video_index
+from vsodpipe.io import video
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack import commit, settings
+from vsodpipe.io.video import video_index
 from vsodpipe.pack.features import encoder_worker
-from vsodpipe.pack.sources import decode, scan
-from vsodpipe.pack.sources import settings as decode_settings
-from vsodpipe.store import features
+from vsodpipe.pack.sources.decoded import decode, scan
+from vsodpipe.pack.transaction import commit
+from vsodpipe.provenance.records import decode_settings
+from vsodpipe.store import features, settings
 from vsodpipe.store.reader import Store
 
 ENGINE = ("--engine", "dis", "--preset", "fast")
@@ -304,7 +305,7 @@ def test_a_lost_connection_is_no_bad_video(pack, monkeypatch):
         raise ConnectionError("reset by peer")
 
     monkeypatch.setattr(type(fsspec.filesystem("memory")), "info", fail)
-    monkeypatch.setattr("vsodpipe.io.remote_retry.FIRST_WAIT", 0)
+    monkeypatch.setattr("vsodpipe.io.remote.retries.FIRST_WAIT", 0)
     said = pack("--skip-bad", names=["memory://nowhere/a.mp4"], code=1)
     assert "reset by peer" in said
 
@@ -468,7 +469,7 @@ def test_limits_are_refused_before_any_work(pack, monkeypatch, computed):
     with monkeypatch.context() as patch:
         patch.setattr(scan, "MAX_VIDEO_FRAMES", 11)
         assert "b.mp4: has more than 11 frames" in pack(code=2)
-    monkeypatch.setattr("vsodpipe.pack.settings.MAX_STORE_FRAMES", 22)
+    monkeypatch.setattr("vsodpipe.store.settings.MAX_STORE_FRAMES", 22)
     assert "a store holds 22 at most" in pack(code=2) and not computed
 
 

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from helpers.videos import read_store, render_shot, write_file, write_masks
-from vsodpipe.pack.sources import settings as decode_settings
+from vsodpipe.provenance.records import decode_settings
 
 s3fs = pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")
 
@@ -17,7 +17,7 @@ PACK += ("--engine", "dis", "--preset", "ultrafast", "--occlusion", "--json")
 WORKER = """
 import asyncio, os, pathlib, signal
 from distributed import Worker
-from vsodpipe.pack.shard_writer import ShardWriter
+from vsodpipe.pack.writer.shard_writer import ShardWriter
 
 write_files = ShardWriter.write_files
 

@@ -17,7 +17,7 @@ from PIL import Image
 import vsodpipe as vp
 from helpers.stores import SIZE, have_same_files, use_small_shards
 from helpers.videos import render_shot
-from vsodpipe.pack.sources import decode
+from vsodpipe.pack.sources.decoded import decode
 from vsodpipe.store.reader import Store
 
 URL = "lab_train.zarr"
@@ -277,7 +277,7 @@ def test_commands_take_the_store_and_advise_only_what_works(vsodpipe):
 
 KILLED = """
 import os, sys, numpy as np, vsodpipe as vp
-from vsodpipe.pack.journal import PackJournal
+from vsodpipe.pack.transaction.journal import PackJournal
 save_note = PackJournal.save_note
 def save_and_die(*arguments):
     save_note(*arguments)

@@ -15,7 +15,7 @@ from vsodpipe import flows
 from vsodpipe.errors import WeightsError
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io import images as io_images
-from vsodpipe.io import video_writer
+from vsodpipe.io.video import video_writer
 from vsodpipe.models.networks import _dinov2, _hub, objects
 from vsodpipe.predict.flow import live
 from vsodpipe.predict.inference import frame_pass, video_pass

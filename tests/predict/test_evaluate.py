@@ -14,9 +14,9 @@ from torch import Tensor, nn
 from helpers import TESTS, files_below
 from helpers.predictions import make_prediction
 from helpers.slow import slow_except
-from vsodpipe.datasets import masks
 from vsodpipe.datasets.importing.official import import_dataset
-from vsodpipe.datasets.masks import WHITE_ON_BLACK
+from vsodpipe.datasets.masks import mask_decoding
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
@@ -134,7 +134,9 @@ def write_maps(source: Source, maps: Path, change: str = "") -> None:
         for video in split.videos:
             for frame in video.frames:
                 mask = (
-                    masks.read_mask(source.path(str(frame.gt)), WHITE_ON_BLACK).astype(np.uint8)
+                    mask_decoding.read_mask(source.path(str(frame.gt)), WHITE_ON_BLACK).astype(
+                        np.uint8
+                    )
                     * 255
                 )
                 mask = 255 - mask if change == "inverted" else mask
@@ -226,7 +228,7 @@ def test_totals_of_real_davis_equal_the_reference(
     source = read_manifest(write_manifest(made, tmp_path / "m", root)[0])
     for video in source.split("A_test").videos:
         for index, frame in enumerate(video.frames):
-            mask = masks.read_mask(source.path(str(frame.gt)), WHITE_ON_BLACK)
+            mask = mask_decoding.read_mask(source.path(str(frame.gt)), WHITE_ON_BLACK)
             soft = make_prediction("soft", mask, video.name, index)
             file = tmp_path / "maps/A_test" / video.name / f"{frame.name}.png"
             write_bytes(file, images.encode_png(soft))

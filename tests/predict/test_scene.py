@@ -9,8 +9,9 @@ import pytest
 from torch import nn
 
 import vsodpipe as vp
-from vsodpipe.datasets.folders import MAPS_RECORD
-from vsodpipe.io import bars, images, video, video_writer
+from vsodpipe.datasets.naming.folders import MAPS_RECORD
+from vsodpipe.io import images, video
+from vsodpipe.io.video import bars, video_writer
 from vsodpipe.predict.inference import frame_predictor, video_pass
 from vsodpipe.predict.inference.frame_pass import NetworkTask
 from vsodpipe.predict.inputs import repeats, video_source

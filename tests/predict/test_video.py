@@ -23,10 +23,11 @@ from numpy.typing import NDArray
 
 from helpers import TESTS, files_below
 from vsodpipe import flows, models, synthetic
-from vsodpipe.datasets import catalogue, folders
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, WeightsError
 from vsodpipe.flows import job as flow_job
-from vsodpipe.flows import video as flow_video
+from vsodpipe.flows.compute import video_plan as flow_video
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video

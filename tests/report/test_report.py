@@ -15,7 +15,7 @@ import pytest
 
 from helpers.map_sets import Columns, columns, make_source, write, write_maps
 from vsodpipe import models
-from vsodpipe.datasets.folders import MAPS_RECORD
+from vsodpipe.datasets.naming.folders import MAPS_RECORD
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.derived import Record

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from vsodpipe.flows import record
+from vsodpipe.flows.records import record
 from vsodpipe.runtime import hints
 
 

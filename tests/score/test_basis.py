@@ -12,7 +12,7 @@ import torch
 
 from helpers.map_sets import Columns, make_source, write, write_maps
 from vsodpipe import models
-from vsodpipe.datasets.folders import MAPS_RECORD
+from vsodpipe.datasets.naming.folders import MAPS_RECORD
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.fingerprints import compute_digests

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 import torch
 
-from vsodpipe.datasets.masks import WHITE_ON_BLACK, read_mask
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, read_mask
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes

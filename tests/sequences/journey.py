@@ -27,7 +27,7 @@ from sequences import reference_metrics as metrics
 from sequences.checks import Expected, Inference, Sampling
 from sequences.model import Video, require
 from sequences.table import IMPORTED, IN_DATA_ROOT
-from vsodpipe.flows import compute_video
+from vsodpipe.flows.compute import compute_video
 from vsodpipe.runtime import hints, plugins, progress
 from vsodpipe.store import hdf5_format
 from vsodpipe.store import schema as store_schema

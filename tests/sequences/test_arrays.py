@@ -116,7 +116,7 @@ def test_a_map_is_added_without_computing_flow_and_outlives_its_folder(monkeypat
 def test_a_store_without_object_ids_gets_them(monkeypatch):
     write_dataset()
     with monkeypatch.context() as patch:
-        patch.setattr("vsodpipe.datasets.objects.list_arrays", lambda encoding: ())
+        patch.setattr("vsodpipe.datasets.masks.objects.list_arrays", lambda encoding: ())
         succeed(PACK)
     with pytest.raises(DataError, match="has no object_ids.*pack them again"):
         vp.VideoDataset("datasets/toy_train.zarr", keys=["object_ids"])

@@ -18,7 +18,7 @@ from sequences.journey import ENGINE, SHORT
 from sequences.shell import refuse, succeed
 from vsodpipe.io import fingerprints
 from vsodpipe.models import own_file
-from vsodpipe.pack.sources.video_sources import VideoSources
+from vsodpipe.provenance.video_comparison import VideoSources
 from vsodpipe.runtime import own_code
 
 NETWORK = """from torch import nn

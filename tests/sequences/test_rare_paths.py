@@ -14,16 +14,18 @@ from sequences.journey import SHORT
 from sequences.model import Video
 from sequences.shell import refuse, succeed
 from vsodpipe import VideoDataset
-from vsodpipe.datasets import array_files, frame_names, objects
+from vsodpipe.datasets import array_files
 from vsodpipe.datasets.discovery import video_lists
 from vsodpipe.datasets.lists import rows as list_rows
-from vsodpipe.datasets.masks import MaskEncoding
+from vsodpipe.datasets.masks import objects
+from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
+from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import DataError
-from vsodpipe.flows import others
 from vsodpipe.flows.colour import flow_to_picture
+from vsodpipe.flows.compute.pairs import FrameFlow
 from vsodpipe.flows.engines.raft import stream
-from vsodpipe.flows.pairs import FrameFlow
-from vsodpipe.pack.sources.decode import DecodedRows
+from vsodpipe.flows.foreign import adoption
+from vsodpipe.pack.sources.decoded.decode import DecodedRows
 from vsodpipe.score import flow_folders
 from vsodpipe.score.frames import FrameToScore, Rules, evaluate_frame
 from vsodpipe.store.read_ahead import ReadAhead
@@ -122,7 +124,7 @@ def test_masks_with_a_suffix_and_flow_without_a_last_frame_are_aligned():
 
 
 def test_a_first_frame_without_flow_gets_that_of_the_second():
-    assert others.fill_end_frame("abc", {"b": 1, "c": 2})["a"] == 1
+    assert adoption.fill_end_frame("abc", {"b": 1, "c": 2})["a"] == 1
 
 
 def test_labels_that_are_saved_as_rgb_keep_their_numbers():

@@ -18,9 +18,11 @@ from sequences.shell import succeed
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.errors import DataError
 from vsodpipe.io import fingerprints
-from vsodpipe.pack.sources import changes, scan, source_list, video_changes
-from vsodpipe.pack.sources.video_sources import VideoSources
-from vsodpipe.pack.stored import SOURCES
+from vsodpipe.pack.sources.decoded import scan
+from vsodpipe.pack.writer.stored_state import SOURCES
+from vsodpipe.provenance import changes, video_changes
+from vsodpipe.provenance.records import source_list
+from vsodpipe.provenance.video_comparison import VideoSources
 from vsodpipe.runtime import time_limit
 from vsodpipe.store.reader import Store
 

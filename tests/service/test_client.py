@@ -19,8 +19,8 @@ import pytest
 
 from helpers.routed import settings_of
 from helpers.serving import Server, Stuck
-from vsodpipe.datasets import masks
-from vsodpipe.datasets.masks import WHITE_ON_BLACK
+from vsodpipe.datasets.masks import mask_decoding
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.runtime.progress import Reporter
@@ -56,7 +56,9 @@ def test_commands_give_the_same_output_on_a_server(
     code, out, err = vsodpipe("manifest", "TINY_test", "--json", "-q")
     assert code == 0 and "manifests/tiny.json" in out and err == ""
     for file in (home / "datasets/TINY_test/dice/GT").iterdir():
-        moved = np.roll(masks.read_mask(file, WHITE_ON_BLACK).astype(np.uint8) * 255, 1, axis=1)
+        moved = np.roll(
+            mask_decoding.read_mask(file, WHITE_ON_BLACK).astype(np.uint8) * 255, 1, axis=1
+        )
         target = home / "runs/mine/maps/TINY_test/dice" / file.name
         write_bytes(target, images.encode_png(moved))
     score = ("eval", "runs/mine/maps", "--manifest", "manifests/tiny.json", "--workers", "1")

@@ -21,9 +21,9 @@ import vsodpipe as vp
 from helpers.routed import settings_of
 from helpers.stores import pack_train, use_small_shards
 from helpers.videos import render_shot, write_file
-from vsodpipe.datasets import folders as dataset_folders
+from vsodpipe.datasets.naming import folders as dataset_folders
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source

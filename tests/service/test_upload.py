@@ -27,7 +27,7 @@ import vsodpipe.cli.main  # noqa: F401  (the commands that requests are made fro
 from helpers import write_video
 from helpers.routed import settings_of
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.importing.own import import_own
+from vsodpipe.datasets.importing.user_videos import import_own
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service.data import probe, upload, watch

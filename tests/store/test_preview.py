@@ -10,7 +10,7 @@ from helpers.stores import SIZE, add_vectors, pack_train, serve_folder
 from vsodpipe.io import images
 from vsodpipe.manifest import preview as manifest_preview
 from vsodpipe.manifest.schema import Source
-from vsodpipe.pack import inspect as store_inspect
+from vsodpipe.pack.maintenance import inspect as store_inspect
 from vsodpipe.store import reader
 
 Run = Callable[..., tuple[int, str, str]]

@@ -15,7 +15,8 @@ import pytest
 from helpers.stores import ORDER, pack_train, read_batch, serve_folder
 from helpers.systems import IS_WINDOWS, needs_posix
 from vsodpipe.errors import DataError, RemoteError
-from vsodpipe.io import remote, remote_retry
+from vsodpipe.io import remote
+from vsodpipe.io.remote import retries
 from vsodpipe.manifest.schema import Source
 from vsodpipe.store import fetch, reader, shards
 
@@ -270,7 +271,7 @@ def test_failed_requests_are_repeated(packed: Path, monkeypatch: pytest.MonkeyPa
     failures = [3]
     system.put(str(packed), "/again/t.zarr", recursive=True)
     opened = reader.Store("memory://again/t.zarr")
-    monkeypatch.setattr(remote_retry, "FIRST_WAIT", 0.001)
+    monkeypatch.setattr(retries, "FIRST_WAIT", 0.001)
     real = type(system).cat_file
 
     def fails(*arguments: object, **options: object) -> bytes:

@@ -15,14 +15,14 @@ from fsspec.implementations.memory import MemoryFileSystem
 from helpers.stores import open_reader
 from helpers.systems import IS_WINDOWS
 from vsodpipe.errors import DataError, RemoteError
-from vsodpipe.io import remote_retry
+from vsodpipe.io.remote import retries
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import cache as store_cache
 from vsodpipe.store.cache import ShardCache
+from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream import loader
 
 URL = "memory://bucket/file{}"
@@ -43,7 +43,7 @@ def bucket(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
         return data
 
     monkeypatch.setattr(MemoryFileSystem, "cat_file", counted)
-    monkeypatch.setattr(remote_retry, "FIRST_WAIT", 0.0)
+    monkeypatch.setattr(retries, "FIRST_WAIT", 0.0)
     yield asked
     system.rm("memory://bucket", recursive=True)
 

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from vsodpipe.arrays import FILE_KINDS
-from vsodpipe.flows.raw import encode_names
+from vsodpipe.flows.output.raw import encode_names
 from vsodpipe.manifest import schema
 from vsodpipe.resolve import stores
 from vsodpipe.store.frame_names import FrameNames

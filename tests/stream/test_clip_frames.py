@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vsodpipe.stream import clip_frames, clip_samplers
+from vsodpipe.stream.sampling import clip_frames, clip_samplers
 
 
 @pytest.mark.slow

@@ -18,9 +18,9 @@ from helpers.systems import needs_posix
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import whole_video
-from vsodpipe.stream.clip_samplers import Anchor
-from vsodpipe.stream.readers import Packing
+from vsodpipe.stream.reading import whole_video
+from vsodpipe.stream.reading.readers import Packing
+from vsodpipe.stream.sampling.clip_samplers import Anchor
 from vsodpipe.stream.spec import specify_stage
 
 

@@ -17,7 +17,7 @@ from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.stream import loader
-from vsodpipe.stream.collate import BatchSample, Fields
+from vsodpipe.stream.batching.collate import BatchSample, Fields
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.transforms.tensor_types import Flow
 from vsodpipe.stream.video_loader import VideoLoader

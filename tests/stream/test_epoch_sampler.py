@@ -13,10 +13,11 @@ import torch
 from helpers.made_frames import Made
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.models.recipe import Augment, Data, Stage
-from vsodpipe.stream import clip_samplers, loader, order
+from vsodpipe.stream import loader
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.prefetch import ShardWindow
-from vsodpipe.stream.readers import Packing
+from vsodpipe.stream.reading.prefetch import ShardWindow
+from vsodpipe.stream.reading.readers import Packing
+from vsodpipe.stream.sampling import clip_samplers, order
 from vsodpipe.stream.spec import specify_stage
 from vsodpipe.stream.transforms import clip_tensors
 from vsodpipe.stream.video_loader import VideoLoader

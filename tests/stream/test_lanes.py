@@ -5,8 +5,8 @@ import pytest
 
 from helpers.stores import pack_train, serve_folder, use_small_shards
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import lanes, order
 from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.sampling import lanes, order
 from vsodpipe.stream.video_loader import VideoLoader
 
 SHARD = 64

@@ -17,12 +17,12 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream import buffers as stream_buffers
 from vsodpipe.stream import loader
-from vsodpipe.stream.anchor_table import Visit
+from vsodpipe.stream.batching import buffers as stream_buffers
+from vsodpipe.stream.sampling.anchor_table import Visit
 from vsodpipe.stream.transforms import augmentation, clip_tensors
-from vsodpipe.train import data as train_data
-from vsodpipe.train.distributed import Distributed
+from vsodpipe.train.inputs import stage_data as train_data
+from vsodpipe.train.parallel.distributed import Distributed
 
 DATA = Data(datasets=("MADE_train",), size=(12, 16), clip=2, frame_steps={"MADE_train": (1, 2)})
 AUGMENT = Augment(flip=0.5, crop=2, rotate=5, brightness=(0.8, 1.2))

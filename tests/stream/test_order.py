@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from helpers.made_frames import Made
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.models.recipe import Data, Stage
-from vsodpipe.stream import order
 from vsodpipe.stream.loader import Clips
+from vsodpipe.stream.sampling import order
 
 FULL = [4, 2, 5, 6, 0, 3, 9, 8, 11, 1, 10, 7]
 WEIGHTED = [7, 8, 11, 5, 8, 10, 4, 9, 0]

@@ -19,11 +19,13 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Source, dump
 from vsodpipe.models.recipe import override
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import buffers, loader, readers
+from vsodpipe.store.settings import PackSettings
+from vsodpipe.stream import loader
+from vsodpipe.stream.batching import buffers
 from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.reading import readers
 from vsodpipe.stream.video_loader import VideoLoader
 
 

@@ -11,7 +11,7 @@ from torchvision.transforms import functional as v1
 from torchvision.transforms import v2
 
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.stream.collate import Fields
+from vsodpipe.stream.batching.collate import Fields
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.transforms import loaded_types
 from vsodpipe.stream.transforms.runner import TransformRunner

@@ -6,8 +6,9 @@ import torch
 
 from helpers.made_frames import Made
 from vsodpipe.models.recipe import Data, Stage
-from vsodpipe.stream import handover, loader
-from vsodpipe.stream.buffers import view_as_tensor
+from vsodpipe.stream import loader
+from vsodpipe.stream.batching import handover
+from vsodpipe.stream.batching.buffers import view_as_tensor
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.video_loader import VideoLoader
 

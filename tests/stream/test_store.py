@@ -19,8 +19,8 @@ from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader
-from vsodpipe.stream.anchor_table import Visit
-from vsodpipe.stream.store_reader import StoreReader
+from vsodpipe.stream.reading.store_reader import StoreReader
+from vsodpipe.stream.sampling.anchor_table import Visit
 from vsodpipe.stream.transforms import augmentation, clip_tensors
 
 Size = tuple[int, int]

@@ -18,10 +18,12 @@ from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.settings import PackSettings
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream import clip_frames, loader, readers
-from vsodpipe.stream.anchor_table import AnchorTable, Visit
+from vsodpipe.store.settings import PackSettings
+from vsodpipe.stream import loader
+from vsodpipe.stream.reading import readers
+from vsodpipe.stream.sampling import clip_frames
+from vsodpipe.stream.sampling.anchor_table import AnchorTable, Visit
 from vsodpipe.stream.spec import specify_stage
 from vsodpipe.stream.transforms import augmentation, clip_tensors
 

@@ -17,8 +17,8 @@ from helpers.stores import add_vectors, pack_train
 from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.flows.colour import flow_to_picture, turned
-from vsodpipe.stream import readers
 from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.reading import readers
 from vsodpipe.stream.transforms import augmentation, clip_tensors, flow_changes
 from vsodpipe.stream.transforms.state import TransformState, use_state
 from vsodpipe.stream.transforms.tensor_types import Flow

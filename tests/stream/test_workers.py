@@ -22,10 +22,11 @@ from helpers.stores import pack_train, serve_folder, use_small_shards
 from helpers.systems import needs_posix
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import handover, video_loader
+from vsodpipe.stream import video_loader
+from vsodpipe.stream.batching import handover
+from vsodpipe.stream.batching.workers import Workers
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.video_loader import VideoLoader
-from vsodpipe.stream.workers import Workers
 
 pytestmark = [
     needs_posix("fork"),

@@ -22,16 +22,16 @@ from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models import checkpoint
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.settings import PackSettings
 from vsodpipe.predict import crf, manifest_maps
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader
+from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream.loader import Clips
-from vsodpipe.train import data as train_data
 from vsodpipe.train import loop as train_loop
-from vsodpipe.train import run_folder
 from vsodpipe.train.a2s import chain as a2s_chain
-from vsodpipe.train.distributed import Distributed
+from vsodpipe.train.inputs import stage_data as train_data
+from vsodpipe.train.outputs import run_folder
+from vsodpipe.train.parallel.distributed import Distributed
 
 Run = Callable[..., tuple[int, str, str]]
 SIZE = (48, 64)

@@ -25,13 +25,13 @@ from vsodpipe.models.networks._a2s_tasks import (
 )
 from vsodpipe.models.recipe import Augment, Stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack.settings import PackSettings
 from vsodpipe.predict import crf
 from vsodpipe.predict.inference.batches import load_sample
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.readers import FileReader
-from vsodpipe.train import data as train_data
+from vsodpipe.stream.reading.readers import FileReader
+from vsodpipe.train.inputs import stage_data as train_data
 
 Expected = dict[str, NDArray[Any]]
 SETS = {

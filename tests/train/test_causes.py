@@ -13,9 +13,10 @@ from torch import nn
 from helpers import fake_gpu
 from vsodpipe import models
 from vsodpipe.errors import UsageError
-from vsodpipe.train import distributed, loop
-from vsodpipe.train.checkpointing import CheckpointedBlocks
-from vsodpipe.train.state import create_state
+from vsodpipe.train import loop
+from vsodpipe.train.optimisation.gradient_checkpointing import CheckpointedBlocks
+from vsodpipe.train.optimisation.state import create_state
+from vsodpipe.train.parallel import distributed
 
 
 @pytest.mark.parametrize(

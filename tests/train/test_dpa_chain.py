@@ -13,7 +13,8 @@ from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.networks import dpa
 from vsodpipe.models.recipe import Stage
-from vsodpipe.train import initial_weights, run_folder
+from vsodpipe.train import initial_weights
+from vsodpipe.train.outputs import run_folder
 
 Run = Callable[..., tuple[int, str, str]]
 SLIM = ["data.size=[32, 48]", "network.width=4"]

@@ -16,11 +16,12 @@ from vsodpipe import models
 from vsodpipe.models import flops
 from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.readers import FileReader
-from vsodpipe.train import accounting, batch_norm
-from vsodpipe.train.data import select_data
-from vsodpipe.train.distributed import Distributed
-from vsodpipe.train.state import create_state
+from vsodpipe.stream.reading.readers import FileReader
+from vsodpipe.train.inputs import accounting
+from vsodpipe.train.inputs.stage_data import select_data
+from vsodpipe.train.optimisation import batch_norm
+from vsodpipe.train.optimisation.state import create_state
+from vsodpipe.train.parallel.distributed import Distributed
 
 STAGE = Stage(name="train", network=None, data=Data(sample="frame"))
 VIEWING_NETWORK = """

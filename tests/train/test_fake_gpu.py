@@ -27,13 +27,13 @@ from vsodpipe.models.networks._objects import training_cache
 from vsodpipe.models.networks._objects.mask_corruption import EncodedImage, Example
 from vsodpipe.models.recipe import Stage
 from vsodpipe.stream.transforms import clip_tensors as transforms
-from vsodpipe.train import data as train_data
 from vsodpipe.train import loop
-from vsodpipe.train import state as train_state
-from vsodpipe.train.distributed import Distributed
-from vsodpipe.train.relabel import RefinedLabels
-from vsodpipe.train.run_folder import Job, Position
-from vsodpipe.train.state import TrainState
+from vsodpipe.train.a2s.relabel import RefinedLabels
+from vsodpipe.train.inputs import stage_data as train_data
+from vsodpipe.train.optimisation import state as train_state
+from vsodpipe.train.optimisation.state import TrainState
+from vsodpipe.train.outputs.run_folder import Job, Position
+from vsodpipe.train.parallel.distributed import Distributed
 
 
 def host_batch(stage: Stage, sampling: models.Sampling) -> dict[str, Any]:

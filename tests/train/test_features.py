@@ -16,9 +16,9 @@ from helpers.stores import pack_train
 from vsodpipe import models
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.store import features
-from vsodpipe.train import data as train_data
 from vsodpipe.train import loop as train_loop
-from vsodpipe.train import packing
+from vsodpipe.train.inputs import packing
+from vsodpipe.train.inputs import stage_data as train_data
 
 NETWORK = """
 import torch

@@ -11,7 +11,8 @@ from helpers.small_job import NETWORK
 from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.models import checkpoint, recipe
-from vsodpipe.train import continuing, initial_weights, run_folder
+from vsodpipe.train import initial_weights
+from vsodpipe.train.outputs import continuing, run_folder
 
 
 @pytest.fixture

@@ -245,7 +245,7 @@ def test_frames_shared_with_the_training_are_noticed(
     train, vsodpipe, source, monkeypatch, copied, words, is_deferred
 ):
     if is_deferred:
-        monkeypatch.setattr("vsodpipe.train.leaks.MAX_FRAMES_AT_START", 0)
+        monkeypatch.setattr("vsodpipe.train.inputs.leaks.MAX_FRAMES_AT_START", 0)
     root = Path(source.root)
     for number, frame in enumerate(copied):  # under other names
         target = root / f"TINY_test/dice/RGB/{number:05d}.jpg"

@@ -15,7 +15,7 @@ from torch import Tensor
 from vsodpipe import models, synthetic
 from vsodpipe.flows import colour
 from vsodpipe.models.recipe import Optim, ParameterGroup, Stage
-from vsodpipe.train import optimisers
+from vsodpipe.train.optimisation import optimisers
 
 SIZE = (32, 64)
 FRAMES = [0, 3]

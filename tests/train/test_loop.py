@@ -25,11 +25,13 @@ from vsodpipe.models import checkpoint
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import data as train_data
-from vsodpipe.train import loggers, micro_batches, run_folder, validate
 from vsodpipe.train import loop as train_loop
-from vsodpipe.train import state as train_state
-from vsodpipe.train.distributed import Distributed
+from vsodpipe.train import validate
+from vsodpipe.train.inputs import stage_data as train_data
+from vsodpipe.train.optimisation import micro_batches
+from vsodpipe.train.optimisation import state as train_state
+from vsodpipe.train.outputs import loggers, run_folder
+from vsodpipe.train.parallel.distributed import Distributed
 
 Run = Callable[..., tuple[int, str, str]]
 EXTRA = TESTS / "extra_models"

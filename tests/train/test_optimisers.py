@@ -10,9 +10,9 @@ from vsodpipe.errors import UsageError
 from vsodpipe.models import recipe
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Data, Optim, ParameterGroup, Stage
-from vsodpipe.train import multiscale, optimisers
-from vsodpipe.train import state as train_state
-from vsodpipe.train.distributed import Distributed
+from vsodpipe.train.optimisation import multiscale, optimisers
+from vsodpipe.train.optimisation import state as train_state
+from vsodpipe.train.parallel.distributed import Distributed
 
 
 def rates(options: Optim, total: int, per_epoch: int = 1) -> list[float]:

@@ -12,7 +12,8 @@ from vsodpipe.errors import UsageError
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.resolve.names import open_source
 from vsodpipe.store.reader import Store
-from vsodpipe.train import loop, packing, stores
+from vsodpipe.train import loop
+from vsodpipe.train.inputs import packing, stores
 
 STORE = Path("datasets/TINY_train.32x32.zarr")
 STREAMS = f"streams from {STORE}"

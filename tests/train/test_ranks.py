@@ -10,9 +10,11 @@ import torch
 from helpers import small_job
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.resolve import store_names
-from vsodpipe.train import distributed, loop, nodes, one_network, stores
-from vsodpipe.train.distributed import Distributed
+from vsodpipe.train import loop, one_network
+from vsodpipe.train.inputs import stores
 from vsodpipe.train.options import TrainOptions
+from vsodpipe.train.parallel import distributed, nodes
+from vsodpipe.train.parallel.distributed import Distributed
 
 
 @pytest.fixture

@@ -16,10 +16,10 @@ from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.recipe import Augment
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train import loop as train_loop
-from vsodpipe.train import run_folder
-from vsodpipe.train import step as step_module
-from vsodpipe.train.distributed import Distributed
-from vsodpipe.train.relabel import RefinedLabels
+from vsodpipe.train.a2s.relabel import RefinedLabels
+from vsodpipe.train.optimisation import step as step_module
+from vsodpipe.train.outputs import run_folder
+from vsodpipe.train.parallel.distributed import Distributed
 
 QUIET = Reporter(quiet=True)
 SMALL = ("data.datasets=['TINY_train']", "data.size=[32,32]", "batch=3", "steps_per_epoch=0")

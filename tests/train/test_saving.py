@@ -16,7 +16,9 @@ from vsodpipe.manifest.schema import Frame, Split, Video
 from vsodpipe.models import checkpoint
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import data_hashes, loggers, loop, run_folder, validate
+from vsodpipe.train import loop, validate
+from vsodpipe.train.inputs import data_hashes
+from vsodpipe.train.outputs import loggers, run_folder
 
 
 @pytest.fixture

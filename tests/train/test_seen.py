@@ -15,9 +15,9 @@ from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import data as train_data
 from vsodpipe.train import loop as train_loop
-from vsodpipe.train import run_folder
+from vsodpipe.train.inputs import stage_data as train_data
+from vsodpipe.train.outputs import run_folder
 
 QUIET = Reporter(quiet=True)
 

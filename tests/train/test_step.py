@@ -11,12 +11,12 @@ from torch import nn
 from vsodpipe import models
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.models import contract, recipe
-from vsodpipe.train import micro_batches, multiscale, step
-from vsodpipe.train import state as train_state
-from vsodpipe.train.checkpointing import CheckpointedBlocks
-from vsodpipe.train.data import move_to_device
-from vsodpipe.train.distributed import Distributed
-from vsodpipe.train.run_folder import Position
+from vsodpipe.train.inputs.stage_data import move_to_device
+from vsodpipe.train.optimisation import micro_batches, multiscale, step
+from vsodpipe.train.optimisation import state as train_state
+from vsodpipe.train.optimisation.gradient_checkpointing import CheckpointedBlocks
+from vsodpipe.train.outputs.run_folder import Position
+from vsodpipe.train.parallel.distributed import Distributed
 
 JOB = SimpleNamespace(model="Noisy", ranks=Distributed())
 

@@ -25,11 +25,13 @@ from vsodpipe.models.recipe import Optim
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.stored_frames import StoredFrames
-from vsodpipe.stream import lanes, order
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.readers import FileReader
-from vsodpipe.train import data_hashes, micro_batches, run_folder
+from vsodpipe.stream.reading.readers import FileReader
+from vsodpipe.stream.sampling import lanes, order
 from vsodpipe.train import loop as train_loop
+from vsodpipe.train.inputs import data_hashes
+from vsodpipe.train.optimisation import micro_batches
+from vsodpipe.train.outputs import run_folder
 
 
 def losses(run: Path) -> list[float]:

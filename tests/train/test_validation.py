@@ -13,10 +13,11 @@ from helpers.made_frames import Made
 from vsodpipe import models
 from vsodpipe.errors import DataError
 from vsodpipe.stream.loader import Clips
-from vsodpipe.train import splits, validate
-from vsodpipe.train.data import select_data
-from vsodpipe.train.distributed import Distributed
-from vsodpipe.train.state import create_state
+from vsodpipe.train import validate
+from vsodpipe.train.inputs import splits
+from vsodpipe.train.inputs.stage_data import select_data
+from vsodpipe.train.optimisation.state import create_state
+from vsodpipe.train.parallel.distributed import Distributed
 
 
 def make_state(*changes):

@@ -15,7 +15,8 @@ from helpers.slow import slow_except
 from vsodpipe import models
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import loop, multiscale
+from vsodpipe.train import loop
+from vsodpipe.train.optimisation import multiscale
 
 
 def train(source, run, *changes):

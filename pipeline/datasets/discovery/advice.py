@@ -7,9 +7,9 @@ from collections.abc import Container, Iterator, Sequence
 from itertools import combinations, islice
 from pathlib import Path
 
-from vsodpipe.datasets import flat, folders, frame_names
 from vsodpipe.datasets.discovery import locations, roboflow
 from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.naming import flat, folders, frame_names
 from vsodpipe.errors import few, shell, use_slashes
 from vsodpipe.io import images
 from vsodpipe.io.files import shorten_location

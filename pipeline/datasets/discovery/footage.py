@@ -4,9 +4,9 @@ from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property
 from pathlib import Path
 
-from vsodpipe.datasets import folders, frame_names
 from vsodpipe.datasets.discovery import found, locations, mask_siblings, roboflow
 from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.naming import folders, frame_names
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.text import make_name_key

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from vsodpipe.datasets import folders
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles
 from vsodpipe.datasets.discovery import locations, mask_folders
 from vsodpipe.datasets.discovery.patterns import PatternFile
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 
 

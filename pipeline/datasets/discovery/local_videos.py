@@ -7,14 +7,16 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue, flat, folders, frame_names
+from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.datasets.discovery import advice, mask_siblings, patterns, roboflow, video_patterns
 from vsodpipe.datasets.lists import videos as list_videos
+from vsodpipe.datasets.naming import flat, folders, frame_names
 from vsodpipe.errors import DataError, UsageError, few, unknown
-from vsodpipe.io import archive, images, stacks
+from vsodpipe.io import archive, images
 from vsodpipe.io.files import shorten_path
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key
+from vsodpipe.io.video import stacks
 from vsodpipe.runtime.progress import Reporter
 
 

@@ -4,11 +4,12 @@ import os
 from pathlib import Path, PurePosixPath
 from urllib.parse import unquote, urlsplit
 
-from vsodpipe.datasets import file_tree, folders
+from vsodpipe.datasets.naming import file_tree, folders
 from vsodpipe.errors import DataError, MissingFileError, use_slashes
-from vsodpipe.io import images, remote, remote_listing
+from vsodpipe.io import images, remote
 from vsodpipe.io.files import make_read_error
-from vsodpipe.io.remote_file import RemoteFile
+from vsodpipe.io.remote import url_listing
+from vsodpipe.io.remote.seekable_file import RemoteFile
 from vsodpipe.io.video import Location
 
 
@@ -60,7 +61,7 @@ def list_files(folder: str) -> dict[str, str]:
         paths = folders.list_entries(Path(folder))
         stamps = {str(path): read_stamp(str(path)) for path in paths if path.is_file()}
     else:
-        files = remote_listing.list_folder(folder).items()
+        files = url_listing.list_folder(folder).items()
         stamps = {url: status.stamp if status else read_stamp(url) for url, status in files}
     return {url: stamps[url] for url in sorted(stamps, key=images.natural_key)}
 
@@ -75,5 +76,5 @@ def scan_tree(folder: str) -> file_tree.Tree:
     if "://" not in folder:
         return file_tree.scan_folder(Path(folder))
     start = len(to_path(folder).parts)
-    files = (to_path(url).parts[start:] for url in remote_listing.list_tree(folder))
+    files = (to_path(url).parts[start:] for url in url_listing.list_tree(folder))
     return file_tree.build_tree("/".join(parts) for parts in files)

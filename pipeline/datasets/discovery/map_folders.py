@@ -6,10 +6,11 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 
 from vsodpipe.arrays import Array
-from vsodpipe.datasets import array_files, file_tree, frame_names
+from vsodpipe.datasets import array_files
 from vsodpipe.datasets.discovery import advice, patterns
 from vsodpipe.datasets.discovery.found import FileSet
-from vsodpipe.datasets.own_maps import MapName, make_key
+from vsodpipe.datasets.naming import file_tree, frame_names
+from vsodpipe.datasets.user_maps import MapName, make_key
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io import images
 from vsodpipe.io.text import make_name_key

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable, Sequence
 from itertools import chain
 from pathlib import PurePath, PurePosixPath
 
-from vsodpipe.datasets import folders, frame_names
 from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.naming import folders, frame_names
 from vsodpipe.errors import DataError, few
 
 VOC_CLASS_FOLDER = "SegmentationClass"

@@ -8,8 +8,8 @@ from vsodpipe.datasets.discovery.footage import Footage
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest, MaskSource
 from vsodpipe.datasets.discovery.patterns import Assignment, PathPattern
-from vsodpipe.datasets.importing import annotation_masks
-from vsodpipe.datasets.importing.label_review import LabelReview
+from vsodpipe.datasets.importing.annotations import annotation_masks
+from vsodpipe.datasets.importing.annotations.label_review import LabelReview
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import shorten_location
 from vsodpipe.runtime.progress import Reporter

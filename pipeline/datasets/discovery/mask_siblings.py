@@ -5,7 +5,8 @@ from collections.abc import Collection
 from itertools import islice
 from pathlib import Path
 
-from vsodpipe.datasets import folders, pixel_measures
+from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.pixels import pixel_measures
 from vsodpipe.errors import DataError
 from vsodpipe.io import images, video
 

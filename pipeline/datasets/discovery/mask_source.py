@@ -7,14 +7,14 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from vsodpipe.datasets import file_tree, flat, folders
 from vsodpipe.datasets.discovery import locations, roboflow
 from vsodpipe.datasets.discovery.footage import Footage
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_folders import MaskFolders
 from vsodpipe.datasets.discovery.patterns import PatternFile
-from vsodpipe.datasets.importing import annotation_masks
-from vsodpipe.datasets.importing.label_review import LabelReview
+from vsodpipe.datasets.importing.annotations import annotation_masks
+from vsodpipe.datasets.importing.annotations.label_review import LabelReview
+from vsodpipe.datasets.naming import file_tree, flat, folders
 from vsodpipe.io import archive
 from vsodpipe.runtime.progress import Reporter
 

@@ -7,11 +7,12 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
-from vsodpipe.datasets import folders, frame_names, objects
 from vsodpipe.datasets.discovery import advice, locations, patterns
 from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.discovery.name_rules import match_by_position, match_to_frames
 from vsodpipe.datasets.discovery.patterns import PatternFile
+from vsodpipe.datasets.masks import objects
+from vsodpipe.datasets.naming import folders, frame_names
 from vsodpipe.errors import DataError, counted, shell
 from vsodpipe.io import images
 from vsodpipe.io.files import shorten_location

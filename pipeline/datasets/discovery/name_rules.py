@@ -4,9 +4,9 @@ import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from vsodpipe.datasets import folders, frame_names
 from vsodpipe.datasets.discovery.mask_folders import VOC_CLASS_FOLDER
-from vsodpipe.datasets.importing import annotation_masks
+from vsodpipe.datasets.importing.annotations import annotation_masks
+from vsodpipe.datasets.naming import folders, frame_names
 from vsodpipe.errors import DataError
 
 _POSITION = re.compile(r"position-(\d+)")

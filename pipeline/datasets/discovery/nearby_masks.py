@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
 
-from vsodpipe.datasets import folders
 from vsodpipe.datasets.discovery import mask_siblings
-from vsodpipe.datasets.importing import annotation_masks, yolo
+from vsodpipe.datasets.importing.annotations import annotation_masks, yolo
+from vsodpipe.datasets.naming import folders
 from vsodpipe.io import images
 
 _SUFFIXES = {

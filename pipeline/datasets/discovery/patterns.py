@@ -15,11 +15,12 @@ from itertools import combinations, islice
 from pathlib import Path
 from typing import NamedTuple
 
-from vsodpipe.datasets import file_tree, folders
 from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.naming import file_tree, folders
 from vsodpipe.errors import DataError, UsageError, counted, few, use_slashes
-from vsodpipe.io import images, remote_listing
+from vsodpipe.io import images
 from vsodpipe.io.files import shorten_location
+from vsodpipe.io.remote import url_listing
 from vsodpipe.io.text import make_name_key
 from vsodpipe.redaction import redact
 
@@ -110,7 +111,7 @@ class PathPattern:
         wildcards = "*".join(map(glob.escape, literals)) + (".*" if extension else "")
         if "://" in self.base:
             start = len(locations.to_path(self.base).parts)
-            urls = remote_listing.match_files(f"{self.base}/{wildcards}")
+            urls = url_listing.match_files(f"{self.base}/{wildcards}")
             paths = {url: "/".join(locations.to_path(url).parts[start:]) for url in urls}
         else:
             names = glob.glob(wildcards, root_dir=self.base)
@@ -143,7 +144,7 @@ class PathPattern:
         """Return the error for a pattern without files."""
         base = shorten_location(self.base)
         if "://" in base:
-            examples = list(remote_listing.list_tree(base))[:3]
+            examples = list(url_listing.list_tree(base))[:3]
         else:
             examples = self._list_examples()
         if not examples:

@@ -7,8 +7,8 @@ export/valid/images/cat_mp4-0004_jpg.rf.HASH.jpg
 import re
 from pathlib import Path
 
-from vsodpipe.datasets import folders
 from vsodpipe.datasets.catalogue import Dataset, FrameFiles, VideoFiles
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io import images
 from vsodpipe.runtime.progress import Reporter

@@ -13,7 +13,6 @@ from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
 
-from vsodpipe.datasets import folders
 from vsodpipe.datasets.catalogue import Dataset
 from vsodpipe.datasets.discovery import (
     advice,
@@ -30,12 +29,14 @@ from vsodpipe.datasets.discovery.locations import is_video_file, to_path
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.mask_finder import MaskFinder
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
-from vsodpipe.datasets.importing import annotation_masks, label_files, yolo
+from vsodpipe.datasets.importing.annotations import annotation_masks, label_files, yolo
 from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER
-from vsodpipe.datasets.own_maps import MapName
+from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError, UsageError, few
-from vsodpipe.io import archive, images, remote_listing
+from vsodpipe.io import archive, images
 from vsodpipe.io.files import shorten_location
+from vsodpipe.io.remote import url_listing
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 
@@ -237,17 +238,17 @@ def _is_in_writable_folder(file: Path) -> bool:
 
 
 def _list_remote(url: str) -> list[FoundVideo]:
-    if not remote_listing.has_wildcards(url) and is_video_file(url):
+    if not url_listing.has_wildcards(url) and is_video_file(url):
         return [found.describe_file(url)]
-    if not remote_listing.has_wildcards(url) and to_path(url).suffix.lower() in (
+    if not url_listing.has_wildcards(url) and to_path(url).suffix.lower() in (
         ".zip",
         ".tar",
         ".gz",
         ".tgz",
     ):
         raise UsageError(f"{url}: archives are read from a disk only. Download it first.")
-    is_glob = remote_listing.has_wildcards(url)
-    files = (remote_listing.match_files if is_glob else remote_listing.list_folder)(url)
+    is_glob = url_listing.has_wildcards(url)
+    files = (url_listing.match_files if is_glob else url_listing.list_folder)(url)
     sources = [
         found.describe_file(file, status.stamp if (status := files[file]) else None)
         for file in sorted(files, key=images.natural_key)

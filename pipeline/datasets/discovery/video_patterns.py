@@ -5,11 +5,12 @@ from dataclasses import replace
 from functools import cache
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue, folders
+from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import Dataset, FrameFiles, VideoFiles
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.patterns import PathPattern, PatternFile
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io import images
 from vsodpipe.io.files import shorten_location

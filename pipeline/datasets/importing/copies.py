@@ -7,14 +7,15 @@ from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from vsodpipe.datasets import folders, frame_names
 from vsodpipe.datasets.card import Card, CardSplit, DownloadLayout
 from vsodpipe.datasets.discovery import search
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
-from vsodpipe.datasets.file_tree import Tree
-from vsodpipe.datasets.importing import annotation_masks, locate
+from vsodpipe.datasets.importing import locate
+from vsodpipe.datasets.importing.annotations import annotation_masks
 from vsodpipe.datasets.importing.locate import Files, SplitFiles
+from vsodpipe.datasets.naming import folders, frame_names
+from vsodpipe.datasets.naming.file_tree import Tree
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.runtime.progress import Reporter
 

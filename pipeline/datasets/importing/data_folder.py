@@ -12,9 +12,11 @@ import numpy as np
 from pydantic import TypeAdapter
 
 from vsodpipe import arrays
-from vsodpipe.datasets import array_files, cut_outs, folders, objects
+from vsodpipe.datasets import array_files
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.importing import mask_rules, source_record
+from vsodpipe.datasets.masks import cut_outs, objects
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, counted
 from vsodpipe.io import derived, images
 from vsodpipe.io.files import (

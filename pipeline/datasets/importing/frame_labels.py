@@ -5,11 +5,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import frame_names, own_maps
+from vsodpipe.datasets import user_maps
 from vsodpipe.datasets.discovery import matching
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.importing.data_folder import ImportFrame
+from vsodpipe.datasets.naming import frame_names
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -95,7 +96,9 @@ class FrameLabeller:
         for folder in self._map_folders:
             count = self._map_counts[folder.array.kind]
             is_detected = folder.name.role is None
-            notes.append(own_maps.describe_map(folder.array, count, self._frame_count, is_detected))
+            notes.append(
+                user_maps.describe_map(folder.array, count, self._frame_count, is_detected)
+            )
         return notes + self._notes
 
 

@@ -7,9 +7,9 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from vsodpipe.datasets import file_tree
 from vsodpipe.datasets.card import Card, CardSplit, DownloadLayout
-from vsodpipe.datasets.file_tree import Tree
+from vsodpipe.datasets.naming import file_tree
+from vsodpipe.datasets.naming.file_tree import Tree
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io import images
 

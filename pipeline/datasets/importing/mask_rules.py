@@ -20,7 +20,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import cut_outs, masks, objects
+from vsodpipe.datasets.masks import cut_outs, mask_decoding, objects
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.images import check_size, image_size
@@ -38,7 +38,7 @@ FBMS_BACKGROUND = {"marple2": (0, 2, 4), "marple7": (0, 2), "marple10": (0, 2), 
 SAVED_VOID = objects.MAX_ID
 """What stands for void pixels among the IDs of `save_object_ids`."""
 
-Rule = str | masks.MaskEncoding
+Rule = str | mask_decoding.MaskEncoding
 """One of the names above, or the detected encoding for `objects` and `soft`."""
 
 
@@ -47,12 +47,16 @@ def linked(rule: Rule, files: tuple[Path, ...]) -> bool:
 
     Raises DataError for a file that is not an image.
     """
-    return rule == masks.WHITE_ON_BLACK and len(files) == 1 and masks.is_grey_png(files[0])
+    return (
+        rule == mask_decoding.WHITE_ON_BLACK
+        and len(files) == 1
+        and mask_decoding.is_grey_png(files[0])
+    )
 
 
 def read_for_frame(rule: Rule, files: tuple[Path, ...], frame: Path) -> Levels:
     """Return the mask in `files` of the image `frame`; see `read`."""
-    if isinstance(rule, masks.MaskEncoding) and cut_outs.is_lossy(rule):
+    if isinstance(rule, mask_decoding.MaskEncoding) and cut_outs.is_lossy(rule):
         return _mask_to_levels(
             np.logical_or.reduce([cut_outs.read_cut_out(f, frame, rule).mask for f in files])
         )
@@ -70,7 +74,7 @@ def read(rule: Rule, files: tuple[Path, ...], size: tuple[int, int]) -> Levels:
         for path in files:
             union |= _require_size(path, _read_first_channel(path) > 128, size)
         return _mask_to_levels(union)
-    if isinstance(rule, masks.MaskEncoding):
+    if isinstance(rule, mask_decoding.MaskEncoding):
         return np.maximum.reduce([_read_levels(rule, path, size) for path in files])
     path, *further = files
     if rule == "fbms":
@@ -107,7 +111,7 @@ def locate_object_ids(mask: Path) -> Path:
 
 def tells_objects_apart(rule: Rule, mask: Path) -> bool:
     """Return whether a single `mask` has the IDs of its objects."""
-    if isinstance(rule, masks.MaskEncoding):
+    if isinstance(rule, mask_decoding.MaskEncoding):
         return bool(objects.list_arrays(rule)) or locate_object_ids(mask).exists()
     return rule == "fbms"
 
@@ -124,7 +128,7 @@ def read_objects(rule: Rule, files: tuple[Path, ...]) -> objects.Objects:
         is_void = ids == SAVED_VOID
         return objects.Objects(ids * ~is_void, is_void.view(np.uint8))
     else:
-        assert isinstance(rule, masks.MaskEncoding)
+        assert isinstance(rule, mask_decoding.MaskEncoding)
         return objects.join_objects(dict.fromkeys(files, 0), rule)
     return objects.Objects(ids, np.zeros(ids.shape, np.uint8))
 
@@ -132,13 +136,17 @@ def read_objects(rule: Rule, files: tuple[Path, ...]) -> objects.Objects:
 def read_object_files(rule: Rule, files: tuple[Path, ...], frame: Path) -> list[objects.Region]:
     """Return the pixels of each object of the image `frame`, which has a file for each."""
     levels = (read_for_frame(rule, (file,), frame) for file in files)
-    return [np.flatnonzero(level > masks.THRESHOLD) for level in levels]
+    return [np.flatnonzero(level > mask_decoding.THRESHOLD) for level in levels]
 
 
-def _read_levels(encoding: masks.MaskEncoding, path: Path, size: tuple[int, int]) -> Levels:
-    levels = _require_size(path, masks.read_soft_mask(path, encoding), size)
+def _read_levels(encoding: mask_decoding.MaskEncoding, path: Path, size: tuple[int, int]) -> Levels:
+    levels = _require_size(path, mask_decoding.read_soft_mask(path, encoding), size)
     # in lossy files, levels between black and white are noise
-    return levels if path.suffix.lower() in LOSSLESS else _mask_to_levels(levels > masks.THRESHOLD)
+    return (
+        levels
+        if path.suffix.lower() in LOSSLESS
+        else _mask_to_levels(levels > mask_decoding.THRESHOLD)
+    )
 
 
 def _mask_to_levels(mask: Mask) -> Levels:
@@ -147,7 +155,7 @@ def _mask_to_levels(mask: Mask) -> Levels:
 
 def _read_first_channel(path: Path) -> Levels:
     """Return the first channel of an image; palettes are converted to colours."""
-    pixels = masks.decode_pixels(path, read_bytes(path))
+    pixels = mask_decoding.decode_pixels(path, read_bytes(path))
     values = pixels.values[..., 0] if pixels.is_rgb else pixels.values
     if values.dtype != np.uint8:
         raise DataError(f"{path}: expected 8-bit grey levels, got {values.dtype}. Convert it.")
@@ -201,8 +209,8 @@ def _read_foreground_regions(dat: Path) -> list[int]:
 
 def _read_regions(file: Path) -> NDArray[np.int32]:
     """Return the number of each pixel's region: R*65536 + G*256 + B, or the grey value."""
-    pixels = masks.decode_pixels(file, read_bytes(file))
-    values = masks.extract_values(pixels, "colour" if pixels.is_rgb else "grey")
+    pixels = mask_decoding.decode_pixels(file, read_bytes(file))
+    values = mask_decoding.extract_values(pixels, "colour" if pixels.is_rgb else "grey")
     return (values if pixels.index is None else values[pixels.index]).astype(np.int32)
 
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe.datasets import card as dataset_cards
-from vsodpipe.datasets import file_tree, frame_names, mask_survey, objects, own_maps
+from vsodpipe.datasets import user_maps
 from vsodpipe.datasets.card import Card, CardSplit
 from vsodpipe.datasets.discovery import matching
 from vsodpipe.datasets.discovery.found import FileSet
@@ -17,7 +17,9 @@ from vsodpipe.datasets.importing.data_folder import (
     ImportSettings,
 )
 from vsodpipe.datasets.importing.locate import Files, SplitFiles
-from vsodpipe.datasets.masks import WHITE_ON_BLACK
+from vsodpipe.datasets.masks import mask_survey, objects
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
+from vsodpipe.datasets.naming import file_tree, frame_names
 from vsodpipe.errors import DataError, UsageError, few, shell, unknown
 from vsodpipe.io import archive, images
 from vsodpipe.runtime.progress import Reporter
@@ -150,10 +152,10 @@ def _name_maps(videos: Videos) -> tuple[Videos, tuple[str, ...]]:
     notes = []
     for name in dict.fromkeys(name for frame in frames for name in frame.maps):
         files = [frame.maps[name] for frame in frames if name in frame.maps]
-        array = own_maps.MapName.parse(name).choose_array(files)
+        array = user_maps.MapName.parse(name).choose_array(files)
         kinds[name] = array.kind
         if array.is_own:
-            notes.append(own_maps.describe_map(array, len(files), len(frames), is_detected=False))
+            notes.append(user_maps.describe_map(array, len(files), len(frames), is_detected=False))
     renamed = {
         video: [replace(f, maps={kinds[name]: p for name, p in f.maps.items()}) for f in own]
         for video, own in videos.items()

@@ -9,10 +9,11 @@ from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
-from vsodpipe.datasets import catalogue, folders
+from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.importing import data_folder, source_record
 from vsodpipe.datasets.importing.data_folder import ImportCall
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io.files import read_json, shorten_location
 from vsodpipe.io.fingerprints import compute_digests

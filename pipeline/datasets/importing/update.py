@@ -6,9 +6,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
-from vsodpipe.datasets import catalogue, folders
+from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing import data_folder, source_record
 from vsodpipe.datasets.importing.data_folder import ImportCall, ImportSettings
+from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import UsageError, few, shell
 from vsodpipe.io.files import remove_atomically

@@ -13,8 +13,8 @@ from typing import Literal
 import cv2
 import numpy as np
 
-from vsodpipe.datasets import folders
-from vsodpipe.datasets.mask_values import MAX_MASK_COLOURS, NOISE_LEVELS
+from vsodpipe.datasets.masks.mask_values import MAX_MASK_COLOURS, NOISE_LEVELS
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.runtime.progress import Reporter

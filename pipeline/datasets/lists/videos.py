@@ -11,10 +11,11 @@ from dataclasses import dataclass, replace
 from functools import cache, lru_cache
 from pathlib import Path
 
-from vsodpipe.datasets import card, catalogue, flat, folders, frame_names
+from vsodpipe.datasets import card, catalogue
 from vsodpipe.datasets.catalogue import Dataset, FrameFiles, VideoFiles, VideoLayout
-from vsodpipe.datasets.lists.places import locate_video
+from vsodpipe.datasets.lists.flow_locations import locate_video
 from vsodpipe.datasets.lists.rows import Row, read_rows
+from vsodpipe.datasets.naming import flat, folders, frame_names
 from vsodpipe.errors import DataError, counted, few, use_slashes
 from vsodpipe.io import images
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key

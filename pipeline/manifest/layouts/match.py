@@ -9,11 +9,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from vsodpipe.datasets import file_tree, frame_names
 from vsodpipe.datasets.card import Card, find_card_among, read_video_list
-from vsodpipe.datasets.file_tree import Tree
 from vsodpipe.datasets.lists.rows import read_rows
 from vsodpipe.datasets.lists.videos import group_rows
+from vsodpipe.datasets.naming import file_tree, frame_names
+from vsodpipe.datasets.naming.file_tree import Tree
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.build import DatasetFiles, Files
 from vsodpipe.manifest.layouts.table import ALIASES, LAYOUTS, FilePlaces

@@ -14,9 +14,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe import arrays
-from vsodpipe.datasets import card, catalogue, file_tree, flat
-from vsodpipe.datasets.folders import is_flow_name, list_images
+from vsodpipe.datasets import card, catalogue
 from vsodpipe.datasets.importing import locate
+from vsodpipe.datasets.naming import file_tree, flat
+from vsodpipe.datasets.naming.folders import is_flow_name, list_images
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io import images
 from vsodpipe.manifest.build import DatasetFiles, entry, split_of, with_published_flow

@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from torch import nn
 
 from vsodpipe.errors import UsageError
-from vsodpipe.flows.workers import choose_device
+from vsodpipe.flows.compute.workers import choose_device
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.models.recipe import Data
 from vsodpipe.runtime import cluster, own_code

@@ -34,22 +34,26 @@ from vsodpipe.pack.planner.listed import (
     wrap_split,
 )
 from vsodpipe.pack.planner.memory import open_stored_arrays
-from vsodpipe.pack.rows import ReadContext
-from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.source import PackSource
-from vsodpipe.pack.sources import listing
 from vsodpipe.pack.sources.added_maps import read_stored_maps
 from vsodpipe.pack.sources.copied import open_listed_source
-from vsodpipe.pack.sources.dataset_flow import Completion
-from vsodpipe.pack.sources.mask_choices import read_choices
-from vsodpipe.pack.sources.named_places import WatchedSource, choose_places
+from vsodpipe.pack.sources.dataset.dataset_flow import Completion
+from vsodpipe.pack.sources.decoded import listing
+from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
 from vsodpipe.pack.sources.remainder import RemainderSource
-from vsodpipe.pack.sources.settings import DecodeSettings, MemorySettings, parse_settings
-from vsodpipe.pack.sources.source_list import load_videos
-from vsodpipe.pack.sources.videos import DecodedSource
+from vsodpipe.pack.writer.rows import ReadContext
+from vsodpipe.provenance.records.decode_settings import (
+    DecodeSettings,
+    MemorySettings,
+    parse_settings,
+)
+from vsodpipe.provenance.records.mask_choices import read_choices
+from vsodpipe.provenance.records.source_arguments import WatchedSource, choose_places
+from vsodpipe.provenance.records.source_list import load_videos
 from vsodpipe.resolve import names
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import PackSettings
 
 
 def plan_packs(options: PackOptions, stage: Stage | None, reporter: Reporter) -> list[PackPlan]:

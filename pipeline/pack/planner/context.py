@@ -12,16 +12,18 @@ from vsodpipe.datasets.lists.videos import FrameList, is_list, read_list
 from vsodpipe.errors import DataError
 from vsodpipe.io import remote
 from vsodpipe.models.recipe import Stage
-from vsodpipe.pack import destination, plan
+from vsodpipe.pack import plan
 from vsodpipe.pack.options import PackOptions
-from vsodpipe.pack.settings import PackSettings
-from vsodpipe.pack.sources import listing, screening
-from vsodpipe.pack.sources.dataset_flow import DatasetFlow
-from vsodpipe.pack.sources.settings import parse_settings
+from vsodpipe.pack.sources.dataset import screening
+from vsodpipe.pack.sources.dataset.dataset_flow import DatasetFlow
+from vsodpipe.pack.sources.decoded import listing
+from vsodpipe.pack.transaction import destination
+from vsodpipe.provenance.records.decode_settings import parse_settings
 from vsodpipe.resolve import names
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import spare_metadata
 from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import PackSettings
 
 
 class PlanContext:

@@ -7,10 +7,11 @@ from functools import cache, partial
 from pathlib import Path, PurePath, PurePosixPath
 from typing import Any
 
-from vsodpipe.datasets import card, catalogue, flow_hints, manifest_commands
+from vsodpipe.datasets import card, catalogue
 from vsodpipe.datasets.discovery import locations, patterns
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.search import Discovery
+from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.lists.videos import FrameList, is_list
 from vsodpipe.errors import UsageError, few, shell
 from vsodpipe.io.files import shorten_location
@@ -27,16 +28,17 @@ from vsodpipe.pack.planner.inherit import (
     choose_decode_settings,
     serves_stage,
 )
-from vsodpipe.pack.settings import format_size
 from vsodpipe.pack.source import PackSource
-from vsodpipe.pack.sources import label_exports, listing, mask_choices, naming
-from vsodpipe.pack.sources.labels import MaskSettings
-from vsodpipe.pack.sources.named_places import WatchedSource, choose_places
-from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
+from vsodpipe.pack.sources.decoded import label_exports, listing, naming
+from vsodpipe.pack.sources.decoded.mask_matching import MaskSettings
+from vsodpipe.provenance.records import mask_choices
+from vsodpipe.provenance.records.decode_settings import DecodeSettings, parse_settings
+from vsodpipe.provenance.records.source_arguments import WatchedSource, choose_places
 from vsodpipe.redaction import redact
 from vsodpipe.resolve import names, store_names
 from vsodpipe.store import hdf5_format
 from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import format_size
 
 UNPACKED = Path("unpacked")
 """The data root into which a store is advised to be unpacked."""

@@ -5,16 +5,16 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, TypeVar
 
-from vsodpipe.datasets import flow_hints
+from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import UsageError, few, shell
-from vsodpipe.flows import workers
+from vsodpipe.flows.compute import workers
 from vsodpipe.flows.engine_options import DEFAULT_ENGINE
 from vsodpipe.pack import plan
 from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.planner.context import PlanContext
+from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
 from vsodpipe.pack.sources.memory.source import MemorySource
-from vsodpipe.pack.sources.settings import DecodeSettings
-from vsodpipe.pack.sources.videos import DecodedSource
+from vsodpipe.provenance.records.decode_settings import DecodeSettings
 from vsodpipe.runtime.progress import Reporter
 
 S = TypeVar("S", DecodedSource, MemorySource)

@@ -10,10 +10,10 @@ from vsodpipe.errors import UsageError
 from vsodpipe.pack import for_stage, plan
 from vsodpipe.pack.plan import Setting
 from vsodpipe.pack.planner.context import Place, PlanContext
-from vsodpipe.pack.settings import PackSettings
-from vsodpipe.pack.sources.settings import DecodeSettings, parse_settings
+from vsodpipe.provenance.records.decode_settings import DecodeSettings, parse_settings
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import PackSettings
 
 DECODE_KEYS = ("occlusion", "direction", "stride", "fps")
 """The settings that only decoded videos have, besides their engine."""

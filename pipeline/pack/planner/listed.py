@@ -6,13 +6,14 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from vsodpipe.datasets import card, catalogue, flow_hints, manifest_commands
+from vsodpipe.datasets import card, catalogue
+from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.errors import DataError, UsageError, few, shell
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.manifest import build, current
 from vsodpipe.manifest.layouts.read import is_single_dataset
 from vsodpipe.manifest.schema import Manifest, Source, Split, read_manifest
-from vsodpipe.pack import destination, for_stage, losses, plan
+from vsodpipe.pack import for_stage, plan
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner import parts
 from vsodpipe.pack.planner.context import Place, PlanContext, inspect_place
@@ -23,15 +24,18 @@ from vsodpipe.pack.planner.inherit import (
     choose_copy_settings,
     choose_file_settings,
 )
-from vsodpipe.pack.settings import PackSettings
 from vsodpipe.pack.source import BadVideo
-from vsodpipe.pack.sources import changes, screening
 from vsodpipe.pack.sources.copied import open_listed_source
-from vsodpipe.pack.sources.dataset_flow import DatasetFlow
-from vsodpipe.pack.sources.origin import name_origin
-from vsodpipe.pack.sources.settings import DecodeSettings
+from vsodpipe.pack.sources.dataset import screening
+from vsodpipe.pack.sources.dataset.dataset_flow import DatasetFlow
+from vsodpipe.pack.transaction import destination
+from vsodpipe.pack.writer import overwrite_check
+from vsodpipe.provenance import changes
+from vsodpipe.provenance.records.decode_settings import DecodeSettings
+from vsodpipe.provenance.records.origin import name_origin
 from vsodpipe.resolve import names, store_names, stores
 from vsodpipe.resolve.store_inputs import has_vector_files
+from vsodpipe.store.settings import PackSettings
 
 
 def plan_listed(context: PlanContext) -> list[PackPlan]:
@@ -63,13 +67,15 @@ def _assign_removals(
     assigned = []
     all_names: list[str] = []
     for own, split in zip(plans, splits, strict=True):
-        videos = losses.list_stored_names(inspect_place(own.url).attributes)
+        videos = overwrite_check.list_stored_names(inspect_place(own.url).attributes)
         videos += [video.name for video in split.videos if video.name not in videos]
-        matching = [p for p in patterns if any(map(losses.Removal([p]).is_removed, videos))]
+        matching = [
+            p for p in patterns if any(map(overwrite_check.Removal([p]).is_removed, videos))
+        ]
         assigned.append(replace(own, remove=matching))
         all_names += videos
     unmatched = set(patterns).difference(*(own.remove for own in assigned))
-    losses.Removal(unmatched).check_used(context.options.name, all_names)
+    overwrite_check.Removal(unmatched).check_used(context.options.name, all_names)
     return assigned
 
 

@@ -6,20 +6,21 @@ from typing import Any
 from vsodpipe.datasets import card, catalogue
 from vsodpipe.errors import UsageError, counted
 from vsodpipe.io.text import make_name_key
-from vsodpipe.pack import destination, plan
+from vsodpipe.pack import plan
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner.context import PlanContext, inspect_place
 from vsodpipe.pack.planner.engine import attach_engine, choose_engine
 from vsodpipe.pack.planner.inherit import check_settings, choose_decode_settings
-from vsodpipe.pack.settings import check_video_count
 from vsodpipe.pack.source import PackSource
+from vsodpipe.pack.sources.decoded.naming import clean_name
 from vsodpipe.pack.sources.memory.columns import Videos, is_mapping
 from vsodpipe.pack.sources.memory.scan import list_columns
 from vsodpipe.pack.sources.memory.source import MemorySource, make_two_flows_error
-from vsodpipe.pack.sources.naming import clean_name
-from vsodpipe.pack.sources.settings import MemorySettings
+from vsodpipe.pack.transaction import destination
+from vsodpipe.provenance.records.decode_settings import MemorySettings
 from vsodpipe.redaction import redact
 from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import check_video_count
 
 
 def plan_arrays(context: PlanContext, videos: Videos) -> PackPlan:

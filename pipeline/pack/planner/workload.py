@@ -1,4 +1,4 @@
-"""The flow that a pack computes, as `flows.advice` needs to know it."""
+"""The flow that a pack computes, as `flows.timing.advice` needs to know it."""
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -6,16 +6,17 @@ from functools import partial
 from itertools import islice
 from typing import Any
 
-from vsodpipe.flows import Engine, Image, advice, trials
-from vsodpipe.flows.trials import Workload
+from vsodpipe.flows import Engine, Image
+from vsodpipe.flows.timing import advice, trials
+from vsodpipe.flows.timing.trials import Workload
 from vsodpipe.io.images import spaced
-from vsodpipe.pack.layout import ShardLayout
-from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.pack.source import PackSource
-from vsodpipe.pack.sources.decode import ComputedRows
+from vsodpipe.pack.sources.decoded.decode import ComputedRows
+from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
 from vsodpipe.pack.sources.memory.source import MemorySource
-from vsodpipe.pack.sources.videos import DecodedSource
-from vsodpipe.pack.tasks import ShardTask
+from vsodpipe.pack.writer.layout import ShardLayout
+from vsodpipe.pack.writer.tasks import ShardTask
+from vsodpipe.store.settings import PackSettings, Size
 
 SAMPLED_FRAMES = 64
 """Frames of a video from which a dry run may take its clips."""

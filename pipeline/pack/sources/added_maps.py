@@ -14,17 +14,16 @@ from typing import Any
 from pydantic import BaseModel, TypeAdapter, ValidationError
 
 from vsodpipe.arrays import Array, find_array, get_array
-from vsodpipe.datasets import array_files, frame_names, own_maps
+from vsodpipe.datasets import array_files, user_maps
 from vsodpipe.datasets.discovery import locations, matching, patterns
 from vsodpipe.datasets.discovery.found import FileSet, list_aliases
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.importing import source_record
-from vsodpipe.datasets.masks import WHITE_ON_BLACK
-from vsodpipe.datasets.own_maps import MapName
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
+from vsodpipe.datasets.naming import frame_names
+from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.pack.rows import ReadContext, RowReader
-from vsodpipe.pack.settings import PackSettings, Size
 from vsodpipe.pack.source import (
     ListContext,
     Listing,
@@ -33,12 +32,14 @@ from vsodpipe.pack.source import (
     Provenance,
     SourceSample,
 )
-from vsodpipe.pack.sources.file_rows import plan_file_rows
-from vsodpipe.pack.sources.relocation import Relocator
-from vsodpipe.pack.sources.scanned import ScannedVideo
-from vsodpipe.pack.sources.video_sources import VideoSources
+from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
+from vsodpipe.pack.writer.rows import ReadContext, RowReader
+from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.provenance.video_comparison import VideoSources
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import PackSettings, Size
 
 RECORD_KEY = "maps"
 """Their entry in what the record of a store has `made`."""
@@ -293,7 +294,7 @@ class MappedSource:
         if given is not None and array is not None:
             count = sum(sum(own.present) for own in found if own)
             frames = sum(video.count for video in videos)
-            self._reporter.say(own_maps.describe_map(array, count, frames, name.role is None))
+            self._reporter.say(user_maps.describe_map(array, count, frames, name.role is None))
         return array, found
 
     def _has_same_frames(self, old: PackVideo, new: PackVideo) -> bool:

@@ -17,9 +17,11 @@ from vsodpipe.arrays import SOFT_MASKS, VECTOR_ARRAYS, get_array, sort_names
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import STEPS
-from vsodpipe.flows.record import FlowAtCuts
+from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.manifest.schema import Split, parse_store_root
-from vsodpipe.pack.rows import (
+from vsodpipe.pack.source import BadVideo, Listing, Provenance, SourceSample
+from vsodpipe.pack.sources.dataset.file_source import FileSource, FileVideo, is_colored_first
+from vsodpipe.pack.writer.rows import (
     Cell,
     LazyRow,
     ReadContext,
@@ -29,14 +31,12 @@ from vsodpipe.pack.rows import (
     resize_frame,
     scale_flow,
 )
-from vsodpipe.pack.settings import PackSettings, Size
-from vsodpipe.pack.source import BadVideo, Listing, Provenance, SourceSample
-from vsodpipe.pack.sources import flow_at_cuts
-from vsodpipe.pack.sources.files import FileSource, FileVideo, is_colored_first
-from vsodpipe.pack.sources.settings import COPY_OF, parse_settings
+from vsodpipe.provenance import flow_at_cuts
+from vsodpipe.provenance.records.decode_settings import COPY_OF, parse_settings
 from vsodpipe.resolve.store_inputs import hash_stored_frames, name_input
 from vsodpipe.store import filesystem, schema, view
 from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import PackSettings, Size
 
 
 def open_listed_source(

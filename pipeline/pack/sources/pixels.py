@@ -1,16 +1,16 @@
-"""Run the check of pixels, `datasets.pixel_check`, on what was packed."""
+"""Run the check of pixels, `datasets.pixels.pixel_check`, on what was packed."""
 
 from functools import partial
 from typing import Any
 
-from vsodpipe.datasets import pixel_check
+from vsodpipe.datasets.pixels import pixel_check
 from vsodpipe.manifest import pixels as manifest_pixels
 from vsodpipe.manifest.schema import Split
-from vsodpipe.pack import manifest
 from vsodpipe.pack.source import PackSource
-from vsodpipe.pack.sources.files import FileSource
+from vsodpipe.pack.sources.dataset.file_source import FileSource
 from vsodpipe.pack.sources.memory.source import MemorySource
-from vsodpipe.pack.write import PackResult
+from vsodpipe.pack.writer import manifest
+from vsodpipe.pack.writer.write import PackResult
 from vsodpipe.resolve.stores import describe_store
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store

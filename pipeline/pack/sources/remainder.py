@@ -6,10 +6,10 @@ from dataclasses import dataclass, field, replace
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
-from vsodpipe.pack.rows import ReadContext, RowReader
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
-from vsodpipe.pack.sources import files
-from vsodpipe.pack.sources.files import FileVideo
+from vsodpipe.pack.sources.dataset import file_source
+from vsodpipe.pack.sources.dataset.file_source import FileVideo
+from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
@@ -30,7 +30,7 @@ class RemainderSource:
 
     def load_stored(self, url: str) -> list[FileVideo]:
         """See `PackSource`."""
-        return files.load_file_videos(Store(url))
+        return file_source.load_file_videos(Store(url))
 
     def list_videos(self, context: ListContext[FileVideo]) -> Listing[FileVideo]:
         """See `PackSource`."""
@@ -66,9 +66,9 @@ class RemainderSource:
             flow=attributes["flow"],
             vectors=attributes["flow_vectors"]["record"],
             flow_error=attributes["flow_vectors"]["max_error"],
-            is_colored_first=files.is_colored_first(self.store),
+            is_colored_first=file_source.is_colored_first(self.store),
             part=part.model_copy(update={"ends": ends}).as_attribute(),
-            record=replace(record, inputs=files.list_inputs(listing.videos)),
+            record=replace(record, inputs=file_source.list_inputs(listing.videos)),
             skipped=listing.skipped or None,
             has_lossy_source=attributes["has_lossy_source"],
         )

@@ -15,14 +15,14 @@ import numpy as np
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Engine, Flow
-from vsodpipe.flows import pairs as flow_pairs
-from vsodpipe.flows import record as flow_record
-from vsodpipe.flows import video as flow_video
 from vsodpipe.flows.colour import flow_to_picture, longest_motion
+from vsodpipe.flows.compute import pairs as flow_pairs
+from vsodpipe.flows.compute import video_plan as flow_video
 from vsodpipe.flows.engines.resized import bypass_upscaling
-from vsodpipe.flows.formats import JPEG_QUALITY
+from vsodpipe.flows.output.formats import JPEG_QUALITY
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images as io_images
-from vsodpipe.io.memory import Image
+from vsodpipe.io.images.in_memory import Image
 from vsodpipe.predict.inputs.video_source import VideoSource
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.progress import Reporter

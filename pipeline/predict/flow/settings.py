@@ -8,12 +8,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from vsodpipe import flows, models
-from vsodpipe.datasets import flow_hints
+from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import UsageError, WeightsError, few, shell
-from vsodpipe.flows import record as flow_record
-from vsodpipe.flows.creation import create_engine
+from vsodpipe.flows.compute.engine_creation import create_engine
 from vsodpipe.flows.engine_options import DEFAULT_ENGINE, find_weights_file
 from vsodpipe.flows.flow_options import FlowOptions
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import derived
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.checkpoint import Checkpoint

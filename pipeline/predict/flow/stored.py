@@ -2,14 +2,14 @@
 
 from collections.abc import Sequence
 
-from vsodpipe.flows.record import FlowAtCuts
+from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
-from vsodpipe.stream import packed
-from vsodpipe.stream.readers import FileReader, is_zero_flow
-from vsodpipe.stream.store_reader import StoreReader
+from vsodpipe.stream.reading import store_choice
+from vsodpipe.stream.reading.readers import FileReader, is_zero_flow
+from vsodpipe.stream.reading.store_reader import StoreReader
 from vsodpipe.stream.transforms import ClipTensors
 
 
@@ -47,5 +47,5 @@ def needs_vectors(split: Split, data: Data) -> bool:
 
 def open_vectors(source: Source, split: Split, data: Data) -> StoredVectors | None:
     """Return a dataset of `source`, or some of its videos, with `packed.find_vectors`, if any."""
-    store = packed.find_vectors(source, split, data)
+    store = store_choice.find_vectors(source, split, data)
     return None if store is None else StoredVectors(source.of(split), split, store)

@@ -10,7 +10,7 @@ from torch import Tensor
 from vsodpipe.models.recipe import Data
 from vsodpipe.predict.inference.groups import Group
 from vsodpipe.stream import transforms
-from vsodpipe.stream.readers import ClipReader, is_zero_flow
+from vsodpipe.stream.reading.readers import ClipReader, is_zero_flow
 
 Sample = dict[str, Tensor]
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from itertools import chain, islice, tee
 
 from vsodpipe.flows import Flow
-from vsodpipe.io.memory import Image
+from vsodpipe.io.images.in_memory import Image
 from vsodpipe.predict.flow.live import PREFETCH_FRAMES, LiveFlow, VideoFlow, choose_probe_frames
 from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency
 from vsodpipe.predict.inference.frame_window import FrameWindow, FrameWithFlow, WindowReader
@@ -18,7 +18,7 @@ from vsodpipe.predict.inputs.video_source import Frame, VideoSource
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.devices import is_thread_safe
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream import clip_frames
+from vsodpipe.stream.sampling import clip_frames
 
 PROBED_FRAMES = 120
 """Frames at the start of a video that are checked for slow motion."""

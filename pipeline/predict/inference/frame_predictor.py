@@ -27,7 +27,7 @@ from torch import Tensor, nn
 
 from vsodpipe import models
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.io.memory import Image
+from vsodpipe.io.images.in_memory import Image
 from vsodpipe.models import layout, outputs
 from vsodpipe.models.recipe import Data, Maps, Stage
 from vsodpipe.predict import crf as dense_crf
@@ -50,8 +50,9 @@ from vsodpipe.runtime.devices import (
     quote_ambiguous_error,
     torch_thread_pool,
 )
-from vsodpipe.stream import clip_frames, transforms
-from vsodpipe.stream.readers import ClipReader
+from vsodpipe.stream import transforms
+from vsodpipe.stream.reading.readers import ClipReader
+from vsodpipe.stream.sampling import clip_frames
 
 Saliency = NDArray[np.float32]
 BatchMaps = NDArray[np.float32]

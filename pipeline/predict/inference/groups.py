@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from vsodpipe.stream import clip_frames
+from vsodpipe.stream.sampling import clip_frames
 
 Reach = Callable[[int], int]
 """Returns the number of frames of a video, or the argument if there are more."""

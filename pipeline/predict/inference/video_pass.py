@@ -14,7 +14,7 @@ from itertools import accumulate, chain, dropwhile
 
 import numpy as np
 
-from vsodpipe.io.bars import Bars
+from vsodpipe.io.video.bars import Bars
 from vsodpipe.predict.flow.live import LiveFlow
 from vsodpipe.predict.inference.background_subtraction import Background, estimate_backgrounds
 from vsodpipe.predict.inference.frame_pass import (

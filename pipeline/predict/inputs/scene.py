@@ -5,8 +5,9 @@ from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 
-from vsodpipe.io import bars, derived
-from vsodpipe.io.memory import Image
+from vsodpipe.io import derived
+from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.video import bars
 from vsodpipe.predict.inputs import repeats, scene_check
 from vsodpipe.predict.inputs.video_source import Frame, VideoSource
 from vsodpipe.runtime.progress import Reporter

@@ -9,9 +9,9 @@ import numpy as np
 
 from vsodpipe.errors import counted, few
 from vsodpipe.flows import shots
-from vsodpipe.io import bars
-from vsodpipe.io.memory import Image
-from vsodpipe.io.thumbnails import Change, Thumbnail, compare_thumbnails
+from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.video import bars
+from vsodpipe.io.video.thumbnails import Change, Thumbnail, compare_thumbnails
 from vsodpipe.predict.inputs import object_motion
 from vsodpipe.predict.inputs.video_source import VideoSource
 from vsodpipe.runtime.progress import Reporter

@@ -12,8 +12,8 @@ from vsodpipe.datasets.video_frames import read_frames
 from vsodpipe.errors import DataError
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video as video_files
-from vsodpipe.io.bars import Bars
-from vsodpipe.io.memory import Image
+from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.video.bars import Bars
 
 DEFAULT_FPS = 24.0
 """Default frames per second, for images and for files without a frame rate."""

@@ -14,12 +14,13 @@ from typing import Any
 
 import numpy as np
 
-from vsodpipe.datasets.folders import MAPS_RECORD, OVERLAY_SUFFIX
+from vsodpipe.datasets.naming.folders import MAPS_RECORD, OVERLAY_SUFFIX
 from vsodpipe.errors import DataError
-from vsodpipe.io import derived, video_writer
+from vsodpipe.io import derived
 from vsodpipe.io import images as io_images
 from vsodpipe.io.files import lock_partial_folder, remove, replace_atomically
-from vsodpipe.io.memory import Image
+from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.video import video_writer
 from vsodpipe.predict.inference.frame_pass import PredictedFrame
 from vsodpipe.predict.inputs.video_source import VideoSource
 from vsodpipe.predict.outputs import overlay

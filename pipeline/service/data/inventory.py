@@ -17,9 +17,10 @@ from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import quote
 
-from vsodpipe.datasets import card, catalogue, flat, folders
+from vsodpipe.datasets import card, catalogue
+from vsodpipe.datasets.naming import flat, folders
 from vsodpipe.errors import DataError, VsodpipeError
-from vsodpipe.flows import record as flow_record
+from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.resolve import names
 from vsodpipe.service.data import stores as store_contents

@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import folders
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import read_outline
 from vsodpipe.resolve.compact import locate_store

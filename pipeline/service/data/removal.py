@@ -13,13 +13,13 @@ from dataclasses import dataclass
 from pathlib import Path, PurePath
 from typing import Any
 
-from vsodpipe.datasets import folders
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io.files import remove, remove_atomically, write_bytes
 from vsodpipe.manifest import schema
 from vsodpipe.manifest.schema import CompactSplit, Outline, Split, Video
-from vsodpipe.pack import losses
-from vsodpipe.pack.sources.video_origins import find_origin
+from vsodpipe.pack.writer import overwrite_check
+from vsodpipe.provenance.video_origins import find_origin
 from vsodpipe.resolve.compact import locate_store
 from vsodpipe.resolve.stores import describe_videos
 from vsodpipe.runtime import locks
@@ -61,7 +61,7 @@ def plan_removal(dataset: str, upload: str, settings: Settings) -> Removal:
     masks = _list_masks(folder, upload, video.masks if video else ())
     if store is None or video is None:
         return Removal(dataset, upload, masks)
-    is_removed = losses.Removal([video.name]).is_removed
+    is_removed = overwrite_check.Removal([video.name]).is_removed
     if others := [name for name in store.videos if name != video.name and is_removed(name)]:
         raise UsageError(
             f"{upload}: the * in its name would also remove {few(others)}. Leave it out with a "

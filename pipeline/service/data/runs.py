@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import folders
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import read_json
 from vsodpipe.score import saved

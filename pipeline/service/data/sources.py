@@ -19,7 +19,8 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import BaseRoute, Route
 
-from vsodpipe.datasets import card, folders
+from vsodpipe.datasets import card
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import archive, images
 from vsodpipe.io.files import remove

@@ -13,10 +13,11 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import BaseRoute, Route
 
 from vsodpipe import models
-from vsodpipe.datasets import catalogue, flow_hints
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import DataError
 from vsodpipe.io.text import read_toml
-from vsodpipe.pack.sources import changes
+from vsodpipe.provenance import changes
 from vsodpipe.report.runs import read_curves
 from vsodpipe.resolve import names
 from vsodpipe.runtime.hints import has_gpu

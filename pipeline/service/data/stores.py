@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from vsodpipe.datasets.objects import colour_objects
+from vsodpipe.datasets.masks.objects import colour_objects
 from vsodpipe.io import images
 from vsodpipe.store.reader import Store
 

@@ -16,7 +16,7 @@ from typing import Any
 
 from starlette.concurrency import run_in_threadpool
 
-from vsodpipe.datasets import folders
+from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import images
 from vsodpipe.io.files import read_json, write_bytes

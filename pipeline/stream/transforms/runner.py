@@ -17,9 +17,9 @@ from torch import Tensor
 from vsodpipe.arrays import Array
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.stream.arguments import ADD_NORMALIZE
-from vsodpipe.stream.buffers import Buffers, view_as_tensor
-from vsodpipe.stream.collate import Batch
-from vsodpipe.stream.readers import Allocator, name_flag
+from vsodpipe.stream.batching.buffers import Buffers, view_as_tensor
+from vsodpipe.stream.batching.collate import Batch
+from vsodpipe.stream.reading.readers import Allocator, name_flag
 from vsodpipe.stream.transforms import isolation
 from vsodpipe.stream.transforms.clip_tensors import MASKS
 from vsodpipe.stream.transforms.once import Once, WarnOnce

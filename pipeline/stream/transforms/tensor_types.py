@@ -17,7 +17,7 @@ from torchvision.transforms.v2 import functional as F
 from vsodpipe.arrays import TABLE, Array
 from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import FLOW_KEYS
-from vsodpipe.stream.sample_keys import VECTOR_KEYS
+from vsodpipe.stream.reading.sample_keys import VECTOR_KEYS
 from vsodpipe.stream.transforms import fast_types, flow_changes
 from vsodpipe.stream.transforms.clip_tensors import is_vectors
 from vsodpipe.stream.transforms.state import current_state

@@ -11,7 +11,7 @@ from torch import Tensor
 from vsodpipe.arrays import Array
 from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import Stage
-from vsodpipe.stream.collate import Batch
+from vsodpipe.stream.batching.collate import Batch
 from vsodpipe.stream.transforms import clip_tensors
 from vsodpipe.stream.transforms.once import WarnOnce
 from vsodpipe.stream.transforms.runner import Transform, TransformRunner, select_images

@@ -32,9 +32,8 @@ from vsodpipe.models.choose import (
 )
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.pack import job as pack_job
-from vsodpipe.pack import remedies
-from vsodpipe.pack.settings import PackSettings
 from vsodpipe.predict import job as predict_job
+from vsodpipe.provenance import remedies
 from vsodpipe.resolve.choice import open_dataset
 from vsodpipe.resolve.differences import Need
 from vsodpipe.resolve.names import open_source
@@ -43,10 +42,11 @@ from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import evaluate, match_maps, protocols
 from vsodpipe.store import view
-from vsodpipe.train import continuing, run_folder
+from vsodpipe.store.settings import PackSettings
 from vsodpipe.train.a2s import pseudo_labels
 from vsodpipe.train.one_network import train_network
 from vsodpipe.train.options import TrainOptions
+from vsodpipe.train.outputs import continuing, run_folder
 
 NAME = "a2s-v2"
 RECORD = "chain.json"

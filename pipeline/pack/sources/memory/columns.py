@@ -13,10 +13,10 @@ from numpy.typing import NDArray
 
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
-from vsodpipe.datasets.objects import MAX_ID
+from vsodpipe.datasets.masks.objects import MAX_ID
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import summarise_error
-from vsodpipe.pack.settings import Size
+from vsodpipe.store.settings import Size
 
 Videos = Mapping[str, Mapping[str, Any]]
 """The argument of `write_store`: video -> key -> frames."""

@@ -12,12 +12,20 @@ from vsodpipe.arrays import get_array
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
 from vsodpipe.flows.colour import flow_to_picture
-from vsodpipe.pack.rows import Cell, LazyRow, ReadContext, Row, RowReader, resize_frame, scale_flow
-from vsodpipe.pack.settings import Size
-from vsodpipe.pack.sources.decode import ComputedRows, plan_shots
+from vsodpipe.pack.sources.decoded.decode import ComputedRows, plan_shots
 from vsodpipe.pack.sources.memory.columns import Column
 from vsodpipe.pack.sources.memory.scan import ABSENT, MemoryVideo
+from vsodpipe.pack.writer.rows import (
+    Cell,
+    LazyRow,
+    ReadContext,
+    Row,
+    RowReader,
+    resize_frame,
+    scale_flow,
+)
 from vsodpipe.store import shards
+from vsodpipe.store.settings import Size
 
 
 @dataclass(frozen=True)

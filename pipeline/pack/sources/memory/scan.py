@@ -12,12 +12,12 @@ from numpy.typing import NDArray
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import shots
 from vsodpipe.io import images
-from vsodpipe.io.thumbnails import Change
-from vsodpipe.pack.settings import MAX_VIDEO_FRAMES, PackSettings, Size
+from vsodpipe.io.video.thumbnails import Change
+from vsodpipe.pack.sources.decoded.naming import clean_name
 from vsodpipe.pack.sources.memory.columns import Column, Videos, is_mapping, parse_key
-from vsodpipe.pack.sources.naming import clean_name
-from vsodpipe.pack.sources.settings import MemorySettings
+from vsodpipe.provenance.records.decode_settings import MemorySettings
 from vsodpipe.store import shards
+from vsodpipe.store.settings import MAX_VIDEO_FRAMES, PackSettings, Size
 
 ABSENT = -1
 """The checksum of a frame that a sparse column does not have."""

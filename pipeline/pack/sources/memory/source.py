@@ -15,18 +15,18 @@ from vsodpipe.flows import Engine
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Selection
-from vsodpipe.pack.rows import ReadContext, RowReader
-from vsodpipe.pack.settings import Size, check_frame_count, check_video_count
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
+from vsodpipe.pack.sources.decoded.naming import clean_name
 from vsodpipe.pack.sources.memory import scan
 from vsodpipe.pack.sources.memory.columns import Column, Videos
 from vsodpipe.pack.sources.memory.rows import plan_rows
 from vsodpipe.pack.sources.memory.scan import MemoryVideo
-from vsodpipe.pack.sources.naming import clean_name
-from vsodpipe.pack.sources.settings import MemorySettings
+from vsodpipe.pack.writer.rows import ReadContext, RowReader
+from vsodpipe.provenance.records.decode_settings import MemorySettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import Size, check_frame_count, check_video_count
 
 LENGTHS = "video_lengths"
 """Key in the `made` of the store's record: the frames of each video before a stride."""

@@ -1,0 +1,80 @@
+"""Create the flow engine of a job: for this process, and for the workers of a cluster."""
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from vsodpipe import flows
+from vsodpipe.errors import UsageError
+from vsodpipe.flows import Engine
+from vsodpipe.flows.compute.workers import EngineSpec
+from vsodpipe.flows.engine_options import DEFAULT_ENGINE, find_weights_file
+from vsodpipe.runtime import cluster as clusters
+from vsodpipe.runtime import own_code
+
+
+def create_engine(
+    name: str | None,
+    settings: Mapping[str, Any],
+    *,
+    device: str = "auto",
+    cluster: str | None = None,
+    dry_run: bool = False,
+    say: Callable[[str], None] = flows.silent,
+) -> tuple[Engine, EngineSpec | None]:
+    """Return the engine of this process, and what the workers of a `cluster` create theirs from.
+
+    Args:
+        name: As `flows.create` takes it. Without one, a file of weights selects its RAFT network.
+        settings: Options of the engine, such as `EngineOptions.engine_settings`.
+        device: Where the flow is computed. With the address of a scheduler, that is on its workers:
+            this machine needs no such device, and its engine only stands in for theirs.
+        cluster: None, `local:N`, or the address of a scheduler.
+        dry_run: Whether the engine only serves an estimate, for which nothing is downloaded.
+        say: Called with notes, and with the engine's messages.
+
+    Raises UsageError for unknown engines and options, and for a device that cannot be used.
+    """
+    name = _match_engine_to_weights(name or DEFAULT_ENGINE, settings.get("weights"), say)
+    name = own_code.make_spec_absolute(name)
+    parameters = flows.options(name)
+    has_remote_workers = cluster is not None and clusters.parse_local_workers(cluster) is None
+    local_settings = dict(settings)
+    worker_settings = dict(settings)
+    if "device" in parameters:
+        from vsodpipe.runtime import devices  # imports torch, which DIS does not need
+
+        worker_settings["device"] = device
+        local_settings["device"] = "cpu" if has_remote_workers else devices.resolve_device(device)
+        if has_remote_workers and dry_run:
+            say("note: the estimate is for the CPU of this machine, not for the cluster's workers")
+    elif device not in ("auto", "cpu"):
+        raise UsageError(f"{name} runs on the CPU only. Leave out --device {device}.")
+    if dry_run and "untrained" in parameters:
+        local_settings["untrained"] = True
+    lacks_precision = has_remote_workers and settings.get("precision") == "tf32"
+    if lacks_precision:  # no CPU has it
+        local_settings["precision"] = "fp32"
+    engine = flows.create(name, **local_settings)
+    engine.say = say
+    if cluster is None:
+        return engine, None
+    if (file := find_weights_file(settings.get("weights"))) is not None:
+        worker_settings["weights"] = str(file)
+    if "precision" in parameters and "precision" in engine.fingerprint:
+        if lacks_precision:
+            engine.fingerprint["precision"] = settings["precision"]
+        worker_settings["precision"] = engine.fingerprint["precision"]  # the same on every worker
+    return engine, EngineSpec(name, worker_settings, *clusters.divide_cores(cluster))
+
+
+def _match_engine_to_weights(name: str, weights: object, say: Callable[[str], None]) -> str:
+    """Return `name`, or instead of the default the RAFT network whose `weights` are in a file."""
+    file = find_weights_file(weights)
+    if name != DEFAULT_ENGINE or file is None:
+        return name
+    from vsodpipe.flows.engines.raft.weights import identify_engine  # imports torch
+
+    network = identify_engine(file) or name
+    if network != name:
+        say(f"note: {weights} has weights of {network}, so that engine is used")
+    return network

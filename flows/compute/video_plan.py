@@ -1,0 +1,237 @@
+"""Plan the flow of a video: its output folders, and which of them are already complete."""
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import DataError
+from vsodpipe.flows import Engine
+from vsodpipe.flows.compute import pairs as flow_pairs
+from vsodpipe.flows.flow_options import FlowOptions
+from vsodpipe.flows.output import shared_folder
+from vsodpipe.flows.output.formats import OUTPUT_FORMATS
+from vsodpipe.flows.records import integrity
+from vsodpipe.flows.records import record as flow_record
+from vsodpipe.io import derived
+from vsodpipe.io import video as video_files
+from vsodpipe.io.files import is_being_made
+from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints, read_fingerprint
+
+
+@dataclass(frozen=True)
+class Output:
+    """One flow folder of a video: one format and direction, with its record."""
+
+    form: str
+    way: flow_pairs.Way
+    folder: Path
+    record: dict[str, Any]
+    shared_as: str = ""
+    """The name of the video, if the folder has the flow images of other videos, too."""
+
+    @property
+    def record_file(self) -> Path:
+        """The file with the provenance of the flow, which appears when that is complete."""
+        prefix = f"{self.shared_as}." if self.shared_as else ""
+        return self.folder / f"{prefix}{folders.FLOW_RECORD}"
+
+
+@dataclass(frozen=True)
+class FlowTask:
+    """One video with its output folders, the unfinished ones, and the number of entries."""
+
+    video: VideoFiles
+    outputs: tuple[Output, ...]
+    todo: tuple[Output, ...]
+    entries: int
+    """An estimate for video files."""
+
+
+def list_outputs(
+    video: VideoFiles, engine_fingerprint: Mapping[str, Any], options: FlowOptions
+) -> tuple[Output, ...]:
+    """Return the output folders for `options`, flow images first."""
+    folders_to_write = []
+    for way in options.directions:
+        for form in options.output_forms:
+            settings = {
+                "version": 1,
+                "engine": dict(engine_fingerprint),
+                "direction": way,
+                "gap": options.gap,
+                "tail": options.tail,
+                "colour": options.colour,
+                "format": OUTPUT_FORMATS[form].words,
+            }
+            if not OUTPUT_FORMATS[form].is_flow_image:
+                del settings["colour"]
+            suffix = ("_BACKWARD" if way == "backward" else "") + OUTPUT_FORMATS[form].folder
+            record = flow_record.add_fingerprint(settings)
+            shared_as = video.flow_inner if video.is_flat and not suffix else ""
+            folders_to_write.append(Output(form, way, video.flow_beside(suffix), record, shared_as))
+    return tuple(folders_to_write)
+
+
+def redirect_flow(dataset: Dataset, out: Path, several: bool = False) -> Dataset:
+    """Return `dataset` with its flow in folder `out`.
+
+    A single format goes to `out`/VIDEO, `several` go to `out`/FLOW/VIDEO, `out`/FLOW_FLO/VIDEO and
+    so on. A single video needs no folder of its own.
+    """
+    videos = (
+        replace(
+            video,
+            flow_base=out / "FLOW" if several else out,
+            flow_inner=video.name if len(dataset.videos) > 1 else "",
+            flow_is_here=not several,
+            flow_is_elsewhere=True,
+            is_flat=False,
+        )
+        for video in dataset.videos
+    )
+    return replace(dataset, videos=tuple(videos))
+
+
+def count_entries(frames: int, options: FlowOptions) -> int:
+    """Return the number of flow fields per folder for a video of `frames` frames."""
+    return max(0, frames - (options.gap if options.tail == "none" else 0))
+
+
+def check_length(video: VideoFiles, frames: int, options: FlowOptions) -> None:
+    """Raise DataError if a video with this many `frames` is too short for the tail rule."""
+    min_frames = {"backward": 2 * options.gap, "repeat": options.gap + 1}.get(options.tail, 0)
+    if frames < min_frames:
+        gap = f" at a gap of {options.gap}" if options.gap > 1 else ""
+        raise DataError(
+            f"video {video.name}: expected at least {min_frames} frames for flow{gap}, "
+            f"got {frames}. Remove the video, or use --tail zero (zero flow)."
+        )
+
+
+def hash_all_sources(videos: Sequence[VideoFiles]) -> list[dict[str, str]]:
+    """Return, for each video, the digests of its frames, or of its file, by name."""
+    files = [
+        {v.file.name: v.file} if v.file else {frame.name: frame.img for frame in v.frames}
+        for v in videos
+    ]
+    results = iter(compute_digests([file for by_name in files for file in by_name.values()]))
+    return [{name: next(results) for name in by_name} for by_name in files]
+
+
+def hash_sources(video: VideoFiles) -> dict[str, str]:
+    """Return the digests of the source files of `video`."""
+    return hash_all_sources([video])[0]
+
+
+def plan_tasks(
+    dataset: Dataset,
+    engine: Engine,
+    options: FlowOptions,
+    *,
+    force: bool,
+    say: Callable[[str], None] = lambda _: None,
+) -> list[FlowTask]:
+    """Return the tasks of all videos; see `job.compute_dataset_flow` for the errors.
+
+    `say` is called with the reason when existing flow is computed again.
+    """
+    tasks = []
+    for video, digests_by_name in zip(
+        dataset.videos, hash_all_sources(dataset.videos), strict=True
+    ):
+        all_outputs = list_outputs(video, engine.fingerprint, options)
+        is_complete = partial(is_done, video, force=force, made_from=digests_by_name, say=say)
+        todo = tuple(o for o in all_outputs if not is_complete(o) or _has_leftovers(o))
+        frames = video_files.length(video.file) if video.file else len(video.frames)
+        tasks.append(FlowTask(video, all_outputs, todo, count_entries(frames, options)))
+    for task in tasks:
+        if task.todo and task.video.file is None:  # only reading a video file tells its length
+            check_length(task.video, len(task.video.frames), options)
+    return tasks
+
+
+def _has_leftovers(output: Output) -> bool:
+    """Return whether a kill has come between sealing an output and cleaning up after it."""
+    path = output.record_file if output.shared_as else output.folder
+    return is_being_made(path) and os.access(path.parent, os.W_OK)
+
+
+def is_done(
+    video: VideoFiles,
+    output: Output,
+    *,
+    force: bool = False,
+    made_from: Mapping[str, str] | None = None,
+    say: Callable[[str], None] = lambda _: None,
+) -> bool:
+    """Return whether the folder of `output` has complete flow of the current frames.
+
+    `made_from` has the digests of the source files, if known. See `derived.can_reuse_result` for
+    the rest.
+    """
+    made_from = hash_sources(video) if made_from is None else made_from
+    if output.shared_as and not output.record_file.is_file():
+        shared_folder.check_is_free(output.record_file, output.shared_as)
+        return False
+    return derived.can_reuse_result(
+        output.record_file,
+        flow_record.make_derived_record({**output.record, "source": made_from}),
+        force=force,
+        chosen=video.flow_is_elsewhere,
+        is_whole=partial(is_intact, video, output, force=force, say=say),
+        say=say,
+    )
+
+
+def is_intact(
+    video: VideoFiles,
+    output: Output,
+    found: derived.Record,
+    *,
+    force: bool,
+    say: Callable[[str], None] = lambda _: None,
+) -> bool:
+    """Return whether the files of `output`, whose flow.json is `found`, can stay.
+
+    Missing and undecodable files cannot. Other changes may be the user's, so they need `force`.
+    That also reads the files whose size and times have not changed.
+    """
+    if not _has_all_entries(video, output, found):
+        return False
+    files = list_flow_files(video, output.form, output.folder)
+    content = found.made.get(integrity.CONTENT)
+    if content is None:
+        is_suspect = force or not all(file.stat().st_size for file in files.values())
+        return not is_suspect or integrity.is_decodable(output.folder, output.form, files)
+    if force:
+        return read_fingerprint(files) == content
+    if compute_fingerprints([files]) != [content]:
+        if not integrity.is_decodable(output.folder, output.form, files):
+            return False
+        say(f"note: the flow of {video.name} was edited or damaged; --force computes it again.")
+    return True
+
+
+def list_flow_files(video: VideoFiles, form: str, folder: Path) -> dict[str, Path]:
+    """Return the files that `folder` has of the flow of `video`, by name."""
+    return integrity.list_files(folder, form, [frame.name for frame in video.frames])
+
+
+def _has_all_entries(video: VideoFiles, output: Output, found: derived.Record) -> bool:
+    """Return whether the folder of `output`, whose flow.json is `found`, has all its entries."""
+    if output.form == "raw" and found.made:
+        from vsodpipe.flows.output import raw
+
+        return raw.is_complete(output.folder)
+    stems = {file.stem for file in output.folder.glob(f"*{OUTPUT_FORMATS[output.form].suffix}")}
+    if video.file:
+        return len(stems) >= found.made.get("entries", 0)
+    first, last = flow_pairs.get_frame_range(
+        len(video.frames), output.way, output.record["gap"], output.record["tail"]
+    )
+    return {frame.name for frame in video.frames[first:last]} <= stems

@@ -1,0 +1,4 @@
+"""Flow that other programs have computed.
+
+Read `adoption` first.
+"""

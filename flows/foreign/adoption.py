@@ -1,0 +1,233 @@
+"""Use flow from other programs: flow images as they are, vectors converted to flow images.
+
+datasets/Foo_train/bear/FLOW/00000.flo              the original file
+datasets/Foo_train/bear/FLOW_COLOUR/00000.jpg       its flow image, with a flow.json
+"""
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cache
+from pathlib import Path
+from typing import Any, TypeVar
+
+from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.datasets.naming import flat, folders, frame_names
+from vsodpipe.errors import DataError, few
+from vsodpipe.flows.foreign import alignment, conversion
+from vsodpipe.flows.foreign.vector_files import detect_format, read_vectors
+from vsodpipe.flows.output import shared_folder
+from vsodpipe.flows.records import record as flow_record
+from vsodpipe.io import images
+from vsodpipe.runtime.progress import Counter, Reporter
+
+T = TypeVar("T")
+
+UNKNOWN_METADATA = {"engine": {"engine": "unknown"}, "fingerprint": "published-pictures"}
+"""The record for flow images without a flow.json."""
+_FORWARD_NAME = re.compile(r"(?i)(^|[_.-])(f|fw|fwd|forward)([_.-]|$)")
+_BACKWARD_NAME = re.compile(r"(?i)(^|[_.-])(b|bw|bwd|backward)([_.-]|$)")
+
+
+@dataclass(frozen=True)
+class FoundFlow:
+    """A dataset with flow, and the record of each video."""
+
+    dataset: Dataset
+    records: dict[str, dict[str, Any] | None]
+    repeated: int
+    """Number of videos with N - 1 flows for N frames, where one frame reuses its neighbour's."""
+
+
+def find_existing_flow(dataset: Dataset, reporter: Reporter) -> FoundFlow:
+    """Return `dataset` with the flow found next to its frames, from any program.
+
+    Vectors are converted to flow images in `FLOW_COLOUR` once. With N - 1 flows for N frames,
+    `alignment` finds their frames, and the one that is left reuses the nearest. Raises DataError
+    for frames without flow, and vice versa. A folder of flow with another name is used if it is the
+    only flow, and else reported.
+    """
+    records = {
+        video.name: flow_record.read_metadata(video.flow_folder, video.name)
+        for video in dataset.videos
+    }
+    usual = _list_foreign_flow([v for v in dataset.videos if records[v.name] is None])
+    other_names = _find_other_names(dataset)
+    if len(other_names) == 1 and not usual and not any(records.values()):
+        return _use_other_name(dataset, other_names[0], reporter)
+    if other_names:
+        used_name = dataset.videos[0].flow_base.name
+        reporter.warn(
+            f"{dataset.name}: the flow in {few(other_names)} is not used. To use "
+            f"{'it' if len(other_names) == 1 else 'one'}, rename it to {used_name}."
+        )
+    return _attach_flow(dataset, records, usual, reporter)
+
+
+def _find_other_names(dataset: Dataset) -> list[str]:
+    """Return the names of folders with flow beside the usual one, such as OF_FlowNet2."""
+    list_folders = cache(folders.list_other_flow_folders)
+    names: set[str] = set()
+    for video in dataset.videos:
+        if dataset.root not in video.flow_base.parents:  # beside a bare folder of frames
+            continue
+        for folder in list_folders(video.flow_base.parent):
+            if folder != video.flow_base and folder.name not in names:
+                if _list_foreign_flow([replace(video, flow_base=folder)]):
+                    names.add(folder.name)
+    return sorted(names)
+
+
+def _use_other_name(dataset: Dataset, name: str, reporter: Reporter) -> FoundFlow:
+    """Return `dataset` with the flow in its folders called `name`; without, if it does not fit."""
+    videos = [replace(v, flow_base=v.flow_base.with_name(name)) for v in dataset.videos]
+    records: dict[str, dict[str, Any] | None] = {video.name: None for video in videos}
+    try:
+        flow = _attach_flow(dataset, dict(records), _list_foreign_flow(videos), reporter)
+    except DataError as error:
+        reporter.warn(f"{dataset.name}: the flow in {name} is not used: {error}")
+        return FoundFlow(dataset, records, 0)
+    reporter.say(f"note: {dataset.name}: using the flow in {name}")
+    return flow
+
+
+def _list_foreign_flow(videos: Sequence[VideoFiles]) -> dict[str, list[Path]]:
+    """Return the files in the flow folder of each of these videos that has any."""
+
+    @cache
+    def list_shared(folder: Path) -> dict[str, list[Path]]:
+        return flat.group_by_video(_list_flow_files(folder))
+
+    foreign = {}
+    for video in videos:
+        if not video.is_flat:
+            files = _list_flow_files(video.flow_folder)
+        elif shared_folder.is_unfinished(video.flow_folder / f"{video.name}.{folders.FLOW_RECORD}"):
+            files = []
+        else:
+            files = list_shared(video.flow_folder).get(video.name, [])
+        if files:
+            foreign[video.name] = files
+    return foreign
+
+
+def _attach_flow(
+    dataset: Dataset,
+    records: dict[str, dict[str, Any] | None],
+    foreign: Mapping[str, list[Path]],
+    reporter: Reporter,
+) -> FoundFlow:
+    """Return `dataset` with the `foreign` flow files of some videos; the others have `records`."""
+    if not foreign:
+        return FoundFlow(dataset, records, 0)
+    without_flow = [v.name for v in dataset.videos if not (records[v.name] or v.name in foreign)]
+    if without_flow:
+        first = next(iter(foreign.values()))[0].parent
+        raise DataError(
+            f"{dataset.name}: {len(without_flow)} of {len(records)} videos have no flow (first: "
+            f"{without_flow[0]}), but others do, such as {first}. Add the missing flow, "
+            "or remove the rest."
+        )
+    forward = {name: _drop_backward_files(files) for name, files in foreign.items()}
+    if forward != foreign:
+        reporter.say(f"note: {dataset.name}: has flow in both directions; the forward one is used")
+    by_number = {
+        v.name: _match_files(v, forward[v.name]) for v in dataset.videos if v.name in forward
+    }
+    aligned = alignment.align_flow_files(dataset.name, by_number, reporter)
+    changes = set(map(conversion.choose_change, by_number.values())) - {None}
+    conversion.report_changes(dataset.name, changes, reporter)
+    repeated = 0
+    videos = []
+    total = sum(map(len, forward.values()))
+    with reporter.task(f"flow of {dataset.name}", total, "frame") as counter:
+        for video in dataset.videos:
+            if video.name in foreign:
+                names = [frame.name for frame in video.frames]
+                by_frame = aligned[video.name]
+                by_frame, records[video.name] = _convert_to_images(
+                    video, by_frame, bool(changes), counter, reporter.say
+                )
+                repeated += len(by_frame) < len(names)
+                flows = fill_end_frame(names, by_frame)
+                frames = (replace(frame, flow=flows[frame.name]) for frame in video.frames)
+                video = replace(video, frames=tuple(frames))
+            videos.append(video)
+    return FoundFlow(replace(dataset, videos=tuple(videos)), records, repeated)
+
+
+def fill_end_frame(names: Sequence[str], flows: Mapping[str, T]) -> dict[str, T]:
+    """Return the flow of every frame; with N - 1 flows, the first or last frame reuses the nearest.
+
+    `names` are the frames in order. If more flows are missing, nothing is filled in.
+    """
+    filled = dict(flows)
+    missing = [name for name in names if name not in filled]
+    if len(names) > 1 and missing == [names[-1]]:
+        filled[names[-1]] = filled[names[-2]]
+    elif len(names) > 1 and missing == [names[0]]:
+        filled[names[0]] = filled[names[1]]
+    return filled
+
+
+def _list_flow_files(folder: Path) -> list[Path]:
+    """Return the flow files of a folder without a flow.json: vectors if any, else images."""
+    files = sorted(folders.list_entries(folder))
+    return [file for file in files if detect_format(file)] or sorted(folders.list_images(folder))
+
+
+def _drop_backward_files(files: list[Path]) -> list[Path]:
+    """Return the forward flow among `files` if their names tell two directions, else all."""
+    forward = [file for file in files if _FORWARD_NAME.search(file.stem)]
+    backward = [file for file in files if _BACKWARD_NAME.search(file.stem)]
+    is_divided = forward and backward and sorted(forward + backward) == sorted(files)
+    return forward if is_divided else files
+
+
+def _match_files(video: VideoFiles, files: Sequence[Path]) -> alignment.VideoFlow:
+    """Return the frames of a video with its flow files, matched by number."""
+    frames = {frame.name: frame.img for frame in video.frames}
+    return alignment.VideoFlow(
+        frames,
+        _match_by_number([*frames], files),
+        read_vectors if detect_format(files[0]) else None,
+    )
+
+
+def _match_by_number(names: Sequence[str], files: Sequence[Path]) -> dict[str, Path]:
+    pairs = frame_names.match_files(names, files)
+    if pairs.extra and len(files) == len(names) - 1:  # N - 1 flows may be numbered differently
+        pairs = frame_names.match_files(names[:-1], files)
+    by_frame = pairs.require_one_per_frame()
+    if pairs.extra:
+        raise DataError(
+            f"{pairs.extra[0]}: {len(pairs.extra)} flows match no frame by number. Expected "
+            f"names like {names[0]}. Rename or remove them."
+        )
+    if missing := [name for name in names if name not in fill_end_frame(names, by_frame)]:
+        raise DataError(
+            f"{files[0].parent}: {len(missing)} of {len(names)} frames have no flow (first: "
+            f"{missing[0]}). Add it, or remove the folder."
+        )
+    return by_frame
+
+
+def _convert_to_images(
+    video: VideoFiles,
+    flows: dict[str, Path],
+    needs_fitting: bool,
+    counter: Counter,
+    say: Callable[[str], None],
+) -> tuple[dict[str, Path], dict[str, Any]]:
+    """Return the flow images of a video and their record; converts vectors once.
+
+    If some flow of the dataset `needs_fitting` to its frames, images are converted too.
+    """
+    first = next(iter(flows.values()))
+    if not detect_format(first) and not needs_fitting:
+        counter.advance(len(flows))
+        # an export links to flow of ours, and a renamed folder keeps its record
+        return flows, flow_record.read_beside(first) or UNKNOWN_METADATA
+    record_file = video.flow_beside("_COLOUR") / folders.FLOW_RECORD
+    size = images.image_size(video.frames[0].img)
+    return conversion.convert_flow(flows, size, record_file, counter, say)

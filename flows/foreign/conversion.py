@@ -1,0 +1,134 @@
+"""Convert the flow files of other programs to flow images at the size of their frames."""
+
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.errors import DataError
+from vsodpipe.flows.colour import flow_to_picture
+from vsodpipe.flows.foreign import foreign_size
+from vsodpipe.flows.foreign.alignment import VideoFlow
+from vsodpipe.flows.foreign.foreign_size import Change, Size
+from vsodpipe.flows.foreign.vector_files import detect_format, read_vectors
+from vsodpipe.flows.output.formats import FLOW_FORMATS, JPEG_QUALITY
+from vsodpipe.flows.records import record as flow_record
+from vsodpipe.io import derived, images
+from vsodpipe.io.fingerprints import compute_digests
+from vsodpipe.runtime.background import map_in_threads
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
+from vsodpipe.runtime.progress import Counter, Reporter
+
+FITTED_FOLDER = ".fitted"
+"""Folder among the flow images of a list or a published layout, with those at the frames' size.
+
+It is hidden, so that no layout takes it for a video.
+"""
+_FITTED_RECORD = "fitted.json"
+"""Not `flow.json`, as the list or the layout says what kind of flow it is."""
+
+
+def choose_change(video: VideoFlow) -> Change | None:
+    """Return what gives the flow of a video the size of its frames, by its first file."""
+    name, file = next(iter(video.flows.items()))
+    size = video.read_vectors(file).shape[:2] if video.read_vectors else images.image_size(file)
+    return foreign_size.choose_change(size, images.image_size(video.frames[name]))
+
+
+def has_other_size(flow_image: Path, frame: Path) -> bool:
+    """Return whether the sizes differ; False for files that cannot be read, as others name them."""
+    with suppress(DataError):
+        return images.image_size(flow_image) != images.image_size(frame)
+    return False
+
+
+def report_changes(dataset: str, changes: Collection[Change | None], reporter: Reporter) -> None:
+    """Say once what is done to the flow of a dataset."""
+    for change, note in foreign_size.NOTES.items():
+        if change in changes:
+            reporter.say(f"note: {dataset}: {note}")
+
+
+def fit_flow_images(
+    dataset: str, videos: Mapping[str, VideoFlow], reporter: Reporter
+) -> dict[str, dict[str, Path]]:
+    """Return video -> frame -> a cropped or resized copy, for flow images of another size."""
+    changes = {name: choose_change(video) for name, video in videos.items()}
+    changes = {name: change for name, change in changes.items() if change}
+    if not changes:
+        return {}
+    report_changes(dataset, set(changes.values()), reporter)
+    fitted = {}
+    total = sum(len(videos[name].flows) for name in changes)
+    with reporter.task(f"flow of {dataset}", total, "frame") as counter:
+        for name in changes:
+            flows = videos[name].flows
+            frame, file = next(iter(flows.items()))
+            size = images.image_size(videos[name].frames[frame])
+            # Lists may name other parts of one video, and each keeps its copies.
+            files = (f"{frame} {file.name}" for frame, file in flows.items())
+            key = flow_record.add_fingerprint({"size": size, "files": [*files]})["fingerprint"]
+            record_file = file.parent / FITTED_FOLDER / key / _FITTED_RECORD
+            fitted[name], _ = convert_flow(flows, size, record_file, counter, reporter.say)
+    return fitted
+
+
+def convert_flow(
+    flows: Mapping[str, Path],
+    size: Size,
+    record_file: Path,
+    counter: Counter,
+    say: Callable[[str], None],
+) -> tuple[dict[str, Path], dict[str, Any]]:
+    """Write the `flows` of a video, by frame, as images of this `size` beside `record_file`.
+
+    Returns these images and their metadata. They are kept until one of the `flows` changes.
+    """
+    kind = detect_format(next(iter(flows.values())))
+    suffix = "jpg" if kind else "png"  # images are not compressed a second time
+    settings = {
+        "version": 1,
+        "engine": {"engine": "unknown"},
+        "made_from": kind or "images",
+        **({"colour": "frame"} if kind else {}),
+        "format": FLOW_FORMATS[suffix].words,
+    }
+
+    def hash_sources() -> dict[str, str]:
+        names = (file.name for file in flows.values())
+        return dict(zip(names, compute_digests([*flows.values()]), strict=True))
+
+    record = {**flow_record.add_fingerprint(settings), "source": hash_sources()}
+    flow_images = {name: record_file.with_name(f"{name}.{suffix}") for name in flows}
+
+    def is_whole(_: derived.Record) -> bool:
+        files = list(flow_images.values())
+        return all(map(Path.is_file, files)) and images.image_size(files[0]) == size
+
+    with derived.build_result(
+        record_file,
+        flow_record.make_derived_record(record, len(flows)),
+        hash_sources,
+        force=True,
+        is_whole=is_whole,
+        say=say,
+    ) as draft:
+        if draft is None:
+            counter.advance(len(flows))
+            return flow_images, record
+
+        def convert_frame(name: str) -> None:
+            (draft / flow_images[name].name).write_bytes(_encode_image(flows[name], kind, size))
+
+        threads = choose_threads(THREAD_BYTES_PER_PIXEL * size[0] * size[1])
+        with map_in_threads(convert_frame, flows, threads) as converted:
+            for _ in converted:
+                counter.advance()
+    return flow_images, record
+
+
+def _encode_image(file: Path, vector_format: str, size: Size) -> bytes:
+    if not vector_format:
+        return images.encode_png(foreign_size.fit_flow(file, images.read_image(file), size))
+    image = flow_to_picture(foreign_size.fit_flow(file, read_vectors(file), size))
+    return images.encode_jpeg(image, JPEG_QUALITY)

@@ -1,0 +1,253 @@
+"""Raw flow of one video: a zarr store in steps of 1/64 px.
+
+    flow        int16 (frame, component, y, x)   u then v, 64 steps a pixel, as scale_factor says
+    frame_name  uint8 (entry, character)         file stem in UTF-8, padded with zeros
+
+One frame is one inner chunk. Both arrays end with the last entry.
+"""
+
+import json
+import math
+import threading
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import zarr
+from numpy.typing import NDArray
+from zarr.codecs import BloscCodec
+
+from vsodpipe.errors import DataError
+from vsodpipe.flows.files import STEPS, to_steps
+from vsodpipe.flows.output.formats import Entry, FlowWriter
+from vsodpipe.flows.records.journal import Journal
+from vsodpipe.io import numpy_files
+from vsodpipe.io.images import MAX_PIXELS
+from vsodpipe.runtime.background import Submit
+
+STORE = "flow.zarr"
+SHARD_BYTES = 64 * 2**20
+"""Approximate shard size in bytes before compression."""
+_MAX_NAMES_BYTES = 256 * 2**24
+"""Largest array of frame names that is read; a larger one is corrupt."""
+
+
+@dataclass
+class _OpenShard:
+    """A shard that is still in memory."""
+
+    data: NDArray[np.int16]
+    filled_rows: list[int] = field(default_factory=list)
+
+
+class RawFlowWriter(FlowWriter):
+    """Writes all frames of a video to one store; only unfinished shards stay in memory.
+
+    `relation` describes the frame pairs, such as `t -> t+1`. At a checkpoint, the entries of
+    unfinished shards are saved as `.npy` files beside the store, until their shard is written.
+    """
+
+    def __init__(
+        self, folder: Path, relation: str, tail: str, journal: Journal | None = None
+    ) -> None:
+        self._folder = folder
+        self._journal = journal or Journal(folder)
+        self._path = folder / STORE
+        self._attributes: dict[str, Any] = {
+            "scale_factor": 1 / STEPS,
+            "add_offset": 0.0,
+            "units": "px",
+            "direction": relation,
+            "last_frame": tail,
+        }
+        self._lock = threading.Lock()
+        self._array: zarr.Array[Any] | None = None
+        self._shard_frames = 1
+        self._open_shards: dict[int, _OpenShard] = {}
+        self._names: dict[int, str] = {}
+        self._saved: set[int] = set()  # entries in `.npy` files
+        self._unsaved_names: dict[int, str] = {}
+
+    def put(self, entry: Entry) -> None:
+        """Write an entry, or keep it. Raises DataError for flow beyond ±512 px."""
+        steps = to_steps(entry.flow, entry.where).transpose(2, 0, 1)
+        with self._lock:
+            if self._array is None:
+                self._create_array(*steps.shape[1:])
+            number, row = divmod(entry.number, self._shard_frames)
+            shard = self._open_shard(number, steps.shape)
+            self._names[entry.number] = entry.name
+            self._unsaved_names[entry.number] = entry.name
+        shard.data[row] = steps
+        with self._lock:
+            shard.filled_rows.append(row)
+            is_full = len(shard.filled_rows) == self._shard_frames
+            if is_full:
+                del self._open_shards[number]
+                self._grow_array((number + 1) * self._shard_frames)
+        if is_full:  # the thread that completes a shard writes it
+            self._write_shard(number, shard.data)
+
+    def finish(self, run: Submit) -> None:
+        """Write the partial shards and the names."""
+        if self._array is None:
+            return
+        self._grow_array(len(self._names))
+        for number, shard in sorted(self._open_shards.items()):
+            self._write_shard(number, shard.data[: len(self._names) - number * self._shard_frames])
+        self._open_shards.clear()
+        self._array.resize((len(self._names), *self._array.shape[1:]))
+        letters = encode_names([self._names[n] for n in sorted(self._names)])
+        zarr.open_group(self._path, mode="r+").create_array(
+            "frame_name",
+            data=letters,
+            chunks=letters.shape,
+            dimension_names=("frame", "character"),
+            config={"write_empty_chunks": True},
+        )
+        shards = self._path / "flow" / "c"
+        for file in self._path.rglob("*"):
+            if file.is_file() and not file.is_relative_to(shards):
+                self._journal.add(file)
+        for file in (*self._folder.glob("*.npy"), *self._folder.glob("*.names")):
+            self._journal.discard(file)
+
+    def save_state(self) -> dict[str, Any]:
+        """Save the entries of unfinished shards, and the names of new entries."""
+        assert self._array is not None
+        waiting = {
+            number * self._shard_frames + row: shard.data[row]
+            for number, shard in self._open_shards.items()
+            for row in shard.filled_rows
+        }
+        for number in waiting.keys() - self._saved:
+            np.save(self._folder / f"{number}.npy", waiting[number])
+            self._journal.add(self._folder / f"{number}.npy")
+        for number in self._saved - waiting.keys():
+            self._journal.discard(self._folder / f"{number}.npy")
+        self._saved = set(waiting)
+        names = self._folder / f"{len(self._names)}.names"
+        names.write_text(json.dumps(self._unsaved_names), "ascii")
+        self._journal.add(names)
+        self._unsaved_names = {}
+        return {"size": self._array.shape[2:]}
+
+    def load_state(self, state: Mapping[str, Any]) -> None:
+        """Create the metadata around the finished shards, and load the other entries."""
+        height, width = state["size"]
+        self._create_array(height, width, overwrite=False)
+        for file in self._folder.glob("*.names"):
+            self._names |= {int(n): name for n, name in json.loads(file.read_bytes()).items()}
+        self._grow_array(max(self._names) + 1)
+        for file in self._folder.glob("*.npy"):
+            steps = numpy_files.load_array(file)
+            number, row = divmod(int(file.stem), self._shard_frames)
+            shard = self._open_shard(number, steps.shape)
+            shard.data[row] = steps
+            shard.filled_rows.append(row)
+            self._saved.add(int(file.stem))
+
+    def count(self) -> int:
+        """Return the number of entries; 0 if any is missing."""
+        return len(self._names) if set(self._names) == set(range(len(self._names))) else 0
+
+    def _open_shard(self, number: int, shape: tuple[int, ...]) -> _OpenShard:
+        """Return shard `number` in memory, which is allocated for entries of `shape` if new."""
+        if number not in self._open_shards:
+            self._open_shards[number] = _OpenShard(np.empty((self._shard_frames, *shape), np.int16))
+        return self._open_shards[number]
+
+    def _create_array(self, height: int, width: int, overwrite: bool = True) -> None:
+        # a power of two of frames, near 64 MB, as in packed stores
+        self._shard_frames = 2 ** max(0, round(math.log2(SHARD_BYTES / (4 * height * width))))
+        group = zarr.create_group(self._path, zarr_format=3, overwrite=overwrite)
+        self._array = group.create_array(
+            "flow",
+            shape=(self._shard_frames, 2, height, width),
+            chunks=(1, 2, height, width),
+            shards=(self._shard_frames, 2, height, width),
+            dtype="int16",
+            compressors=BloscCodec(cname="lz4", shuffle="shuffle", typesize=2),
+            dimension_names=("frame", "component", "y", "x"),
+            attributes=self._attributes,
+            config={"write_empty_chunks": True},
+        )
+
+    def _grow_array(self, frames: int) -> None:
+        assert self._array is not None
+        if frames > self._array.shape[0]:
+            self._array.resize((frames, *self._array.shape[1:]))
+
+    def _write_shard(self, number: int, block: NDArray[np.int16]) -> None:
+        assert self._array is not None
+        start = number * self._shard_frames
+        self._array[start : start + len(block)] = block
+        self._journal.add(self._path / "flow" / "c" / str(number) / "0" / "0" / "0")
+
+
+def _corruption_error(folder: Path, problem: str) -> DataError:
+    return DataError(f"{folder}: {problem}. Delete it and run vsodpipe flow again.")
+
+
+def _is_array(node: object, dtype: str, ndim: int) -> bool:
+    return isinstance(node, zarr.Array) and (node.dtype, node.ndim) == (dtype, ndim)
+
+
+def open_raw_flow(folder: Path) -> tuple[list[str], zarr.Array[Any]]:
+    """Open a folder of raw flow and return the frame names and the array.
+
+    Raises DataError if it is missing or lacks shards, which would read as zeros.
+    """
+    try:
+        # only format 3: arrays of format 2 may contain pickles
+        group = zarr.open_group(folder / STORE, mode="r", zarr_format=3)
+        array = group["flow"]
+        letters = group["frame_name"]
+    except Exception as error:  # zarr raises anything for corrupt metadata
+        raise _corruption_error(folder, "not readable as raw flow") from error
+    if not (_is_array(array, "int16", 4) and _is_array(letters, "uint8", 2)):
+        raise _corruption_error(folder, "not raw flow of vsodpipe")
+    assert isinstance(array, zarr.Array) and isinstance(letters, zarr.Array)
+    shard_frames = (array.shards or array.chunks)[0]
+    is_too_large = letters.nbytes > _MAX_NAMES_BYTES or math.prod(array.shape[1:]) > 2 * MAX_PIXELS
+    if is_too_large or not shard_frames:
+        raise _corruption_error(folder, f"unexpected shape {array.shape}")
+    expected = -(-array.shape[0] // shard_frames)
+    shards_present = sum(file.is_file() for file in (folder / STORE / "flow" / "c").rglob("*"))
+    if shards_present != expected:
+        raise _corruption_error(folder, f"only {shards_present} of {expected} flow shards exist")
+    try:
+        names = [bytes(row).rstrip(b"\0").decode() for row in np.asarray(letters[:], np.uint8)]
+    except Exception as error:
+        raise _corruption_error(folder, "corrupt frame names") from error
+    return names, array
+
+
+def read_entry(folder: Path, array: zarr.Array[Any], number: int) -> NDArray[np.int16]:
+    """Return one entry (2, H, W) of an `open_raw_flow` array. Raises DataError if corrupt."""
+    try:
+        return np.asarray(array[number], np.int16)
+    except MemoryError:
+        raise
+    except Exception as error:  # zarr and its codecs raise anything
+        raise _corruption_error(folder, "corrupt flow") from error
+
+
+def is_complete(folder: Path) -> bool:
+    """Return whether `folder` has raw flow with all its shards."""
+    try:
+        open_raw_flow(folder)
+    except DataError:
+        return False
+    return True
+
+
+def encode_names(names: list[str]) -> NDArray[np.uint8]:
+    """Return names as uint8 (names, characters) in UTF-8, padded with zeros."""
+    encoded = [name.encode(errors="surrogateescape") for name in names]
+    letters = np.zeros((len(encoded), max(map(len, encoded))), np.uint8)
+    for row, name in zip(letters, encoded, strict=True):
+        row[: len(name)] = np.frombuffer(name, np.uint8)
+    return letters

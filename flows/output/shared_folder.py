@@ -1,0 +1,93 @@
+"""Write the flow images of one video into a folder that all videos share, as in the flat layout.
+
+A folder of its own appears in one step. Here the record of the video, `VIDEO.flow.json`, takes that
+role: it is removed before the images are replaced, and appears after the last one.
+"""
+
+import os
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+
+from vsodpipe.datasets.naming import folders, frame_names
+from vsodpipe.errors import DataError
+from vsodpipe.io import derived, sync
+from vsodpipe.io.files import get_partial_path
+from vsodpipe.io.text import make_name_key
+
+
+def list_video_files(folder: Path, video: str) -> list[Path]:
+    """Return the files of one video in a shared folder."""
+    key = make_name_key(video)
+    return [
+        file
+        for file in folders.list_entries(folder)
+        if make_name_key(frame_names.parse_video_name(file.stem)) == key
+    ]
+
+
+def is_unfinished(record_file: Path) -> bool:
+    """Return whether the flow of a video is being written, or its writer was interrupted."""
+    return get_partial_path(record_file).exists() and not record_file.exists()
+
+
+def check_is_free(record_file: Path, video: str) -> None:
+    """Raise DataError if a video without a record has flow from another program."""
+    files = list_video_files(record_file.parent, video)
+    # in this order, as another process may be moving its images in
+    if files and not get_partial_path(record_file).exists() and not record_file.exists():
+        raise DataError(
+            f"{record_file.parent}: holds files that vsodpipe flow did not write, such as "
+            f"{min(files).name}. To use them, run vsodpipe manifest; else move them away."
+        )
+
+
+@contextmanager
+def build_result(
+    record_file: Path,
+    video: str,
+    record: derived.Record,
+    inputs: Callable[[], Mapping[str, str]],
+    is_whole: Callable[[derived.Record], bool],
+    say: Callable[[str], None],
+) -> Iterator[Path | None]:
+    """Yield a folder to fill, or None, as `derived.build_result` with `force` and `resume`.
+
+    At the end of the block, its images replace those of `video` beside `record_file`.
+    """
+
+    def is_reusable(say: Callable[[str], None]) -> bool:
+        existing = derived.read_record(record_file)
+        return existing is not None and derived.can_reuse_record(
+            record_file, existing, record, force=True, is_whole=is_whole, say=say
+        )
+
+    # the inputs are checked below, before any image is replaced
+    with derived.build_result_with(
+        record_file,
+        record,
+        lambda: record.inputs,
+        is_reusable,
+        resume=True,
+        part=folders.FLOW_RECORD,
+        say=say,
+    ) as draft:
+        if draft is None:
+            yield None
+            return
+        if not record_file.exists():  # an interrupted run may have moved some images in
+            _remove_images(record_file.parent, video)
+        yield draft
+        derived.check_unchanged(record_file, record, inputs)
+        record_file.unlink(missing_ok=True)
+        sync.sync_path(record_file.parent)
+        _remove_images(record_file.parent, video)
+        for file in folders.list_images(draft):  # which their journal has synced
+            os.replace(file, record_file.with_name(file.name))
+        sync.sync_path(record_file.parent)
+        (draft / folders.FLOW_RECORD).write_bytes(record.dump())
+
+
+def _remove_images(folder: Path, video: str) -> None:
+    for file in list_video_files(folder, video):
+        file.unlink()

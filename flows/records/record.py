@@ -1,0 +1,205 @@
+"""flow.json: the metadata of a flow folder, with the settings and frames it was computed from."""
+
+import hashlib
+import json
+import os
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Self
+
+from vsodpipe.datasets.catalogue import VideoFiles, data_option, data_root
+from vsodpipe.datasets.hints import flow_hints, manifest_commands
+from vsodpipe.datasets.lists.videos import is_list
+from vsodpipe.datasets.naming.folders import FLOW_RECORD, locate_flow_record
+from vsodpipe.datasets.naming.frame_names import parse_video_name
+from vsodpipe.errors import DataError, shell
+from vsodpipe.io import derived
+from vsodpipe.io.remote import STORE_SCHEME
+from vsodpipe.runtime import hints
+
+CUTS = "cuts"
+"""Key in a record's `made`: the names of the frames that begin a new shot."""
+_NOT_SETTINGS = frozenset({"engine", "fingerprint", "version", "source"})
+"""Keys of flow.json that a description leaves out."""
+_FLOW_AT_CUTS = "flow_at_cuts"
+"""Key in the `made` of a store, and of the flow that is unpacked from it: a `FlowAtCuts`."""
+
+
+@dataclass(frozen=True)
+class FlowAtCuts:
+    """What the flow of a dataset is at the last frame of a shot."""
+
+    stops: bool = False
+    """Whether it is known to end there, as in a last frame; otherwise it crosses the cut."""
+    videos: tuple[str, ...] = ()
+    """The videos that are known to have cuts. The gaps of a selection are none."""
+
+    @property
+    def crossed_videos(self) -> tuple[str, ...]:
+        """The videos whose flow crosses a cut."""
+        return () if self.stops else self.videos
+
+    def select_videos(self, names: Collection[str]) -> Self:
+        """Return it for a part of the dataset."""
+        wanted = set(names)
+        return replace(self, videos=tuple(name for name in self.videos if name in wanted))
+
+    def as_made(self) -> dict[str, Any]:
+        """Return it as a part of a record's `made`."""
+        return {_FLOW_AT_CUTS: {"stops": self.stops, "videos": list(self.videos)}}
+
+    @classmethod
+    def parse(cls, made: Mapping[str, Any]) -> Self | None:
+        """Return the one in a record's `made`, if it has one."""
+        match made.get(_FLOW_AT_CUTS):
+            case {"stops": bool(stops), "videos": list(videos)}:
+                return cls(stops, tuple(map(str, videos)))
+        return None
+
+
+def add_fingerprint(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return `settings` with a `fingerprint`: a hash of everything that affects the result."""
+    text = json.dumps(settings, sort_keys=True, separators=(",", ":"))
+    return {**settings, "fingerprint": hashlib.sha256(text.encode()).hexdigest()[:16]}
+
+
+def read_metadata(folder: Path | str, video: str = "") -> dict[str, Any] | None:
+    """Return the metadata of the flow in a folder or URL, or None without flow.
+
+    Its `source` has the digest of every source frame. `video` names the one to read in a local
+    folder that several videos may share.
+    """
+    note = derived.read_record(
+        locate_flow_record(folder, video) if isinstance(folder, Path) else f"{folder}/{FLOW_RECORD}"
+    )
+    if note is None:
+        return None
+    try:
+        return validate_metadata({**add_fingerprint(note.settings), "source": dict(note.inputs)})
+    except ValueError as error:
+        raise DataError(f"{folder}: not a flow record ({error}). Delete {folder}.") from error
+
+
+def read_beside(flow_image: Path) -> dict[str, Any] | None:
+    """Return the flow.json next to a flow image, following links."""
+    # resolve() would raise for circular links
+    for file in (flow_image, Path(os.path.realpath(flow_image))):
+        if record := read_metadata(file.parent, parse_video_name(file.stem)):
+            return record
+    return None
+
+
+def read_cuts(video: VideoFiles) -> list[str] | None:
+    """Return the frames at which `vsodpipe flow` has found cuts; None if no record tells."""
+    for suffix in ("", *flow_hints.VECTOR_FOLDERS):
+        record = derived.read_record(locate_flow_record(video.flow_beside(suffix), video.name))
+        if record is not None and isinstance(cuts := record.made.get(CUTS), list):
+            return list(map(str, cuts))
+    return None
+
+
+def validate_metadata(record: Any) -> dict[str, Any]:
+    """Return `record` if it is a valid flow record, else raise ValueError."""
+    if not isinstance(record, dict) or not isinstance(record.get("fingerprint"), str):
+        raise ValueError("no fingerprint")
+    if not isinstance(record.get("engine", {}), dict):
+        raise ValueError("its engine is not an object")
+    return record
+
+
+def make_derived_record(record: Mapping[str, Any], entries: int = 0) -> derived.Record:
+    """Return the contents of flow.json for a folder with `entries` flow fields."""
+    settings = {k: v for k, v in record.items() if k not in ("fingerprint", "source")}
+    counts = {"entries": entries} if entries else {}
+    return derived.Record("vsodpipe flow", settings, record.get("source", {}), counts)
+
+
+def get_common_metadata(
+    dataset: str, records: Mapping[str, dict[str, Any] | None], root: str | Path, more: str = ""
+) -> dict[str, Any] | None:
+    """Return the metadata that all videos share, without `source`; None if no video has flow.
+
+    `root` has their files. Raises DataError if the videos have flow with different settings, or if
+    only some have flow; `more` is for its remedy, as in `format_remedy`.
+    """
+    with_flow = {video: record for video, record in records.items() if record is not None}
+    if not with_flow:
+        return None
+    first, record = next(iter(with_flow.items()))
+    for video, other in with_flow.items():
+        if other["fingerprint"] != record["fingerprint"]:
+            is_foreign = any(
+                flow.get("engine") == {"engine": "unknown"} for flow in (record, other)
+            )
+            advice = (
+                "Remove one of them."
+                if is_foreign
+                else format_remedy(dataset, root, f"{more} --force")
+            )
+            raise DataError(
+                f"{dataset}: flow with different settings: {describe_metadata(record)} ({first}) "
+                f"and {describe_metadata(other)} ({video}). {advice}"
+            )
+    if missing := [video for video in records if video not in with_flow]:
+        raise DataError(
+            f"{dataset}: {len(missing)} of {len(records)} videos have no flow (first: "
+            f"{missing[0]}). {format_remedy(dataset, root, more)}"
+        )
+    return {key: value for key, value in record.items() if key != "source"}
+
+
+def format_remedy(
+    dataset: str, root: str | Path, more: str = "", manifest: Path | None = None
+) -> str:
+    """Return the command that computes the flow of a dataset in `root`: a folder, URL or list.
+
+    It has the settings of the flow that is already there. `more` are further options, which replace
+    those of the same name. `manifest` is the file that has to be written again then, if known.
+    """
+    if str(root).startswith(f"{STORE_SCHEME}://"):
+        engine = hints.suggest_options("flow") or ("--engine", "raft_large")
+        return (
+            f"It is a store: pack its videos again with {shell(*engine)}. If write_store has made "
+            "it, call that again with flow or an engine, and force=True."
+        )
+    default_root = data_root(None)
+    # the root that has the files first, as the default one may have another dataset of this name
+    roots = [default_root] if "://" in str(root) else [Path(root), default_root]
+    dataset_root = next((folder for folder in roots if (folder / dataset).is_dir()), None)
+    lists = [Path(file) for file in (root, manifest) if file and is_list(file)]
+    dataset_root = lists[0] if lists else dataset_root
+    if dataset_root is None:
+        return (
+            f"Its files are in {root}, which is no dataset of the data root {default_root}. If a "
+            "list names them, give that to vsodpipe flow and vsodpipe manifest; else run vsodpipe "
+            "import before these."
+        )
+    proposed = flow_hints.propose_options(dataset, dataset_root)
+    pairs = zip(proposed[::2], proposed[1::2], strict=True)
+    settings = [word for pair in pairs if pair[0] not in more.split() for word in pair]
+    names = (lists[0],) if lists else (dataset, *data_option(dataset_root))
+    flow = shell("vsodpipe", "flow", *names, *settings)
+    if lists:
+        update = manifest_commands.format_conversion(lists[:1])
+    elif manifest is None:
+        update = manifest_commands.propose_update([dataset], dataset_root)
+    else:
+        update = manifest_commands.format_update(manifest, dataset_root)
+    choice = flow_hints.describe_choice(dataset, dataset_root)
+    end = "." if update == "vsodpipe manifest" else ""
+    return f"{choice} Run: {flow}{more}, then {update}{end}".lstrip()
+
+
+def format_options(record: Mapping[str, Any]) -> str:
+    """Return the non-default options of `vsodpipe flow` that reproduce `record`."""
+    return "".join(f" {shell(word)}" for word in flow_hints.reproduce_options(record))
+
+
+def describe_metadata(record: Mapping[str, Any]) -> str:
+    """Return a short description, such as `dis preset=medium tail=backward [3f2a...]`."""
+    engine = dict(record.get("engine", {}))
+    name = engine.pop("engine", "unknown engine")
+    settings = {**engine, **{k: v for k, v in record.items() if k not in _NOT_SETTINGS}}
+    words = " ".join(f"{k}={str(v)[:16]}" for k, v in settings.items())
+    return f"{name} {words} [{record['fingerprint']}]"

@@ -1,0 +1,347 @@
+"""How long RAFT will take for a job of `flow` or `pack`, and which settings would be faster.
+
+The settings are tried on the user's own device and frames. None is ever applied.
+"""
+
+import math
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import TYPE_CHECKING, cast
+
+from vsodpipe import flows
+from vsodpipe.errors import VsodpipeError
+from vsodpipe.flows import Engine, Image
+from vsodpipe.flows.engines.resized import Resized, fit_size, unwrap_engine
+from vsodpipe.flows.timing import trials
+from vsodpipe.flows.timing.trials import Measurement, Workload
+from vsodpipe.io.files import summarise_error
+from vsodpipe.runtime import hints
+from vsodpipe.runtime.progress import format_duration
+
+if TYPE_CHECKING:
+    from vsodpipe.flows.engines.raft.engine import Raft
+
+RAFT_ENGINES = ("raft_large", "raft_small")
+LONG_SECONDS = 600
+"""Duration of a job above which other settings are tried."""
+MAX_COST = 0.03
+"""Share of a job's time that measuring may take, except in a dry run."""
+MAX_MEAN_ERROR = 0.1
+"""Mean EPE in pixels up to which the flow of another setting counts as the same."""
+MIN_FACTOR = 1.1
+"""Speed-up from which a setting with the same flow is named; less may be noise."""
+MIN_OTHER_FLOW_FACTOR = 1.5
+"""Speed-up from which a setting with other flow is named."""
+TOLERANCE = 0.1
+"""The value of `--tolerance` that is tried."""
+CPU_RAFT_ITERATIONS = 9
+"""Mean iterations of `hints.CPU_RAFT` on DAVIS_train. Random weights would not stop early."""
+CPU_ENGINE_COST = 0.1
+"""Time of the engines for a CPU, as a share of a RAFT that is slow enough to run out of budget."""
+EXPECTED_SETTINGS = 6
+"""Settings among which the budget is divided, with that of the job."""
+OVERSAMPLING = 2.5
+"""Longer side of the computed flow, over that of a store; measured in docs/benchmarks.md."""
+MIN_PROPOSED_SIDE = 960
+"""Below this `--max-side`, the measured error grows."""
+MIN_SAVING = 0.4
+"""Share of the pixels that a `--max-side` has to save."""
+
+
+@dataclass(frozen=True)
+class Trial:
+    """What a job would take with other options."""
+
+    options: str
+    seconds: float | None = None
+    """None if it has failed."""
+    factor: float = 0.0
+    """Its speed relative to the job as it is."""
+    keeps_flow: bool = False
+    """Whether it is meant to give the same flow."""
+    mean_error: float | None = None
+    """EPE in pixels against the flow of the job; None if that was not compared."""
+    largest_error: float | None = None
+    failure: str = ""
+
+    @property
+    def is_accurate(self) -> bool:
+        """Whether its flow counts as that of the job."""
+        return self.mean_error is not None and self.mean_error <= MAX_MEAN_ERROR
+
+    def format_line(self) -> str:
+        """Return the trial as a line of a dry run."""
+        if self.seconds is None:
+            return f"{self.options}: fails ({self.failure})"
+        line = f"{self.options}: {format_duration(self.seconds)}, {self.factor:.1f} times as fast"
+        if self.mean_error is not None:
+            return f"{line}; {self.format_errors()}"
+        unknown = "its error is unknown until the weights are downloaded"
+        return f"{line}; {unknown if self.keeps_flow else 'other flow'}"
+
+    def format_errors(self) -> str:
+        """Return how its flow differs."""
+        return (
+            f"the flow differs by {self.mean_error:.3f} px on average and "
+            f"{self.largest_error:.2f} px at most"
+        )
+
+
+@dataclass(frozen=True)
+class SizeProposal:
+    """A `--max-side` that suits a store."""
+
+    max_side: int
+    saving: float
+    """The share of pixels that RAFT is spared. Its work falls at least as much."""
+    seconds: float | None = None
+    """The estimate for the flow with it; None if it was not measured."""
+
+    def format_line(self) -> str:
+        """Return the proposal as a line of the plan."""
+        line = (
+            f"plan: RAFT computes far more vectors than the store keeps. --max-side "
+            f"{self.max_side} suits it, and saves {100 * self.saving:.0f} % or more of RAFT's work"
+        )
+        if self.seconds is None:
+            return line
+        return f"{line}: the pack then takes {format_duration(self.seconds)}"
+
+
+@dataclass(frozen=True)
+class Advice:
+    """The duration of a job, and what would shorten it."""
+
+    subject: str
+    """The engine and its device."""
+    frames: int
+    seconds: float
+    measured: int
+    """Pairs that were timed."""
+    trials: list[Trial] = field(default_factory=list)
+    gpus: str = ""
+    """A sentence on GPUs that the job leaves idle."""
+
+    def format_line(self) -> str:
+        """Return the duration, the fastest setting with the same flow, and other faster ways."""
+        duration = format_duration(self.seconds)
+        sentences = [f"{self.subject} will take about {duration} for {self.frames} frames."]
+        accurate = [trial for trial in self.trials if trial.is_accurate]
+        best = max(accurate, key=lambda trial: trial.factor, default=None)
+        if best is not None and best.factor >= MIN_FACTOR:
+            sentences.append(
+                f"{best.options} is {best.factor:.1f} times as fast; on some of these frames, "
+                f"{best.format_errors()}."
+            )
+        for trial in self.trials:
+            if trial.seconds is not None and not trial.keeps_flow:
+                if trial.factor >= MIN_OTHER_FLOW_FACTOR:
+                    verb = "needs no download, and takes" if "dis" in trial.options else "takes"
+                    duration = format_duration(trial.seconds)
+                    sentences.append(f"{trial.options} {verb} about {duration}.")
+        return " ".join(filter(None, [*sentences, self.gpus]))
+
+    def format_lines(self) -> list[str]:
+        """Return the lines of a dry run, with every trial; none for a short job."""
+        if self.seconds <= LONG_SECONDS:
+            return []
+        return [self.format_line(), *(f"  {trial.format_line()}" for trial in self.trials)]
+
+
+def is_raft(engine: Engine) -> bool:
+    """Return whether `engine` is the built-in RAFT. DIS is fast with any setting."""
+    is_named = engine.fingerprint.get("engine") in RAFT_ENGINES
+    return is_named and hasattr(unwrap_engine(engine), "vary")
+
+
+def announce_duration(
+    engine: Engine, work: Workload, say: Callable[[str], None], workers: int = 1
+) -> None:
+    """Say how long RAFT takes on so many local `workers`; on a GPU, only for a long job."""
+    advice = advise(engine, work, workers=workers)
+    if advice is not None and (advice.seconds > LONG_SECONDS or _get_raft(engine).device == "cpu"):
+        say(advice.format_line())
+
+
+def advise(
+    engine: Engine, work: Workload, *, workers: int = 1, is_dry_run: bool = False
+) -> Advice | None:
+    """Time `engine` for `work`, and for a long job of RAFT also other settings.
+
+    Returns None if there is no pair, or if even one measurement would exceed `MAX_COST`.
+    """
+    started = time.perf_counter()
+    device = _get_raft(engine).device if is_raft(engine) else "cpu"
+    gpus = _count_gpus(device)
+    used_gpus = min(workers, gpus) if device == "cuda" else 1
+    batch = work.count_batch_pairs(engine)
+    affordable = MAX_COST * work.count_pairs() / used_gpus / batch
+    least = 1 if is_raft(engine) and device == "cpu" else 2  # others need a warm-up
+    if affordable < least and not is_dry_run:
+        return None
+    count = min(max(least, int(affordable / EXPECTED_SETTINGS)), trials.MAX_CLIPS)
+    clips = work.read_clips(batch, count)
+    if not clips:
+        return None
+    own = trials.measure_engine(engine, clips, work)
+    seconds = own.pair_seconds * work.count_pairs() / used_gpus
+    subject = f"{engine.fingerprint.get('engine')} on {_name_device(device, used_gpus)}"
+    advice = Advice(subject, round(sum(work.frames.values())), seconds, own.timed_pairs)
+    if not is_raft(engine) or seconds <= LONG_SECONDS:
+        return advice
+    deadline = math.inf if is_dry_run else started + MAX_COST * seconds
+    search = _Search(engine, work, clips, own, seconds, deadline)
+    idle = ""
+    if gpus > used_gpus:
+        any_gpu = "" if device == "cuda" else "--device cuda "
+        idle = f"{any_gpu}--cluster local:{gpus} uses all {gpus} GPUs."
+    return replace(advice, trials=search.run(), gpus=idle)
+
+
+def propose_max_side(engine: Engine, work: Workload) -> SizeProposal | None:
+    """Return a `--max-side` if RAFT would compute far more vectors than a store keeps."""
+    if work.stored_side is None or not is_raft(engine) or "max_side" in engine.fingerprint:
+        return None
+    max_side = max(MIN_PROPOSED_SIDE, 8 * math.ceil(OVERSAMPLING * work.stored_side / 8))
+    frames = work.frames.items()
+    native = sum(count * math.prod(size) for size, count in frames)
+    reduced = sum(count * math.prod(fit_size(*size, max_side)) for size, count in frames)
+    if reduced >= (1 - MIN_SAVING) * native:
+        return None
+    return SizeProposal(max_side, 1 - reduced / native)
+
+
+def time_proposal(engine: Engine, work: Workload, proposal: SizeProposal) -> SizeProposal:
+    """Return `proposal` with its duration."""
+    resized = Resized(engine, proposal.max_side)
+    clips = work.read_clips(work.count_batch_pairs(resized), 2)
+    if not clips:
+        return proposal
+    pair_seconds = trials.measure_engine(resized, clips, work).pair_seconds
+    return replace(proposal, seconds=pair_seconds * work.count_pairs())
+
+
+@dataclass
+class _Search:
+    """Tries settings on the `clips` of a job that takes `seconds`, until a `deadline`."""
+
+    engine: Engine
+    work: Workload
+    clips: list[list[Image]]
+    own: Measurement
+    """That of `engine`."""
+    seconds: float
+    deadline: float
+    """In the seconds of `time.perf_counter`."""
+
+    def run(self) -> list[Trial]:
+        """Return the trials for which there was time."""
+        from vsodpipe.runtime.devices import free_cache  # imports torch
+
+        found = [*self._try_other_flow(), *self._try_same_flow()]
+        free_cache(_get_raft(self.engine).device)
+        return [trial for trial in found if trial is not None]
+
+    def _try_other_flow(self) -> Iterator[Trial | None]:
+        if _get_raft(self.engine).device == "cpu":
+            create_small = partial(
+                flows.create,
+                "raft_small",
+                untrained=True,
+                device="cpu",
+                updates=CPU_RAFT_ITERATIONS,
+                max_side=hints.CPU_RAFT_SIDE,
+            )
+            yield self._try(hints.CPU_RAFT, create_small, CPU_ENGINE_COST)
+            yield self._try("--engine dis", partial(flows.create, "dis"), CPU_ENGINE_COST)
+        if proposal := propose_max_side(self.engine, self.work):
+            create_resized = partial(self._vary, max_side=proposal.max_side)
+            yield self._try(f"--max-side {proposal.max_side}", create_resized, 1 - proposal.saving)
+
+    def _try_same_flow(self) -> Iterator[Trial | None]:
+        """Try each precision, the tolerance, and both together. What the user has chosen stays."""
+        raft = _get_raft(self.engine)
+        reference = self.own
+        if raft.is_compiled:  # compiling every setting would take minutes
+            if not self._has_time(2):
+                return
+            reference = trials.measure_engine(self._vary(), self.clips, self.work)
+        accurate = {}
+        is_fp32 = raft.fingerprint["precision"] == "fp32"
+        for precision in raft.list_fast_precisions() if is_fp32 else ():
+            create = partial(self._vary, precision=precision)
+            trial = self._try(f"--precision {precision}", create, 1, reference)
+            yield trial
+            if trial is not None and trial.is_accurate and trial.factor > 1:
+                accurate[precision] = trial.factor
+        if "tolerance" in raft.fingerprint or not raft.is_trained:
+            return
+        option = f"--tolerance {TOLERANCE}"
+        trial = self._try(option, partial(self._vary, tolerance=TOLERANCE), 1, reference)
+        yield trial
+        if accurate and trial is not None and trial.is_accurate:
+            fastest = max(accurate, key=accurate.__getitem__)
+            create = partial(self._vary, precision=fastest, tolerance=TOLERANCE)
+            yield self._try(f"--precision {fastest} {option}", create, 1, reference)
+
+    def _vary(
+        self, precision: str | None = None, tolerance: float | None = None, max_side: int = 0
+    ) -> Engine:
+        """Return the engine of the job with other settings, and not compiled."""
+        raft = _get_raft(self.engine).vary(precision, tolerance)
+        side = max_side or self.engine.fingerprint.get("max_side")
+        return Resized(raft, side) if isinstance(side, int) else raft
+
+    def _has_time(self, cost: float) -> bool:
+        """Return whether `cost` times what the job's engine needs for the clips is left."""
+        expected = cost * self.own.pair_seconds * len(self.own.flows)
+        return time.perf_counter() + expected <= self.deadline
+
+    def _try(
+        self,
+        options: str,
+        create: Callable[[], Engine],
+        cost: float,
+        reference: Measurement | None = None,
+    ) -> Trial | None:
+        """Return the trial of an engine that should give the flow of `reference`, if there is one.
+
+        Returns None if there is no time for its expected `cost`; see `_has_time`.
+        """
+        if not self._has_time(cost):
+            return None
+        trial = Trial(options, keeps_flow=reference is not None)
+        if any(self.work.finished.values()):  # the flow of two settings cannot be mixed
+            trial = replace(trial, options=f"{options} --force")
+        try:
+            measured = trials.measure_engine(create(), self.clips, self.work)
+        except (VsodpipeError, RuntimeError) as error:  # such as an overflow of float16
+            return replace(trial, failure=summarise_error(error).partition(". ")[0])
+        work_share = self.work.count_pairs() / self.work.count_pairs(with_finished=True)
+        factor = work_share * (reference or self.own).pair_seconds / measured.pair_seconds
+        trial = replace(trial, seconds=self.seconds / factor, factor=factor)
+        if reference is None or not _get_raft(self.engine).is_trained:
+            return trial
+        mean_error, largest_error = measured.compare(reference)
+        return replace(trial, mean_error=mean_error, largest_error=largest_error)
+
+
+def _get_raft(engine: Engine) -> "Raft":
+    return cast("Raft", unwrap_engine(engine))
+
+
+def _count_gpus(device: str) -> int:
+    """Return the GPUs that the workers of a local cluster could use instead of `device`."""
+    if not device.startswith("cuda"):
+        return 1
+    from vsodpipe.runtime.devices import count_devices  # imports torch
+
+    return count_devices("cuda")
+
+
+def _name_device(device: str, count: int) -> str:
+    if device == "cpu":
+        return "this CPU"
+    return "this GPU" if count == 1 else f"{count} GPUs"

@@ -1,0 +1,190 @@
+"""Estimate files, bytes, memory and time of `vsodpipe flow`."""
+
+import math
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from rich import filesize
+
+from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.errors import counted
+from vsodpipe.flows import Engine
+from vsodpipe.flows.compute.video_plan import FlowTask, list_outputs, plan_tasks
+from vsodpipe.flows.flow_options import FlowOptions, name_format
+from vsodpipe.flows.records import record
+from vsodpipe.flows.timing import trials
+from vsodpipe.flows.timing.advice import Advice, advise, is_raft
+from vsodpipe.flows.timing.trials import Workload
+from vsodpipe.io import images
+from vsodpipe.io import video as video_files
+from vsodpipe.runtime.progress import format_duration
+
+PIXEL_BYTES = {
+    "jpg": 32e3 / (480 * 854),
+    "png": 160e3 / (480 * 854),
+    "kitti": 420e3 / (480 * 854),
+    "flo": 8.0,
+    "raw": 4.0,
+    "occlusion": 4e3 / (480 * 854),
+}
+"""Bytes per pixel: measured at 480p; exact for flo, an upper limit for raw, which is compressed."""
+FLO_HEADER_BYTES = 12
+
+Sizes = Mapping[str, tuple[int, int]]
+"""The name of each video -> height and width of its frames."""
+
+
+@dataclass
+class FormatEstimate:
+    """Output size of one format and direction."""
+
+    files: int = 0
+    bytes: int = 0
+    """Approximate size."""
+
+
+@dataclass(frozen=True)
+class FlowEstimate:
+    """Estimate of a whole run."""
+
+    videos: int
+    frames: int
+    """Flow fields per format."""
+    computed: int
+    """Flow fields still to compute."""
+    kept: int
+    """Finished videos."""
+    written: dict[str, FormatEstimate]
+    """By format and direction, such as `jpg forward`."""
+    memory: int | None
+    """Peak working memory of the engine in bytes; None if there is nothing to compute."""
+    batch: int | None
+    volume: str | None
+    """How the correlation volume is stored, see `vsodpipe.flows.MemoryPlan`."""
+    seconds: float | None
+    """Estimated time in one process, from a few timed pairs; None if nothing is to be computed."""
+    measured: int
+    """Pairs that were timed."""
+    advice: Advice | None
+    """The settings of RAFT that were tried; None for other engines."""
+
+
+def estimate_job(
+    dataset: Dataset, engine: Engine, options: FlowOptions, *, force: bool
+) -> FlowEstimate:
+    """Estimate `job.compute_dataset_flow`, with the same checks.
+
+    The time is measured on the first pairs of a few unfinished videos.
+    """
+    _complete_weights_hash(engine.fingerprint, dataset, options)
+    tasks = plan_tasks(dataset, engine, options, force=force)
+    todo = [task for task in tasks if task.todo]
+    sizes = {task.video.name: _read_frame_size(task.video) for task in todo}
+    direction = _get_engine_direction(options)
+    plans = [engine.plan(*size, direction, options.gap) for size in set(sizes.values())]
+    largest = max(plans, key=lambda plan: plan.bytes, default=None)
+    timed = advise(engine, describe_workload(tasks, options), is_dry_run=True) if todo else None
+    return FlowEstimate(
+        videos=len(tasks),
+        frames=sum(task.entries for task in tasks),
+        computed=sum(task.entries for task in todo),
+        kept=len(tasks) - len(todo),
+        written=_estimate_files(todo, sizes),
+        memory=largest.bytes if largest else None,
+        batch=largest.batch if largest else None,
+        volume=largest.volume if largest else None,
+        seconds=timed.seconds if timed else None,
+        measured=timed.measured if timed else 0,
+        advice=timed if timed and is_raft(engine) else None,
+    )
+
+
+def describe_workload(tasks: Sequence[FlowTask], options: FlowOptions) -> Workload:
+    """Return what the `tasks` of a job have to compute; some must be unfinished."""
+    sizes = {task.video.name: _read_frame_size(task.video) for task in tasks}
+    missing: Counter[tuple[int, int]] = Counter()
+    finished: Counter[tuple[int, int]] = Counter()
+    for task in tasks:
+        (missing if task.todo else finished)[sizes[task.video.name]] += task.entries
+    ((size, _),) = missing.most_common(1)
+    videos = [task.video for task in tasks if task.todo and sizes[task.video.name] == size]
+    sampled = images.spaced(videos, trials.MAX_CLIPS)
+    return Workload(
+        frames=missing,
+        finished=finished,
+        size=size,
+        shots=[partial(video.images, video_files.ignore) for video in sampled],
+        direction=_get_engine_direction(options),
+        gap=options.gap,
+    )
+
+
+def _estimate_files(tasks: list[FlowTask], sizes: Sizes) -> dict[str, FormatEstimate]:
+    """Return files and bytes by format and direction."""
+    estimates: dict[str, FormatEstimate] = {}
+    for task in tasks:
+        pixels = math.prod(sizes[task.video.name])
+        for output in task.todo:
+            total = estimates.setdefault(f"{output.form} {output.way}", FormatEstimate())
+            header = FLO_HEADER_BYTES if output.form == "flo" else 0
+            total.files += task.entries if output.form != "raw" else 1
+            total.bytes += task.entries * round(pixels * PIXEL_BYTES[output.form] + header)
+    return estimates
+
+
+def _complete_weights_hash(
+    fingerprint: dict[str, Any], dataset: Dataset, options: FlowOptions
+) -> None:
+    """Complete a partial hash of the weights in `fingerprint` from the metadata of existing flow.
+
+    A dry run downloads nothing, so it only knows the start of the hash. Flow that was computed with
+    these weights would seem to have other settings.
+    """
+    names = ("engine", "weights")
+    prefix = str(fingerprint.get("weights_sha256", ""))
+    if len(prefix) in (0, 64):
+        return
+    for video in dataset.videos:
+        for output in list_outputs(video, fingerprint, options):
+            engine = (record.read_metadata(output.folder, output.shared_as) or {}).get("engine", {})
+            digest = str(engine.get("weights_sha256"))
+            if digest.startswith(prefix) and all(engine[n] == fingerprint[n] for n in names):
+                fingerprint["weights_sha256"] = digest
+                return
+
+
+def _get_engine_direction(options: FlowOptions) -> str:
+    """Return the direction that the engine computes; occlusion masks need both."""
+    return "both" if options.occlusion else options.direction
+
+
+def _read_frame_size(video: VideoFiles) -> tuple[int, int]:
+    return video_files.size(video.file) if video.file else images.image_size(video.frames[0].img)
+
+
+def format_estimate(plan: FlowEstimate) -> list[str]:
+    """Return the estimate as lines of text."""
+    text = [
+        f"{counted(plan.videos, 'video')}, {counted(plan.frames, 'frame')}: "
+        f"{plan.computed} to compute"
+    ]
+    if plan.kept:
+        text[0] += f", {plan.kept} videos are already done"
+    for kind, form in plan.written.items():
+        key, way = kind.split()
+        size = filesize.decimal(form.bytes)
+        text.append(f"{name_format(key)} {way}: {counted(form.files, 'file')}, about {size}")
+    if plan.memory is not None:
+        volume = "" if plan.volume == "none" else f", correlation {plan.volume}"
+        text.append(
+            f"working memory: about {filesize.decimal(plan.memory)} (batch {plan.batch}{volume})"
+        )
+    if plan.seconds is not None:
+        took = f"{plan.measured} pairs" if plan.measured > 1 else "one pair"
+        text.append(
+            f"flow: about {format_duration(plan.seconds)} in one process (measured on {took})"
+        )
+    return text + (plan.advice.format_lines() if plan.advice else [])

@@ -1,0 +1,202 @@
+"""From the record of flow back to its options, and `vsodpipe flow` as the data root has it.
+
+Flow of different settings cannot share a dataset, and should not be mixed in a training.
+"""
+
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.lists.videos import is_list, read_list
+from vsodpipe.datasets.naming import flat, folders
+from vsodpipe.errors import DataError
+from vsodpipe.io import derived
+from vsodpipe.runtime import hints, own_code
+from vsodpipe.runtime.progress import Reporter
+
+ENGINE_OPTIONS = {
+    "engine": "raft_large",
+    "preset": "medium",
+    "weights": "C_T_SKHT_V2",
+    "updates": 20,
+    "tolerance": None,
+    "precision": None,
+    "max_side": None,
+}
+"""Options of the engine that are in a record, with their defaults."""
+OPTIONS = {
+    **ENGINE_OPTIONS,
+    "direction": "forward",
+    "gap": 1,
+    "tail": "backward",
+    "colour": "frame",
+}
+"""Options of `vsodpipe flow` that are in a record, with their defaults."""
+FILES = "files"
+"""Key in a record's `made`: the paths that `--engine` and `--weights` had, if they were files."""
+_PUBLISHED_WEIGHTS = re.compile("[A-Z0-9_]+")
+"""The name of weights that can be downloaded, such as C_T_V2."""
+VECTOR_FOLDERS = ("_RAW", "_FLO", "_KITTI")
+"""Endings of the folders with flow vectors, beside FLOW."""
+
+
+@dataclass(frozen=True)
+class RecordedEngine:
+    """The engine that has computed some flow."""
+
+    options: dict[str, Any]
+    """Its name and options, as `EngineOptions` takes them."""
+    missing: tuple[str, ...]
+    """Those of `engine` and `weights` that were files, which only the user can name."""
+
+
+def read_engine(
+    fingerprint: Mapping[str, Any], files: Mapping[str, str] | None = None
+) -> RecordedEngine:
+    """Return the options that give an engine this `fingerprint` again.
+
+    `files` are the paths that the record has under FILES; those that still exist are used.
+    """
+    options = {key: fingerprint[key] for key in ENGINE_OPTIONS if fingerprint.get(key) is not None}
+    missing = []
+    if "source" in fingerprint or own_code.parse_file_spec(str(options.get("engine"))):
+        missing.append("engine")
+    if "weights" in options and not _PUBLISHED_WEIGHTS.fullmatch(str(options["weights"])):
+        missing.append("weights")
+    paths = files.items() if isinstance(files, Mapping) else ()
+    present = {key: path for key, path in paths if key in options and Path(str(path)).exists()}
+    return RecordedEngine(options | present, tuple(key for key in missing if key not in present))
+
+
+def propose_settings(dataset: str, root: Path) -> dict[str, Any]:
+    """Return the non-default options with which to compute the flow of a dataset in `root`.
+
+    They reproduce the flow of its own videos, else that of its other splits, else that of any
+    dataset. Without any flow, they suit this machine. `root` may also be a list of frames.
+    """
+    if (record := _find_nearest_record(dataset, root)) is not None:
+        return _select_settings(record.settings, record.made.get(FILES))
+    words = hints.suggest_options("flow")
+    flags = (flag.removeprefix("--") for flag in words[::2])
+    return dict(zip(flags, words[1::2], strict=True))
+
+
+def has_computed_flow(file: Path) -> bool:
+    """Return whether vsodpipe has computed flow for the frames of a list."""
+    return _find_nearest_record(file.stem, file) is not None
+
+
+def describe_choice(dataset: str, root: Path) -> str:
+    """Return the engines for a CPU, compared; empty with a GPU, or if flow has begun."""
+    is_open = not hints.has_gpu() and _find_nearest_record(dataset, root) is None
+    return hints.CPU_FLOW_CHOICE if is_open else ""
+
+
+def name_engine(settings: Mapping[str, Any]) -> str:
+    """Return the engine in the `settings` of a record, as in `raft_small --max-side 448`."""
+    options = read_engine(settings.get("engine") or {}).options
+    name = options.pop("engine", "unknown")
+    defaults = {**ENGINE_OPTIONS, "precision": "fp32"}
+    changed = {key: value for key, value in options.items() if value != defaults[key]}
+    return "another program" if name == "unknown" else " ".join([name, *format_settings(changed)])
+
+
+def _find_nearest_record(dataset: str, root: Path) -> derived.Record | None:
+    if is_list(root):
+        with suppress(DataError):  # commands that use this list report it
+            return next(_read_records(root), None)
+    group = dataset.rpartition("_")[0] or dataset
+    names = sorted(
+        (path.name for path in folders.list_entries(root)),
+        key=lambda name: (name != dataset, not name.startswith(f"{group}_"), name),
+    )
+    for name in names:
+        with suppress(DataError):  # commands that use this dataset report it
+            for record in _read_records(root / name):
+                return record
+    return None
+
+
+def propose_options(dataset: str, root: Path) -> tuple[str, ...]:
+    """Return `propose_settings` as the words of a command line."""
+    return format_settings(propose_settings(dataset, root))
+
+
+def propose_arguments(dataset: str, root: Path) -> dict[str, Any]:
+    """Return `propose_settings` as the arguments of a job over HTTP."""
+    settings = propose_settings(dataset, root)
+    formats = {"format": [settings["format"]]} if "format" in settings else {}
+    return {"names": [dataset], **settings, **formats}
+
+
+def reproduce_options(settings: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the non-default options that give flow with the `settings` of a record."""
+    return format_settings(_select_settings(settings))
+
+
+def read_options(
+    settings: Mapping[str, Any], files: Mapping[str, str] | None = None
+) -> dict[str, Any]:
+    """Return all options of `vsodpipe flow` in the `settings` of a record; see `read_engine`."""
+    values = {key: settings.get(key) for key in OPTIONS if key not in ENGINE_OPTIONS}
+    engine = read_engine(settings.get("engine") or {}, files)
+    values |= engine.options
+    if "engine" in engine.missing and not own_code.parse_file_spec(str(values.get("engine"))):
+        values["engine"] = "FILE.py"
+    chosen = {key: values[key] for key in OPTIONS if values.get(key) is not None}
+    return chosen | ({"format": "png"} if settings.get("format") == "png" else {})
+
+
+def _select_settings(
+    settings: Mapping[str, Any], files: Mapping[str, str] | None = None
+) -> dict[str, Any]:
+    options = read_options(settings, files)
+    return {key: value for key, value in options.items() if value != OPTIONS.get(key)}
+
+
+def format_settings(settings: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return options by their names in Python as the words of a command line."""
+    words = []
+    for key, value in settings.items():
+        flag = f"--{key.replace('_', '-')}"
+        words += [flag] if value is True else [flag, str(value)]
+    return tuple(words)
+
+
+def _read_records(folder: Path) -> Iterator[derived.Record]:
+    """Yield the records of the flow that vsodpipe has computed for the dataset in `folder`."""
+    for record in map(derived.read_record, _list_record_files(folder)):
+        engine = record.settings.get("engine") if record else None
+        if record and isinstance(engine, dict) and engine.get("engine") != "unknown":
+            yield record
+
+
+def _list_record_files(folder: Path) -> Iterator[Path]:
+    for base, inner, video in _list_flow_places(folder):
+        for suffix in ("", *VECTOR_FOLDERS):
+            place = base.with_name(base.name + suffix) / (inner or video if suffix else inner)
+            yield folders.locate_flow_record(place, video)
+    yield folder / folders.DELETED_FLOW_RECORD
+
+
+def _list_flow_places(folder: Path) -> Iterator[tuple[Path, str, str]]:
+    """Yield each video's flow folder, the path inside it, and its name if the folder is shared."""
+    if is_list(folder):
+        silent = Reporter(quiet=True)
+        silent.console.quiet = True
+        listed = read_list(folder, None, silent)
+        for place in (video.place for video in listed.videos):
+            inner = place.flow_inner
+            yield (place.flow_base, "", inner) if place.is_flat else (place.flow_base, inner, "")
+        yield from _list_flow_places(Path(listed.root))  # the videos of its other splits
+    elif layout := catalogue.layout_of(folder):
+        for video in catalogue.video_names(folder, layout):
+            yield *layout.flow_place(folder, video), ""
+    elif frame_folder := flat.find_frame_folder(folder):
+        flow_folder = flat.find_flow_folder(folder)
+        for video in flat.list_frames(frame_folder):
+            yield flow_folder, "", video

@@ -1,0 +1,183 @@
+"""Propose the command that comes next on the way from a download to saliency maps.
+
+Every command describes its datasets as they are now, and asks `propose_command`.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.hints import flow_hints, manifest_commands
+from vsodpipe.errors import shell
+from vsodpipe.runtime import hints
+
+_ANY_DATASETS = ("--set", "data.datasets=[]")
+"""Lets a recipe that names its datasets take the training splits of the manifest."""
+
+
+@dataclass(frozen=True)
+class DatasetProgress:
+    """What a dataset has so far."""
+
+    name: str
+    split: str | None
+    has_videos: bool
+    """False for still images."""
+    has_masks: bool
+    flow: Literal["none", "vectors", "partial", "images"]
+    """`vectors` are files that only a store can use; `partial` images lack some last frames."""
+    root: Path | None = None
+    """The data root, if commands find it there as a folder by its name."""
+    store: str | None = None
+    """Its path or URL, if it is a store."""
+
+    @property
+    def lacks_flow(self) -> bool:
+        """Whether these are videos, and some have no flow images."""
+        return self.has_videos and self.flow in ("none", "vectors")
+
+
+@dataclass(frozen=True)
+class ManifestProgress:
+    """The manifest of the datasets."""
+
+    name: str
+    """As --manifest takes it."""
+    command: str = ""
+    """The command that writes it; empty if that is unknown."""
+    is_selection: bool = False
+    """Whether it is a selection, a split or a mixture, which no dataset's name stands for."""
+
+
+def inspect_folder(name: str, root: Path) -> DatasetProgress:
+    """Return the progress of a folder in the data root."""
+    videos = catalogue.find(name, root).videos
+    has_images = all(video.has_flow_images for video in videos)
+    return DatasetProgress(
+        name,
+        catalogue.group_in(catalogue.load_cards(root), name)[1],
+        has_videos=any(len(video.frames) > 1 for video in videos),
+        has_masks=any(frame.gt for video in videos for frame in video.frames),
+        flow="images" if has_images else "vectors" if _has_only_vectors(videos) else "none",
+        root=root,
+    )
+
+
+def _has_only_vectors(videos: Sequence[catalogue.VideoFiles]) -> bool:
+    return any(
+        all(v.flow_beside(suffix).is_dir() for v in videos) for suffix in flow_hints.VECTOR_FOLDERS
+    )
+
+
+def propose_command(
+    datasets: Sequence[DatasetProgress],
+    manifest: ManifestProgress | None = None,
+    *,
+    network: Sequence[str] = (),
+    run: Path | None = None,
+) -> str:
+    """Return the next shell command for `datasets`; empty if none fits.
+
+    That is the first of these steps that is still to do: flow, manifest, training where there is
+    ground truth for it, and inference.
+
+    Args:
+        datasets: The datasets that a command has worked on.
+        manifest: Their manifest, if it is known.
+        network: The network and the options of its training, if the user has chosen one.
+        run: The folder of a finished training of `network`.
+    """
+    if run is not None and manifest is not None:
+        return _propose_test(datasets, manifest, network[0], run)
+    if not network and any(dataset.lacks_flow for dataset in datasets):
+        return _propose_missing_flow([d for d in datasets if d.lacks_flow], manifest)
+    if manifest is None:
+        return _propose_manifest(datasets)
+    if network := network or _choose_network(datasets):
+        return shell("vsodpipe", "train", *network, "--manifest", manifest.name)
+    return next(filter(None, map(_propose_viewing, datasets)), "")
+
+
+def _list_data_option(dataset: DatasetProgress) -> tuple[str, ...]:
+    return () if dataset.root is None else catalogue.data_option(dataset.root)
+
+
+def _propose_manifest(datasets: Sequence[DatasetProgress]) -> str:
+    root = datasets[0].root or catalogue.data_root(None)
+    return manifest_commands.propose_update([dataset.name for dataset in datasets], root)
+
+
+def _propose_missing_flow(
+    datasets: Sequence[DatasetProgress], manifest: ManifestProgress | None
+) -> str:
+    """Return the command that gives `datasets` flow that a training can read."""
+    first = datasets[0]
+    if first.root is None:
+        return _propose_viewing(first)
+    if first.flow == "vectors":
+        if manifest is not None and manifest.is_selection:
+            return shell("vsodpipe", "pack", manifest.name, "--flow", "vectors")
+        return shell("vsodpipe", "pack", first.name, "--flow", "vectors", *_list_data_option(first))
+    flow = _propose_flow(datasets, first.root)
+    # `flow` names the command that follows it, unless it cannot know the options of that
+    if manifest is None or manifest.command in ("", _propose_manifest(datasets)):
+        return flow
+    return f"{flow} && {manifest.command}"
+
+
+def _propose_flow(datasets: Sequence[DatasetProgress], root: Path) -> str:
+    """Return the command that gives the first dataset flow, and those that need the same."""
+    first = datasets[0]
+    options = flow_hints.propose_options(first.name, root)
+    names = [
+        dataset.name
+        for dataset in datasets
+        if (dataset.root, dataset.flow) == (root, first.flow)
+        and flow_hints.propose_options(dataset.name, root) == options
+    ]
+    return shell("vsodpipe", "flow", *dict.fromkeys(names), *options, *_list_data_option(first))
+
+
+def _choose_network(datasets: Sequence[DatasetProgress]) -> tuple[str, ...]:
+    """Return the network and the options of a training that works on `datasets`, if any does."""
+    training = [dataset for dataset in datasets if dataset.split == "train"]
+    training = training or [dataset for dataset in datasets if dataset.split is None]
+    # a network that takes flow leaves still images out
+    training = [dataset for dataset in training if dataset.has_videos] or training
+    if not training or not all(dataset.has_masks for dataset in training):
+        return ()
+    if all(dataset.flow == "images" for dataset in training):
+        return ("dbsnet",)
+    if any(dataset.has_videos for dataset in training):
+        return ()
+    # unlike DBSNet, it has no stage that is useful on a CPU
+    return "dpa_pretrain", *(() if hints.has_gpu() else ("--stage", "debug")), *_ANY_DATASETS
+
+
+def _propose_viewing(dataset: DatasetProgress) -> str:
+    """Return a command that shows a dataset that is not for training; empty if there is none."""
+    if dataset.store is not None:
+        return shell("vsodpipe", "store", dataset.store, "--preview", f"{dataset.name}.jpg")
+    if not dataset.has_videos or dataset.root is None:
+        return ""
+    out = Path("maps", dataset.name)
+    return shell("vsodpipe", "predict", dataset.name, "--out", out, *_list_data_option(dataset))
+
+
+def _propose_test(
+    datasets: Sequence[DatasetProgress], manifest: ManifestProgress, model: str, run: Path
+) -> str:
+    """Return the commands that write the saliency maps of a run, after the flow that they need.
+
+    A manifest without test data has only its training videos to show.
+    """
+    test = shell("vsodpipe", "test", model, "--checkpoint", run, "--manifest", manifest.name)
+    tested = [dataset for dataset in datasets if dataset.split != "train"]
+    if not tested:
+        return f"{test} {shell('--dataset', datasets[0].name)}"
+    lacking = [d for d in tested if d.lacks_flow and d.flow == "none" and d.root is not None]
+    if not lacking or not manifest.command or lacking[0].root is None:
+        return test
+    return f"{_propose_flow(lacking, lacking[0].root)} && {manifest.command} && {test}"

@@ -1,0 +1,4 @@
+"""Converting the exports of labelling tools to mask images.
+
+Read `annotation_masks` first.
+"""

@@ -1,0 +1,511 @@
+"""Convert annotations to mask images: exports of labelling tools, mask videos and arrays.
+
+They are written to a temporary folder, as `VIDEO/FRAME.tif`, and then imported like other masks.
+"""
+
+import io
+import re
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cache, partial
+from itertools import chain, islice
+from pathlib import Path
+from typing import Any, NamedTuple
+from zipfile import BadZipFile
+
+import numpy as np
+from numpy.typing import NDArray
+from PIL import Image
+
+from vsodpipe.datasets.discovery import roboflow
+from vsodpipe.datasets.discovery.footage import Footage
+from vsodpipe.datasets.importing import mask_rules
+from vsodpipe.datasets.importing.annotations import label_files, yolo
+from vsodpipe.datasets.importing.annotations.label_files import POSITION_NAME
+from vsodpipe.datasets.importing.annotations.label_review import LabelReview, normalise_label
+from vsodpipe.datasets.importing.annotations.labelled_frame import LabelledFrame, ObjectName
+from vsodpipe.datasets.masks import mask_decoding, objects
+from vsodpipe.datasets.naming import folders, frame_names
+from vsodpipe.errors import DataError
+from vsodpipe.io import images, numpy_files, text, video
+from vsodpipe.io.files import read_bytes
+from vsodpipe.io.text import make_name_key
+from vsodpipe.io.video import stacks
+
+MAX_GREY_SPREAD = 16
+"""A frame of a mask video is grey if its channels differ by at most this many levels."""
+FOLDER = "drawn"
+"""Name of the temporary folder."""
+LABEL_SUFFIXES = (".json", ".xml")
+"""Suffixes of the exports of labelling tools."""
+ARRAY_SUFFIXES = (".npy", ".npz")
+"""Suffixes of masks in numpy arrays."""
+TABLE_SUFFIXES = (".csv", ".tsv", ".mat", ".xls", ".xlsx")
+"""Suffixes of label files that are not read; mostly, they have boxes."""
+VIA_COLUMN = b"spatial_coordinates"
+"""A column in the tables of the VGG Image Annotator."""
+VIA_HEADER_BYTES = 4096
+CVAT_POSITION_NAME = "cvat-{:06d}"
+"""Name of the mask for the frame with this number in CVAT, which counts a video from 0."""
+LABEL_STUDIO_NAME = re.compile(
+    r"task-(?P<task>\d+)-annotation-(?P<annotation>\d+)-by-(?:[^@]*@)?[^-]*-(?P<layer>.+?)(?:-\d+)?"
+)
+"""Names of the masks that Label Studio exports as images or arrays; a layer is `CONTROL-CLASS`."""
+
+
+class NamedMask(NamedTuple):
+    """A mask that is converted from an annotation."""
+
+    origin: Path
+    """The file that it is converted from."""
+    name: str
+    """Its path without a suffix."""
+    pixels: NDArray[Any]
+    """(H, W) or (H, W, 3)."""
+    object_ids: objects.IDs | None = None
+    """Those of an export, whose `pixels` are white on black."""
+    is_noisy: bool = False
+    """Whether the mask is a frame of a compressed video."""
+
+
+NamedMasks = Iterator[NamedMask]
+
+
+def convert_annotations(
+    source: Path,
+    files: Sequence[Path],
+    target: Path,
+    footage: Footage,
+    review: LabelReview,
+    *,
+    is_beside: bool,
+) -> dict[Path, Path]:
+    """Convert the annotations among the `files` of `source` to mask images in the folder `target`.
+
+    Returns each new mask with the file that it comes from; nothing if the files are mask images
+    already, or no labels. Only the videos of `footage` are rendered. If `source` `is_beside` the
+    frames, only exports of labelling tools count. Raises DataError for a damaged file.
+    """
+    has_masks = not is_beside and any(map(is_mask_image, files))
+    are_labels = not is_beside and not has_masks
+    readers: list[Callable[[Sequence[Path], Path, LabelReview], NamedMasks]] = [
+        partial(_read_label_exports, footage, are_labels, has_masks)
+    ]
+    if not is_beside:
+        readers.append(_read_class_images)
+    if are_labels:
+        readers += [partial(_read_arrays, footage), partial(_read_mask_videos, footage)]
+    if not has_masks:
+        readers.append(partial(_read_yolo, footage))
+    for reader in readers:
+        if origins := write_masks(target, reader(files, source, review)):
+            return origins
+    if are_labels:
+        tables = (file for file in files if file.suffix.lower() in TABLE_SUFFIXES)
+        review.unread |= {file: _explain_table(file) for file in tables}
+    return {}
+
+
+def read_frame_labels(
+    files: Sequence[Path], size: tuple[int, int], review: LabelReview
+) -> NamedMasks:
+    """Yield a mask for each label file of a video whose frames have this (height, width).
+
+    Each file has one frame, and its name does not matter. Raises DataError for other files.
+    """
+    names = {file: f"{position:06d}" for position, file in enumerate(files)}
+    numbers: _ObjectNumbers = {}
+    yolo_files = {file: name for file, name in names.items() if file.suffix.lower() == yolo.SUFFIX}
+    yield from _render_yolo(yolo_files, size, review)
+    for file, name in names.items():
+        suffix = file.suffix.lower()
+        if suffix in LABEL_SUFFIXES:
+            frames = (frame for _, frame in label_files.read_export(file, review))
+            found = [_render_frame(file, name, f, numbers, review) for f in islice(frames, 2)]
+            if not found:
+                review.unread[file] = label_files.explain_unread(file, is_label_file=True)
+        elif suffix in ARRAY_SUFFIXES:
+            arrays = (_array_to_levels(file, array) for array in _load_arrays(file).values())
+            found = [_join_layers(file, name, levels, review) for levels in arrays]
+        elif suffix in images.VIDEO_SUFFIXES:
+            decoded = islice(_decode_masks(file), 2)
+            found = [NamedMask(file, name, mask, is_noisy=True) for mask in decoded]
+        elif file in yolo_files:
+            continue
+        else:
+            raise DataError(f"{file}: not a known kind of mask; {label_files.OTHER_FORMAT_REMEDY}.")
+        if len(found) > 1:
+            raise DataError(f"{file}: has several frames. Remove {{frame}} from the pattern.")
+        yield from found
+
+
+def write_masks(folder: Path, named_masks: Iterable[NamedMask]) -> dict[Path, Path]:
+    """Write masks into `folder`; return each written file with the file that it comes from."""
+    return {_write_mask(folder, mask): mask.origin for mask in named_masks}
+
+
+def _explain_table(file: Path) -> str:
+    """Return why a table among the labels gives no masks."""
+    if VIA_COLUMN in read_bytes(file)[:VIA_HEADER_BYTES]:
+        return (
+            "a table of VIA, such as MoCA's, whose boxes are not masks; use MoCA-Mask, or draw "
+            "polygons and export them as COCO"
+        )
+    return f"tables have no masks; {label_files.OTHER_FORMAT_REMEDY}"
+
+
+def is_mask_image(file: Path) -> bool:
+    """Return whether a file is a mask image, not a frame that an export also has."""
+    if file.suffix.lower() not in images.IMAGE_SUFFIXES or folders.guess_kind(file.parent) == "img":
+        return False
+    try:
+        return not stacks.is_stack(file)
+    except DataError:  # reported with its video, which `--skip-bad` can then leave out
+        return True
+
+
+def _write_mask(folder: Path, named: NamedMask) -> Path:
+    """Write a mask, and return its file; several of the same frame are joined.
+
+    The import links PNG, but copies TIFF, so this file can be deleted afterwards. WebP is lossless
+    here, but counts as lossy: the levels in compressed videos are noise.
+    """
+    suffix = ".webp" if named.is_noisy else ".tif"
+    file = folder / (named.name + suffix)
+    file.parent.mkdir(parents=True, exist_ok=True)
+    mask = named.pixels
+    if named.object_ids is not None:
+        mask_rules.save_object_ids(file, named.object_ids)
+    if file.exists():
+        mask = np.maximum(mask, mask_decoding.read_soft_mask(file, mask_decoding.WHITE_ON_BLACK))
+    buffer = io.BytesIO()
+    if suffix == ".webp":
+        Image.fromarray(mask).save(buffer, "WEBP", lossless=True)
+    else:
+        Image.fromarray(mask).save(buffer, "TIFF", compression="tiff_deflate")
+    file.write_bytes(buffer.getvalue())
+    return file
+
+
+_ObjectNumbers = dict[str, dict[ObjectName, int]]
+"""Folder of a video -> the ID of each of its objects, in the order of their appearance."""
+
+
+def _read_label_exports(
+    footage: Footage,
+    are_labels: bool,
+    has_masks: bool,
+    files: Sequence[Path],
+    source: Path,
+    review: LabelReview,
+) -> NamedMasks:
+    """Yield the masks that the exports of labelling tools have for the videos of `footage`."""
+    names_of: dict[Path, list[str]] = {}
+    has_objects = False
+    for file in (file for file in files if file.suffix.lower() in LABEL_SUFFIXES):
+        for name, frame in _list_export(file, source, review):
+            names_of.setdefault(file, []).append(name)
+            has_objects |= frame.has_objects
+        if file not in names_of:
+            is_label_file = are_labels or file.stem in footage.frame_owners
+            review.unread[file] = label_files.explain_unread(file, is_label_file)
+    if not has_objects and (has_masks or any(review.unread.values())):
+        return  # empty frames alone would hide that the objects are elsewhere
+    wanted = footage.select_masks(list(chain.from_iterable(names_of.values())))
+    numbers: _ObjectNumbers = {}
+    for file in (file for file, names in names_of.items() if not wanted.isdisjoint(names)):
+        for name, frame in _list_export(file, source, review):
+            if name in wanted:
+                yield _render_frame(file, name, frame, numbers, review)
+
+
+def _list_export(
+    file: Path, source: Path, review: LabelReview
+) -> Iterator[tuple[str, LabelledFrame]]:
+    """Yield the frames of an export below `source`, each with the path of its mask."""
+    for name, frame in label_files.read_export(file, review):
+        if isinstance(name, int):
+            # every export is called annotations.xml, so its folder tells the video
+            inside = [] if file == source else _list_video_folders(source, file)
+            name = "/".join((*inside[-1:], file.stem, CVAT_POSITION_NAME.format(name)))
+        yield _prefix_video_folder(name, file, source), frame
+
+
+def _read_yolo(
+    footage: Footage, files: Sequence[Path], source: Path, review: LabelReview
+) -> NamedMasks:
+    """Yield the masks in YOLO's label files."""
+    texts = [file for file in files if file.suffix.lower() == yolo.SUFFIX]
+    names = _name_ultralytics_files(texts, footage)
+    shared_folders = {file.parent for file in names}
+    for file in texts:
+        if file.parent not in shared_folders or file.stem in footage.frame_owners:
+            names[file] = _prefix_video_folder(file.stem, file, source)
+    wanted = footage.select_masks(list(names.values()))
+    groups: dict[tuple[str, tuple[int, int]], dict[Path, str]] = {}
+    for file, name in names.items():
+        if name not in wanted:
+            continue
+        rows = yolo.read_rows(file)
+        is_numbered = any(map(str.isdecimal, file.stem))
+        if file.stem not in footage.frame_owners and (rows is None or not (rows or is_numbered)):
+            continue  # another text, such as the list of classes
+        folder = name.rpartition("/")[0]
+        if size := footage.find_size(file.stem, [*file.parts, folder]):
+            groups.setdefault((folder, size), {})[file] = name
+        elif rows:
+            review.unread[file] = "named like no frame or video that is imported"
+    if review.chosen and len(wanted) < len(texts):  # a class may be in other videos only
+        review.seen.update(yolo.list_classes(texts))
+    for (_, size), group in groups.items():
+        yield from _render_yolo(group, size, review)
+
+
+def _name_ultralytics_files(files: Iterable[Path], footage: Footage) -> dict[Path, str]:
+    """Return the path of the mask for each label file that is called VIDEO_N after a video.
+
+    Ultralytics counts the frames of a video file from 1, and writes no leading zeros.
+    """
+    numbers_of: dict[tuple[Path, str], dict[Path, str]] = {}
+    for file in files:
+        alias, number = yolo.split_frame_name(make_name_key(file.stem))
+        if alias in footage.by_alias and file.stem not in footage.frame_owners:
+            numbers_of.setdefault((file.parent, alias), {})[file] = number
+    folder_counts = Counter(alias for _, alias in numbers_of)
+    names = {}
+    for (parent, alias), numbers in numbers_of.items():
+        # two runs on one video stay apart, so that the user is asked to choose one
+        folder = alias if folder_counts[alias] == 1 else "/".join((*parent.parts[-2:], alias))
+        is_video_file = not footage.by_alias[alias][0].frames
+        counts_from_one = is_video_file and not any(n.startswith("0") for n in numbers.values())
+        for file, number in numbers.items():
+            stem = POSITION_NAME.format(int(number) - 1) if counts_from_one else file.stem
+            names[file] = f"{folder.lstrip('/')}/{stem}"
+    return names
+
+
+def _render_yolo(
+    names: Mapping[Path, str], size: tuple[int, int], review: LabelReview
+) -> NamedMasks:
+    """Yield the masks of one video; `names` has the path of the mask for each of YOLO's files."""
+    has_tracks = yolo.detect_tracks(yolo.read_rows(file) or () for file in names)
+    if has_tracks is None:
+        has_tracks = True
+        review.assumptions.append(
+            "rows end with 1, which is read as the ID of a track, after a confidence. If it is "
+            "the y of a point, write it as 1.0."
+        )
+    read_class_names = cache(yolo.read_class_names)
+    numbers: _ObjectNumbers = {}
+    empty_files = []
+    has_polygons = False
+    for file, name in names.items():
+        rows = yolo.read_rows(file)
+        are_polygons = [row.is_polygon(has_tracks) for row in rows or ()]
+        if rows is None:
+            read_class_names(file.parent)  # which may tell more
+            review.unread[file] = (
+                "expected YOLO's rows of a class and a polygon, with x and y in 0..1"
+            )
+        elif not rows:
+            empty_files.append(file)
+        elif not any(are_polygons):
+            review.unread[file] = "only boxes; export YOLO's labels for segmentation"
+        else:
+            if not all(are_polygons):
+                review.unread[file] = (
+                    "the rows that are only boxes, so the masks lack these objects"
+                )
+            has_polygons = True
+            frame = LabelledFrame(*size, review)
+            yolo.add_rows(frame, rows, read_class_names(file.parent), has_tracks)
+            yield _render_frame(file, name, frame, numbers, review)
+    if has_polygons or len(empty_files) == len(names):  # else the objects are all unread
+        for file in empty_files:
+            yield _render_frame(file, names[file], LabelledFrame(*size, review), numbers, review)
+
+
+def _render_frame(
+    file: Path, name: str, frame: LabelledFrame, numbers: _ObjectNumbers, review: LabelReview
+) -> NamedMask:
+    """Return the mask of a frame in `file`, with the IDs that its objects have in their video."""
+    with label_files.report_damage(file):
+        regions, is_void = frame.render_regions()
+    id_of = numbers.setdefault(name.rpartition("/")[0], {})
+    for object_name, count in Counter(frame.names).items():
+        id_of.setdefault(object_name, len(id_of) + 1)
+        if count > 1 and not object_name.track:
+            review.untracked.add(object_name.label)
+    if len(id_of) >= mask_rules.SAVED_VOID:
+        raise DataError(
+            f"{name}: its video has {len(id_of)} objects, which are too many. Split it."
+        )
+    review.omits_empty |= frame.omits_empty
+    if objects.have_overlap(list(regions.values())):
+        review.overlapping.append(file.name)
+    ids = objects.paint_objects([(id_of[key], regions[key]) for key in regions], frame.size)
+    mask = (ids > 0) * np.uint8(255)
+    if regions and frame.has_holes and not mask.any():
+        review.covered.append(name)
+    ids[is_void] = mask_rules.SAVED_VOID
+    return NamedMask(file, name, mask, ids)
+
+
+def _prefix_video_folder(name: str, file: Path, source: Path) -> str:
+    """Return the path of a mask: in the folder of its video, if the name or `file` has one."""
+    if roboflow.is_exported(stem := name.rpartition("/")[2]):  # unique, in whichever split
+        return stem
+    if "/" in name or source in (file, file.parent):
+        return name
+    return "/".join((*_list_video_folders(source, file)[-1:], name))
+
+
+def _list_video_folders(source: Path, file: Path) -> list[str]:
+    """Return the folders between `source` and a file that may name a video: not `annotations`."""
+    names = file.relative_to(source).parts[:-1]
+    return [name for name in names if folders.KIND_OF.get(name.lower()) not in ("img", "gt")]
+
+
+def _parse_task_classes(files: Sequence[Path], review: LabelReview) -> dict[Path, str]:
+    """Return the class of each mask among `files` that Label Studio has named.
+
+    Control and class may both contain hyphens. The name of the control ends at the first one,
+    unless only a longer name, which all files share, leaves a chosen class.
+    """
+    layers = {
+        f: task["layer"].split("-") for f in files if (task := LABEL_STUDIO_NAME.fullmatch(f.stem))
+    }
+    candidates = [{file: "-".join(words[1:]) for file, words in layers.items()}]
+    for length in range(2, min(map(len, layers.values()), default=0)):
+        if len({tuple(words[:length]) for words in layers.values()}) == 1:
+            candidates.append({file: "-".join(words[length:]) for file, words in layers.items()})
+    chosen = set(map(normalise_label, review.chosen))
+    fitting = (
+        labels for labels in candidates if chosen & set(map(normalise_label, labels.values()))
+    )
+    return next(fitting, candidates[0])
+
+
+def _read_class_images(files: Sequence[Path], source: Path, review: LabelReview) -> NamedMasks:
+    """Yield the masks of the chosen classes in images: by name, or by the colours of a list."""
+    colours: dict[str, list[int]] = {}
+    for file in (file for file in files if file.name == "labelmap.txt" and review.chosen):
+        rows = [row.split(":") for row in text.read_text(file).splitlines() if row[:1] != "#"]
+        colours |= {row[0]: [int(n) for n in row[1].split(",")] for row in rows if len(row) > 1}
+    labels = _parse_task_classes(files, review)
+    for file in filter(is_mask_image, files if review.chosen else ()):
+        if file in labels:
+            # a task with other classes only is labelled too, and keeps its place in the order
+            levels = mask_decoding.read_soft_mask(file, mask_decoding.WHITE_ON_BLACK)
+            levels = levels * (labels[file] in review)
+            yield NamedMask(file, _prefix_video_folder(file.stem, file, source), levels)
+        elif colours and file.parent.name != "SegmentationObject":
+            with images.opened(file, io.BytesIO(read_bytes(file))) as image:
+                pixels = np.array(image.convert("RGB"))
+            chosen = [colour for label, colour in colours.items() if label in review]
+            ids = np.zeros(pixels.shape[:2], np.uint16)
+            for number, colour in enumerate(chosen, 1):
+                ids[(pixels == colour).all(axis=2)] = number
+            mask = (ids > 0).astype(np.uint8) * 255
+            yield NamedMask(file, _prefix_video_folder(file.stem, file, source), mask, ids)
+
+
+def _read_arrays(
+    footage: Footage, files: Sequence[Path], source: Path, review: LabelReview
+) -> NamedMasks:
+    """Yield the masks in files of numpy: (H, W) or (object, H, W) of a frame, or (frame, H, W)."""
+    labels = _parse_task_classes(files, review)
+    files = [file for file in files if file.suffix.lower() in ARRAY_SUFFIXES]
+    of_frames = _select_frame_files(files, footage)
+    for file in files:
+        arrays = _load_arrays(file)
+        for key, array in arrays.items():
+            stem = file.stem if len(arrays) == 1 else key
+            levels = _array_to_levels(file, array) * (file not in labels or labels[file] in review)
+            if levels.ndim == 2 or (file in of_frames and len(arrays) == 1):
+                yield _join_layers(file, _prefix_video_folder(stem, file, source), levels, review)
+            elif not _is_of_neighbour(stem, source, footage):
+                for position, mask in enumerate(levels):
+                    yield NamedMask(file, f"{stem}/{POSITION_NAME.format(position)}", mask)
+
+
+def _load_arrays(file: Path) -> Mapping[str, NDArray[Any]]:
+    try:
+        return numpy_files.load_arrays(file)
+    except (ValueError, OSError, EOFError, BadZipFile) as error:
+        raise DataError(f"{file}: not an array of numbers. Save it with numpy.save.") from error
+
+
+def _is_of_neighbour(name: str, source: Path, footage: Footage) -> bool:
+    """Return whether the masks called `name` in `source` are those of a video that is not read."""
+    return name in footage.neighbours and name != source.stem
+
+
+def _select_frame_files(files: Sequence[Path], footage: Footage) -> set[Path]:
+    """Return the arrays that are named like frames: numbered, and none of them like a video."""
+    by_folder: dict[Path, list[Path]] = {}
+    for file in files:
+        by_folder.setdefault(file.parent, []).append(file)
+    chosen: set[Path] = set()
+    for own in by_folder.values():
+        stems = [file.stem for file in own]
+        is_series = len(stems) > 1 and len(frame_names.parse_frame_numbers(stems)) == len(stems)
+        is_numbered = is_series or all(
+            stem in footage.frame_owners or stem.isdecimal() for stem in stems
+        )
+        if is_numbered and not footage.match_videos(stems):
+            chosen.update(own)
+    return chosen
+
+
+def _join_layers(file: Path, name: str, layers: NDArray[Any], review: LabelReview) -> NamedMask:
+    """Return the mask of a frame whose `file` has the levels (H, W), or (object, H, W)."""
+    if layers.ndim == 2:
+        return NamedMask(file, name, layers)
+    if len(layers) == 1 and 1 < layers.max() != 255:  # it has IDs itself
+        return NamedMask(file, name, layers[0])
+    threshold = mask_decoding.THRESHOLD if layers.max(initial=0) > mask_decoding.THRESHOLD else 0
+    regions = [np.flatnonzero(layer > threshold) for layer in layers]
+    if objects.have_overlap(regions):
+        review.overlapping.append(file.name)
+    ids = objects.paint_objects(enumerate(regions, 1), layers.shape[1:])
+    return NamedMask(file, name, (ids > 0).astype(np.uint8) * 255, ids)
+
+
+def _array_to_levels(file: Path, array: NDArray[Any]) -> NDArray[Any]:
+    """Return masks in an array as grey levels (H, W) or (frame, H, W)."""
+    if array.ndim == 4 and 1 in (array.shape[1], array.shape[3]):
+        array = array.squeeze(1 if array.shape[1] == 1 else 3)
+    largest = array.max(initial=0) if array.dtype.kind in "buif" else -1
+    if array.ndim not in (2, 3) or not 0 <= largest <= objects.MAX_ID or array.min(initial=0) < 0:
+        raise DataError(
+            f"{file}: expected masks as (frame, height, width), with numbers from 0 to "
+            f"{objects.MAX_ID}, got {array.dtype} {array.shape}."
+        )
+    if array.dtype.kind == "b" or (array.dtype.kind == "f" and largest <= 1):
+        array = array * 255.0
+    return np.rint(array).astype(np.uint8 if largest <= 255 else np.uint16)
+
+
+def _read_mask_videos(
+    footage: Footage, files: Sequence[Path], source: Path, _: LabelReview
+) -> NamedMasks:
+    """Yield the frames of videos that show masks."""
+    suffixes = images.VIDEO_SUFFIXES | stacks.SUFFIXES
+    for file in (file for file in files if file.suffix.lower() in suffixes):
+        frames = _decode_masks(file)
+        start = list(islice(frames, 2))
+        if len(start) == 1:  # a GIF for each frame
+            name = _prefix_video_folder(file.stem, file, source)
+            yield NamedMask(file, name, start[0], is_noisy=True)
+        elif not _is_of_neighbour(file.stem, source, footage):
+            for position, mask in enumerate(chain(start, frames)):
+                name = f"{file.stem}/{POSITION_NAME.format(position)}"
+                yield NamedMask(file, name, mask, is_noisy=True)
+
+
+def _decode_masks(file: Path) -> Iterator[NDArray[np.uint8]]:
+    """Yield the frames of a mask video: (H, W), or (H, W, 3) if they have colours."""
+    for frame in video.frames(file):
+        is_grey = int(np.ptp(frame, axis=2).max()) <= MAX_GREY_SPREAD
+        yield np.ascontiguousarray(frame[..., 1] if is_grey else frame)

@@ -1,0 +1,79 @@
+"""Find video and frame in the paths and URLs under which labelling tools know images."""
+
+import base64
+import re
+from collections import Counter
+from collections.abc import Iterable
+from pathlib import PurePosixPath
+from urllib.parse import parse_qs, unquote, urlsplit
+
+from vsodpipe.datasets.naming import folders
+
+_UPLOAD_FOLDER = re.compile(r"(^|/)upload(/\d+)?$")
+"""Where Label Studio keeps uploaded files, by project."""
+_UPLOAD_CODE = re.compile(r"([0-9a-f]{8})(?:-|__)(?=.)")
+"""What Label Studio puts in front of the names of uploaded and downloaded files."""
+_SPLITS = ("train", "val", "valid", "test", "default")
+
+
+class AmbiguousExportError(Exception):
+    """An export does not say which frames its labels belong to."""
+
+
+def parse_path(location: str) -> PurePosixPath:
+    """Return the path of an image in a path or URL, without host and query."""
+    location = location.replace("\\", "/")
+    if "://" not in location and "/?" not in location:
+        return PurePosixPath(unquote(location))
+    url = urlsplit(location)
+    query = parse_qs(url.query.replace("+", "%2B"))
+    if "d" in query:  # Label Studio's local files
+        return PurePosixPath(query["d"][0].replace("\\", "/"))
+    if "fileuri" in query:  # its proxy for cloud storage
+        return parse_path(base64.urlsafe_b64decode(query["fileuri"][0]).decode())
+    return PurePosixPath(unquote(url.path))
+
+
+def name_frames(locations: Iterable[str]) -> dict[str, str]:
+    """Return `VIDEO/FRAME` for the path or URL of each image, or `FRAME` if it has no folder.
+
+    Images of different folders get different names. Raises AmbiguousExportError if that is not
+    possible, as for uploads, which lose their folder.
+    """
+    paths = {location: parse_path(location) for location in locations}
+    codes = [code[1] for path in paths.values() if (code := _UPLOAD_CODE.match(path.name))]
+    has_codes = not all(code.isdigit() for code in codes)  # else they are dates
+    parents: dict[PurePosixPath, tuple[str, ...]] = {}
+    stems: dict[PurePosixPath, str] = {}
+    for path in paths.values():
+        is_upload = _UPLOAD_FOLDER.search(str(path.parent)) is not None
+        code = _UPLOAD_CODE.match(path.stem) if is_upload or has_codes else None
+        is_project = code is not None and path.parent.name.isdigit()
+        parents[path] = () if is_upload or is_project else _extract_video_folders(path.parent)
+        stems[path] = path.stem[code.end() :] if code else path.stem
+    tails = _shorten_folders(set(parents.values()))
+    names = {path: "/".join((*tails[parents[path]], stems[path])) for path in parents}
+    owners: dict[str, PurePosixPath] = {}
+    for path, name in names.items():
+        if (owner := owners.setdefault(name, path)) != path:
+            raise AmbiguousExportError(
+                f"{owner} and {path} would both be frame {name}. Export each video on its own."
+            )
+    return {location: names[path] for location, path in paths.items()}
+
+
+def _extract_video_folders(folder: PurePosixPath) -> tuple[str, ...]:
+    """Return the parts of a path that may name a video: not `RGB`, `images`, `..` or a drive."""
+    if folders.guess_kind(folder) and folder.parent.name.lower() in _SPLITS:
+        return ()  # train/images and valid/images divide the frames of the same video
+    names = (part for part in folder.parts if part != ".." and not part.endswith(("/", ":")))
+    return tuple(name for name in names if folders.KIND_OF.get(name.lower()) not in ("img", "gt"))
+
+
+def _shorten_folders(paths: set[tuple[str, ...]]) -> dict[tuple[str, ...], tuple[str, ...]]:
+    """Return the shortest ending of each path that tells it from the others."""
+    tails = {path: path[-1:] for path in paths}
+    for length in range(2, max(map(len, paths), default=0) + 1):
+        counts = Counter(tails.values())
+        tails = {p: p[-length:] if counts[end] > 1 else end for p, end in tails.items()}
+    return tails

@@ -1,0 +1,126 @@
+"""The shapes that a label file has for one frame, and their pixels.
+
+Shapes are rendered on request, so that listing the frames of a large export costs little.
+"""
+
+from collections.abc import Callable, Container
+from typing import NamedTuple
+
+import cv2
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.datasets.importing.annotations import polygons
+from vsodpipe.datasets.masks.objects import Region
+from vsodpipe.io import images
+
+SUBPIXEL_BITS = 4
+"""Fractional bits of the coordinates when LabelMe's polygons are rasterised: 1/16 pixel."""
+BACKGROUND_LABELS = ("background", "_background_", "__background__")
+"""Classes whose shapes cut holes into those below them."""
+VOID_LABEL = "__ignore__"
+"""The class of shapes that are neither object nor background."""
+
+Canvas = NDArray[np.uint8]
+
+
+class ObjectName(NamedTuple):
+    """What tells an object from the others in all frames of its video."""
+
+    label: str
+    track: str = ""
+    """The ID of its track or group; without one, all objects of a class are one."""
+
+
+class _Shape(NamedTuple):
+    name: ObjectName
+    draw: Callable[[Canvas], None]
+    is_object: bool
+    """False for a hole or a void region."""
+
+
+class LabelledFrame:
+    """The shapes of some `classes` in a frame. A frame without shapes is labelled as empty.
+
+    `omits_empty` says that the format does not list the frames that show no object.
+    """
+
+    def __init__(
+        self, height: int, width: int, classes: Container[str], *, omits_empty: bool = True
+    ) -> None:
+        if height * width > images.MAX_PIXELS:
+            raise ValueError(f"{width}x{height} pixels are more than {images.MAX_PIXELS}")
+        self.size = height, width
+        self.omits_empty = omits_empty
+        self.has_objects = False
+        """Whether there are any shapes, also of other classes."""
+        self.has_holes = False
+        """Whether there are shapes of the background."""
+        self._classes = classes
+        self._shapes: list[_Shape] = []
+
+    @property
+    def names(self) -> list[ObjectName]:
+        """The object of each shape that is foreground."""
+        return [shape.name for shape in self._shapes if shape.is_object]
+
+    def add_polygons(self, name: ObjectName, *parts: NDArray[np.float64]) -> None:
+        """Add an object with the polygons (n, 2) of its parts; whole x and y are pixel corners."""
+
+        def draw(canvas: Canvas) -> None:
+            for points in parts:
+                polygons.fill_polygon(canvas, points, 1)
+
+        self._add_shape(name, draw)
+
+    def add_contour(self, name: ObjectName, points: NDArray[np.float64]) -> None:
+        """Add an object whose boundary pixels (n, 2) belong to it, as in LabelMe's own masks."""
+
+        def draw(canvas: Canvas) -> None:
+            fine = np.rint(points * 2**SUBPIXEL_BITS).astype(np.int32)
+            cv2.fillPoly(canvas, [fine], 1, shift=SUBPIXEL_BITS)
+
+        self._add_shape(name, draw)
+
+    def add_bitmap(
+        self, name: ObjectName, decode: Callable[[], NDArray[np.bool_]], x: int = 0, y: int = 0
+    ) -> None:
+        """Add the bitmap that `decode` returns, with its upper left pixel at (`x`, `y`)."""
+
+        def draw(canvas: Canvas) -> None:
+            part = canvas[max(y, 0) :, max(x, 0) :]
+            inside = decode()[max(-y, 0) :, max(-x, 0) :][: part.shape[0], : part.shape[1]]
+            part[: inside.shape[0], : inside.shape[1]] = inside
+
+        self._add_shape(name, draw)
+
+    def _add_shape(self, name: ObjectName, draw: Callable[[Canvas], None]) -> None:
+        self.has_objects = True
+        if name.label == VOID_LABEL or name.label.lower() in BACKGROUND_LABELS:
+            takes_any_class = "" in self._classes
+            if takes_any_class or name.label not in self._classes:  # else it is chosen by name
+                self.has_holes |= name.label != VOID_LABEL
+                self._shapes.append(_Shape(name, draw, is_object=False))
+                return
+        if name.label in self._classes:
+            self._shapes.append(_Shape(name, draw, is_object=True))
+
+    def render_regions(self) -> tuple[dict[ObjectName, Region], NDArray[np.bool_]]:
+        """Return the pixels of each object, which may overlap, and the void pixels (H, W).
+
+        Holes and void regions erase the shapes that were added before them.
+        """
+        regions: dict[ObjectName, Region] = {}
+        is_void = np.zeros(self.size, np.bool_)
+        for shape in self._shapes:
+            canvas = np.zeros(self.size, np.uint8)
+            shape.draw(canvas)
+            is_drawn = canvas.view(np.bool_)
+            is_void[is_drawn] = not shape.is_object and shape.name.label == VOID_LABEL
+            if shape.is_object:
+                if shape.name in regions:
+                    is_drawn.put(regions[shape.name], True)
+                regions[shape.name] = np.flatnonzero(is_drawn)
+            else:
+                regions = {name: region[~is_drawn.take(region)] for name, region in regions.items()}
+        return regions, is_void

@@ -1,0 +1,4 @@
+"""Detecting how mask files are encoded, and decoding them.
+
+Read `mask_decoding` first.
+"""

@@ -1,0 +1,240 @@
+"""Read mask files in any common encoding.
+
+    encoding = mask_survey.survey_masks(files).reading     detected once, from several frames
+    mask = masks.read_mask(file, encoding)                 bool (H, W), True on the object
+
+Masks are stored as black and white, as 0 and 1, as numbers or colours of objects, or in the alpha
+channel. A single file does not show which (255 may be an object or void), so the encoding is
+detected for a whole dataset, saved in its manifest, and used by all commands.
+"""
+
+from __future__ import annotations
+
+import io
+import re
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Literal, cast
+
+import numpy as np
+from numpy.typing import NDArray
+from PIL import Image
+
+from vsodpipe.errors import DataError
+from vsodpipe.io import images
+from vsodpipe.io.files import read_bytes
+from vsodpipe.io.images import grey_png
+
+THRESHOLD = 128
+"""Levels above this are foreground."""
+
+_ENCODING_TEXT = re.compile(
+    r"(grey|alpha|colour) background=(\w{1,6})(?: foreground=(\w{1,6}))?(?: void=(\w{1,6}))?"
+    r"( palettes=vary)?"
+)
+
+
+Kind = Literal["grey", "alpha", "colour"]
+
+
+@dataclass(frozen=True, slots=True)
+class MaskEncoding:
+    """How the masks of a dataset are encoded.
+
+    Values are grey levels, levels of the alpha channel, or colours as 0xRRGGBB.
+    """
+
+    by: Kind
+    background: int = 0
+    foreground: int | None = None
+    """Values nearer to this than to the background are foreground, with soft edges in between.
+    None: all values except background and void."""
+    void: int | None = None
+    """Value of pixels to ignore, which count as background here."""
+    has_varying_palettes: bool = False
+    """Whether files give a colour different entries, so that only the colour names an object."""
+
+    def __str__(self) -> str:
+        """Return the text used in manifests."""
+        form = "{:06x}" if self.by == "colour" else "{}"
+        named = {"foreground": self.foreground, "void": self.void}
+        rest = [f"{key}={form.format(v)}" for key, v in named.items() if v is not None]
+        rest += ["palettes=vary"] if self.has_varying_palettes else []
+        return " ".join([self.by, f"background={form.format(self.background)}", *rest])
+
+    @classmethod
+    def parse(cls, text: str) -> MaskEncoding:
+        """Parse the output of `str`. Raises ValueError for any other text."""
+        match = _ENCODING_TEXT.fullmatch(text)
+        if match is None:
+            raise ValueError("expected a mask encoding, such as: grey background=0 void=255")
+        by, *values, varying = match.groups()
+        base, limit = (16, 2**24) if by == "colour" else (10, 2**16)
+        numbers = [None if value is None else int(value, base) for value in values]
+        background, foreground, void = numbers
+        if background is None or any(n is not None and n >= limit for n in numbers):
+            raise ValueError(f"expected values below {limit}")
+        if background in (foreground, void):
+            raise ValueError("the background cannot be foreground or void")
+        return cls(cast(Kind, by), background, foreground, void, varying is not None)
+
+
+WHITE_ON_BLACK = MaskEncoding("grey", 0, 255)
+"""White on black, possibly with soft edges: the most common encoding, which vsodpipe writes."""
+
+
+@dataclass(frozen=True, slots=True)
+class Pixels:
+    """A decoded mask: `values`, (H, W) grey or (H, W, 3) RGB, and `alpha` (H, W) if it has any.
+
+    With a palette, `index` is (H, W), and the others have its 256 entries instead of pixels.
+    """
+
+    values: NDArray[Any]
+    alpha: NDArray[np.uint8] | None = None
+    index: NDArray[np.uint8] | None = None
+
+    @property
+    def is_rgb(self) -> bool:
+        """Whether the values are colours."""
+        return self.values.ndim == (3 if self.index is None else 2)
+
+
+def read_mask(path: str | Path, encoding: MaskEncoding) -> NDArray[np.bool_]:
+    """Return the foreground of a mask file, bool (H, W). Raises DataError if it is not a mask."""
+    return read_soft_mask(path, encoding) > THRESHOLD
+
+
+def decode_mask(path: str | Path, data: bytes, encoding: MaskEncoding) -> NDArray[np.bool_]:
+    """Return the foreground in `data`, the content of `path`; see `read_mask`."""
+    return pixels_to_levels(decode_pixels(path, data), encoding) > THRESHOLD
+
+
+def read_soft_mask(path: str | Path, encoding: MaskEncoding) -> NDArray[np.uint8]:
+    """Return a mask or map as uint8 (H, W), 255 on the object, with soft edges if there are any."""
+    return pixels_to_levels(decode_pixels(path, read_bytes(path)), encoding)
+
+
+def is_grey_png(path: Path) -> bool:
+    """Return whether a mask with encoding `WHITE_ON_BLACK` is stored as an 8-bit grey PNG.
+
+    Only the header is read. Raises DataError if the file is not an image.
+    """
+    with images.opened(path, path) as image:
+        return path.suffix.lower() == ".png" and image.mode in ("1", "L")
+
+
+def decode_pixels(path: str | Path, data: bytes) -> Pixels:
+    """Decode `data`, the content of `path`. Raises DataError for floating point and CMYK images."""
+    if (levels := grey_png.decode_levels(data)) is not None:
+        return Pixels(levels)
+    with images.opened(path, io.BytesIO(data)) as image:
+        mode = image.mode
+        if mode.startswith("I"):  # 16-bit grey
+            deep = np.array(image)
+            if deep.min(initial=0) < 0 or deep.max(initial=0) >= 2**16:
+                raise DataError(f"{path}: expected an 8-bit or 16-bit mask. Convert it.")
+            return Pixels(deep.astype(np.uint16))
+        if mode not in ("1", "L", "LA", "La", "P", "PA", "RGB", "RGBA", "RGBa"):
+            raise DataError(
+                f"{path}: expected a grey, RGB or palette image, got image mode {mode}. "
+                "Convert it to an 8-bit PNG."
+            )
+        if mode == "P":
+            return _decode_palette(image)
+        if "a" in mode.lower() or "transparency" in image.info:
+            rgba = np.array(image.convert("RGBA"))
+            return Pixels(np.ascontiguousarray(rgba[..., :3]), rgba[..., 3].copy())
+        return Pixels(np.array(image.convert("L") if mode == "1" else image))
+
+
+def _decode_palette(image: Image.Image) -> Pixels:
+    index = np.array(image)
+    entries = Image.frombytes("P", (256, 1), bytes(range(256)))
+    entries.putpalette((image.getpalette("RGB") or [])[:768])
+    colours = np.array(entries.convert("RGB"))[0]
+    transparency = image.info.get("transparency")
+    alpha = np.full(256, 255, np.uint8)
+    if isinstance(transparency, bytes):
+        alpha[: len(transparency)] = np.frombuffer(transparency, np.uint8)
+    elif transparency is not None:
+        alpha[transparency] = 0
+    used = np.flatnonzero(image.histogram())
+    if len(np.unique(np.column_stack([colours, alpha])[used], axis=0)) < len(used):
+        # several entries have the same colour, so use their numbers
+        return Pixels(np.arange(256, dtype=np.uint8), None, index)
+    return Pixels(colours, None if transparency is None else alpha, index)
+
+
+def pixels_to_levels(decoded: Pixels, encoding: MaskEncoding) -> NDArray[np.uint8]:
+    """Return decoded pixels as uint8 (H, W), 0 on the background and 255 on the object."""
+    table = values_to_levels(extract_values(decoded, encoding.by), encoding)
+    return table if decoded.index is None else table[decoded.index]
+
+
+def extract_values(decoded: Pixels, by: str) -> NDArray[Any]:
+    """Return the values that an encoding `by` grey, alpha or colour (0xRRGGBB) compares."""
+    colours = decoded.values
+    if by == "colour":
+        if not decoded.is_rgb:
+            return np.minimum(colours, 255).astype(np.int32) * 0x010101
+        red, green, blue = (colours[..., channel].astype(np.int32) for channel in range(3))
+        return red << 16 | green << 8 | blue
+    if by == "alpha" and decoded.alpha is not None:
+        return decoded.alpha
+    if by == "alpha":
+        return np.full(colours.shape[:-1] if decoded.is_rgb else colours.shape, 255, np.uint8)
+    if not decoded.is_rgb:
+        return colours
+    flat = colours.reshape(1, -1, 3)
+    return np.array(Image.fromarray(flat).convert("L")).reshape(colours.shape[:-1])
+
+
+def colours_to_grey(colours: NDArray[Any]) -> NDArray[np.uint8]:
+    """Return the grey levels of colours 0xRRGGBB (n,)."""
+    channels = np.stack([colours >> shift & 255 for shift in (16, 8, 0)], axis=-1)
+    return np.array(Image.fromarray(channels[None].astype(np.uint8)).convert("L"))[0]
+
+
+def values_to_levels(values: NDArray[Any], encoding: MaskEncoding) -> NDArray[np.uint8]:
+    """Convert values to levels: 0 for background, 255 for foreground, others in between."""
+    return (_classify_colours if encoding.by == "colour" else _rescale_levels)(values, encoding)
+
+
+def _rescale_levels(values: NDArray[Any], encoding: MaskEncoding) -> NDArray[np.uint8]:
+    low = encoding.background
+    high = encoding.foreground
+    if (low, high, encoding.void) == (0, 255, None) and values.dtype == np.uint8:
+        return values
+    count = 256 if values.dtype == np.uint8 else 2**16
+    has_table = values.size > count  # unlike the few values of a histogram
+    table = np.arange(count) if has_table else values.astype(np.int64)
+    if high is None:
+        scaled = np.where(table == low, 0, 255)
+    else:
+        scaled = np.clip(np.rint((table - low) * (255 / (high - low))), 0, 255)
+    if encoding.void is not None:
+        scaled[table == encoding.void] = 0
+    levels: NDArray[np.uint8] = scaled.astype(np.uint8)
+    return levels[values] if has_table else levels
+
+
+def _classify_colours(values: NDArray[np.int32], encoding: MaskEncoding) -> NDArray[np.uint8]:
+    if encoding.foreground is None:
+        inside = values != encoding.background
+        if encoding.void is not None:
+            inside &= values != encoding.void
+    else:  # edges have mixed colours, or compression changed them
+        half = int(compute_colour_distance(np.array(encoding.foreground), encoding.background)) / 2
+        inside = compute_colour_distance(values, encoding.background) > half
+        if encoding.void is not None:
+            inside &= compute_colour_distance(values, encoding.void) > min(half, 16)
+    return np.where(inside, np.uint8(255), np.uint8(0))
+
+
+def compute_colour_distance(colours: NDArray[Any], other: int) -> NDArray[np.int32]:
+    """Return the distance of colours to another one: the largest difference of a channel."""
+    largest = np.zeros(colours.shape, np.int32)
+    for shift in (0, 8, 16):
+        np.maximum(largest, np.abs((colours >> shift & 255) - (other >> shift & 255)), out=largest)
+    return largest

@@ -1,0 +1,546 @@
+"""Detect how the masks of a dataset are encoded, from several of its files.
+
+A survey examines a few evenly spaced files: their values, whether these fill areas (objects) or
+thin lines (soft edges), and which value is at the border (the background). If the result is
+ambiguous, it raises an error that names the option to decide.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.datasets.masks import cut_outs, mask_decoding, mask_values
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
+from vsodpipe.datasets.masks.mask_values import (
+    NOISE_LEVELS,
+    VOID,
+    Histogram,
+    MaskStats,
+    compute_stats,
+    merge_histograms,
+)
+from vsodpipe.errors import DataError, UsageError, few
+from vsodpipe.io import images
+from vsodpipe.runtime.progress import Reporter
+
+CHOICES = ("white", "black", "objects", "alpha")
+"""Values of `--masks-as`: foreground is light, dark, all but the background, or opaque."""
+DARK_BACKGROUND = "dark background"
+"""Internal choice: detect the encoding, but assume a dark background."""
+SAMPLE_SIZE = 24
+"""Number of files to examine."""
+MAX_OBJECT_ID = 31
+"""Up to this maximum, levels are object numbers, as no soft mask is so dark."""
+MAX_CENTRES = 64
+"""Maximum number of colours that fill areas in a mask; natural images have more."""
+VOID_GREY = 220
+"""Grey level of the PASCAL VOC colour for void."""
+MOTS_IDS = range(1000, 3000)
+"""The IDs of MOTS: 1000 times the class, car or pedestrian, plus the instance."""
+MOTS_VOID = 10000
+"""Its ignore region."""
+VOC_GREYS = frozenset((38, 75, 113, 15, 53, 90, 128, 19, 57, 94, 133, 34, 72, 109, 147))
+"""Grey levels of the PASCAL VOC colours for void and for the first 15 objects."""
+MIN_USUAL_FOREGROUND = 0.001
+"""Foreground fraction below which a warning is shown."""
+MAX_USUAL_FOREGROUND = 0.6
+"""Foreground fraction above which a warning is shown."""
+MAX_MISSED_SHARE = 0.1
+"""Largest fraction of the examined files in which the detected encoding may miss the object."""
+MIN_INTERIOR_SHARE = 0.3
+"""Fraction of their pixels that must be interior for levels to be objects, not soft edges."""
+MAX_THIN_INTERIOR_SHARE = 0.1
+"""A colour with a smaller fraction of interior pixels occurs only in thin lines."""
+MAX_PHOTO_INTERIOR_SHARE = 0.2
+"""A natural image has a smaller fraction of its pixels in uniform areas."""
+MAX_PHOTO_EXTREME_SHARE = 0.8
+"""A natural image has a smaller fraction of its pixels near its lowest and highest level."""
+MIN_BACKGROUND_SHARE = 0.1
+"""Fraction of the pixels of a noisy colour mask that must have exactly the background colour."""
+MIN_CENTRE_SHARE = 0.002
+"""Fraction of the interior pixels that a colour needs to count as an object or the background."""
+
+
+class UnclearMasksError(DataError):
+    """The encoding of the masks is ambiguous."""
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """Result of a survey."""
+
+    reading: MaskEncoding
+    foreground: float
+    """Mean fraction of foreground pixels."""
+    frames: int
+    """Number of examined files."""
+    exact: bool
+    """Whether all files were examined."""
+    objects: int = 0
+    """Number of different objects, if they have their own numbers or colours."""
+    doubtful_levels: tuple[int, ...] = ()
+    """Grey levels that count as objects beside white, but may mean that a pixel has no label."""
+
+
+def report_surveys(
+    name: str,
+    surveys: Sequence[Survey],
+    reporter: Reporter,
+    what: str = "masks",
+    *,
+    is_known: bool = False,
+) -> None:
+    """Report how the masks of dataset `name` are read, and their fraction of foreground.
+
+    `surveys` are those of the dataset or of its videos. An unusual fraction is a warning. If the
+    encoding `is_known`, as from an earlier command, only warnings are printed.
+    """
+    if not surveys:
+        return
+    encodings = _list_encodings(surveys)
+    share = float(np.average([s.foreground for s in surveys], weights=[s.frames for s in surveys]))
+    words = _describe_share(share, all(part.exact for part in surveys))
+    text = f"{name}: {what}: {', '.join(encodings)}, {words if share else 'all empty'}"
+    if levels := sorted({level for part in surveys for level in part.doubtful_levels}):
+        reporter.warn(
+            f"{text}. Besides white, these grey levels count as foreground: "
+            f"{few(list(map(str, levels)))}. If they mark shadows or unlabelled pixels, use "
+            f"--masks-as white, which takes the levels above {mask_decoding.THRESHOLD}; else --masks-as "
+            "objects."
+        )
+    elif MIN_USUAL_FOREGROUND <= share <= MAX_USUAL_FOREGROUND:
+        if not is_known:
+            reporter.say(text)
+    else:
+        mask_remedy = "use vsodpipe manifest --masks-as"
+        remedy = "write white objects on black" if what == "maps" else mask_remedy
+        reporter.warn(f"{text}. If that is wrong, {remedy}.")
+
+
+def _list_encodings(surveys: Sequence[Survey]) -> list[str]:
+    """Describe each encoding once, also if its videos have different numbers of objects."""
+    texts_of: dict[str, dict[str, int]] = {}
+    for survey in surveys:
+        text = describe_encoding(survey.reading, survey.objects)
+        texts_of.setdefault(text.rpartition(" by ")[2], {})[text] = survey.objects
+    return [
+        ("up to " if len(counts) > 1 else "") + max(counts, key=counts.__getitem__)
+        for counts in texts_of.values()
+    ]
+
+
+def report_maps(name: str, survey: Survey, reporter: Reporter, *, are_ours: bool) -> None:
+    """Report what is unusual about the saliency maps in the folder `name`.
+
+    The encoding of maps that `are_ours`, written by vsodpipe, is not for the user to mend.
+    """
+    is_usual = survey.reading == WHITE_ON_BLACK
+    share = survey.foreground
+    if not are_ours or MIN_USUAL_FOREGROUND <= share <= MAX_USUAL_FOREGROUND:
+        report_surveys(name, [survey], reporter, "maps", is_known=is_usual)
+        return
+    finding = f"have {_describe_share(share, survey.exact)}, which is unusual"
+    if not share:
+        finding = f"have no pixel above {mask_decoding.THRESHOLD}"
+    reading = "" if is_usual else f" They are read as {describe_encoding(survey.reading)}."
+    reporter.warn(f"{name}: the saliency maps {finding}.{reading}")
+
+
+def _describe_share(share: float, is_exact: bool) -> str:
+    about = "" if is_exact else "about "
+    return f"{about}{share * 100:.{0 if share >= 0.01 else 2}f} % foreground"
+
+
+def describe_encoding(encoding: MaskEncoding, objects: int = 0) -> str:
+    """Describe `encoding`; `objects` is the number of different ones, 0 if unknown."""
+    if cut_outs.is_lossy(encoding):
+        return "the objects themselves, cut out of the frames"
+    if encoding.by == "alpha":
+        part = "the opaque part" if encoding.background == 0 else "the transparent part"
+        return f"{part} (alpha channel)"
+    if encoding.by == "grey" and encoding.foreground is not None:
+        is_16_bit = (encoding.background, encoding.foreground) == (0, 2**16 - 1)
+        if encoding == WHITE_ON_BLACK or is_16_bit:
+            return "white on black"
+        if encoding.background > encoding.foreground:
+            return "black on white"
+        if objects > 1:
+            return f"{objects} objects by grey level"
+        return f"level {encoding.foreground} on {encoding.background}"
+    count = f"{objects} object{'s' if objects > 1 else ''}" if objects else "objects"
+    return f"{count} by {'colour' if encoding.by == 'colour' else 'number'}"
+
+
+def survey_masks(
+    files: Sequence[str | Path],
+    *,
+    choice: str | None = None,
+    expected: MaskEncoding | None = None,
+    official: bool = False,
+    maps: bool = False,
+    frames: int = SAMPLE_SIZE,
+    image_files: Sequence[str | Path] = (),
+) -> Survey:
+    """Detect how the masks in `files`, of one dataset or video, are encoded.
+
+    `choice` (one of CHOICES) settles ambiguities. The `expected` encoding is used unless it finds
+    no foreground in files that are not empty. `official` datasets have a dark background. `maps`
+    are predictions, with probabilities as grey levels and no void. `image_files` are the frames of
+    the files, if known: masks may be cut-outs from them. Up to `frames` files are examined, and
+    four times as many if these are all empty. Raises DataError if the encoding is ambiguous or
+    differs between files, and for images that are not masks.
+    """
+    check_choice(choice)
+    if not files:
+        return Survey(WHITE_ON_BLACK, 0.0, 0, True)
+    stats = [compute_stats(file) for file in images.spaced(files, frames)]
+    if len(stats) < len(files) and all(len(file.values.codes) == 1 for file in stats):
+        stats = [compute_stats(file) for file in images.spaced(files, 4 * frames)]
+    is_expected = (
+        expected is not None and choice is None and not _find_missed_files(stats, expected)
+    )
+    encoding = expected or WHITE_ON_BLACK
+    objects = 0
+    # masks have few values
+    is_varied = any(len(file.values.codes) > mask_values.MAX_MASK_COLOURS for file in stats)
+    may_be_cut = image_files and choice is None and is_varied
+    if not is_expected and may_be_cut and (cut := mask_values.detect_cut_outs(files, image_files)):
+        encoding = cut
+        if cut_outs.is_lossy(cut):
+            cut_outs.check_readable(files, image_files, cut)
+    elif not is_expected:
+        try:
+            encoding, objects = _detect_encoding(
+                stats, choice or (DARK_BACKGROUND if official else None), maps
+            )
+        except UnclearMasksError as error:
+            raise UnclearMasksError(f"{Path(files[0]).parent}: the masks {error}") from error
+        if not (choice or maps):
+            _check_one_encoding(stats, encoding)
+    return _summarise_survey(encoding, stats, len(files), objects, bool(choice or maps))
+
+
+def _check_one_encoding(stats: Sequence[MaskStats], encoding: MaskEncoding) -> None:
+    """Raise UnclearMasksError if `encoding` misses the object in many files."""
+    missed = _find_missed_files(stats, encoding)
+    if len(missed) > MAX_MISSED_SHARE * len(stats):
+        kind = describe_encoding(*_detect_encoding(missed[:1], "white", False))
+        raise UnclearMasksError(
+            f"{missed[0].file}: this mask is {kind}, but others are {describe_encoding(encoding)}. "
+            "Import each kind as its own dataset: vsodpipe import --own"
+        )
+
+
+def measure_masks(
+    files: Sequence[str | Path], encoding: MaskEncoding, *, is_settled: bool = True
+) -> Survey:
+    """Return the survey of `files` with a known `encoding`, doubted unless it `is_settled`."""
+    stats = [compute_stats(file) for file in images.spaced(files, SAMPLE_SIZE)]
+    codes = merge_histograms([file.get_histogram(encoding.by) for file in stats]).codes
+    inside = mask_decoding.values_to_levels(codes, encoding) > mask_decoding.THRESHOLD
+    objects = int(inside.sum()) if encoding.foreground is None else 0
+    return _summarise_survey(encoding, stats, len(files), objects, is_settled)
+
+
+def _summarise_survey(
+    encoding: MaskEncoding, stats: Sequence[MaskStats], total: int, objects: int, is_settled: bool
+) -> Survey:
+    share = float(np.mean([file.measure_foreground(encoding) for file in stats]))
+    doubtful = () if is_settled else _list_doubtful_levels(encoding, stats)
+    return Survey(encoding, share, len(stats), len(stats) == total, objects, doubtful)
+
+
+def _list_doubtful_levels(encoding: MaskEncoding, stats: Sequence[MaskStats]) -> tuple[int, ...]:
+    """Return the greys of masks that also have white objects, as in CDnet and in trimaps."""
+    if encoding != MaskEncoding("grey"):
+        return ()
+    levels = merge_histograms([file.get_histogram("grey") for file in stats]).codes.tolist()
+    return tuple(level for level in levels[:-1] if level) if levels[-1] == 255 else ()
+
+
+def check_choice(choice: str | None) -> None:
+    """Raise UsageError unless `choice` is a value of `--masks-as`."""
+    if choice is not None and choice not in CHOICES:
+        raise UsageError(f"--masks-as {choice}: expected one of {', '.join(CHOICES)}.")
+
+
+def _detect_encoding(
+    stats: Sequence[MaskStats], choice: str | None, maps: bool
+) -> tuple[MaskEncoding, int]:
+    """Return the encoding of the files, and the number of different objects."""
+    alpha = merge_histograms([file.get_histogram("alpha") for file in stats])
+    in_alpha = len(alpha.codes) > 1 and not any(file.has_opaque_mask for file in stats)
+    by_alpha = choice == "alpha" or (choice in (None, DARK_BACKGROUND) and in_alpha)
+    if maps:
+        return _detect_map_encoding(stats, by_alpha)
+    if by_alpha:
+        return _detect_level_encoding("alpha", stats, None)
+    if any(file.is_coloured for file in stats):
+        return _detect_colour_encoding(stats, choice)
+    return _detect_level_encoding("grey", stats, choice)
+
+
+def _detect_map_encoding(stats: Sequence[MaskStats], by_alpha: bool) -> tuple[MaskEncoding, int]:
+    """Return the encoding of predictions: probabilities, unless they must be object numbers."""
+    if not by_alpha and any(file.is_coloured for file in stats):
+        merged = merge_histograms([file.get_histogram("colour") for file in stats])
+        centres = _find_colour_centres(merged)
+        is_image = _is_mixed(merged) or _is_crowded(merged, centres)
+        if is_image or 0 not in merged.codes:  # a colour map such as viridis has no black
+            coloured = next(file.file for file in stats if file.is_coloured)
+            raise DataError(
+                f"{coloured}: expected a grey map, got a colour image. Save maps in grey, with "
+                'matplotlib: imsave(..., cmap="gray", vmin=0, vmax=1).'
+            )
+        encoding = MaskEncoding("colour", has_varying_palettes=_do_palettes_vary(stats))
+        return encoding, int((merged.codes != 0).sum())
+    by: Literal["grey", "alpha"] = "alpha" if by_alpha else "grey"
+    merged = merge_histograms([file.get_histogram(by) for file in stats])
+    high = int(merged.codes[-1])
+    # maps with little saliency are dim too, but these levels are not object numbers
+    are_numbers = high == 1 or by_alpha or any(file.has_steps for file in stats)
+    if 0 < high <= MAX_OBJECT_ID and are_numbers and _fills_areas(merged):
+        return MaskEncoding(by), len(merged.codes) - 1
+    is_binary = len(merged.codes) == 2 and merged.codes[0] == 0 and high <= mask_decoding.THRESHOLD
+    white = 255 if high <= 255 else 2**16 - 1
+    return MaskEncoding(by, 0, high if is_binary else white), 0
+
+
+def _fills_areas(histogram: Histogram) -> bool:
+    """Return whether the levels between lowest and highest fill areas, and are thus objects.
+
+    Soft edges and noise are thin lines.
+    """
+    between = slice(1, -1)
+    return bool(
+        histogram.interior[between].sum() >= MIN_INTERIOR_SHARE * histogram.pixels[between].sum()
+    )
+
+
+def _detect_level_encoding(
+    by: Literal["grey", "alpha"], stats: Sequence[MaskStats], choice: str | None
+) -> tuple[MaskEncoding, int]:
+    """Return the encoding of grey or alpha masks, and the number of objects (0 if unknown)."""
+    histograms = [file.get_histogram(by) for file in stats]
+    merged = merge_histograms(histograms)
+    low, high = int(merged.codes[0]), int(merged.codes[-1])
+    if low == high:  # all empty, or all full
+        return MaskEncoding(by, 0, low or 255), 0
+    if choice in (None, DARK_BACKGROUND) and (photo := _find_natural_image(stats, histograms)):
+        raise DataError(
+            f"{photo.file}: looks like a photograph, not a mask. Check the folder of masks. If it "
+            "is a mask, use --masks-as white."
+        )
+    if choice in (None, DARK_BACKGROUND, "objects"):
+        if not _is_mixed(merged):
+            is_voc = set(merged.codes.tolist()) - {0, VOID_GREY} <= VOC_GREYS
+            has_several = len(merged.codes) > 2 and _fills_areas(merged)
+            has_several = has_several or any(file.is_numbered for file in stats)
+            if choice == "objects" or high <= MAX_OBJECT_ID or is_voc or has_several:
+                return _detect_id_encoding(by, histograms, choice)
+        elif high <= 255:
+            centres = _find_colour_centres(merged)
+            if len(centres) > 2:
+                return _detect_soft_objects(by, histograms, centres, choice)
+    if low <= NOISE_LEVELS and 255 - NOISE_LEVELS <= high <= 255:
+        low, high = 0, 255
+    halves = [t.regroup(np.where(t.codes * 2 > low + high, high, low)) for t in histograms]
+    background = _find_background(halves, low, choice)
+    return MaskEncoding(by, background, low + high - background), 0
+
+
+def _detect_soft_objects(
+    by: Literal["grey", "alpha"],
+    histograms: Sequence[Histogram],
+    centres: NDArray[np.int64],
+    choice: str | None,
+) -> tuple[MaskEncoding, int]:
+    """Return the encoding and the number of objects with soft edges around the levels `centres`."""
+    histograms = [
+        histogram.regroup(_snap_to_centres(histogram.codes, centres)) for histogram in histograms
+    ]
+    background = _find_background(histograms, int(centres.min()), choice)
+    objects = set(centres.tolist()) - {background}
+    nearest = min(objects, key=lambda level: abs(level - background))
+    return MaskEncoding(by, background, nearest), len(objects)
+
+
+def _find_natural_image(
+    stats: Sequence[MaskStats], histograms: Sequence[Histogram]
+) -> MaskStats | None:
+    """Return the first file that looks like a natural image, None if there is none.
+
+    Masks have uniform areas, and most pixels of soft or noisy ones are near their two levels.
+    """
+    for file, histogram in zip(stats, histograms, strict=True):
+        codes = histogram.codes
+        total = histogram.pixels.sum()
+        margin = (codes[-1] - codes[0]) / 16
+        ends = (codes <= codes[0] + margin) | (codes >= codes[-1] - margin)
+        is_textured = histogram.interior.sum() < MAX_PHOTO_INTERIOR_SHARE * total
+        if is_textured and histogram.pixels[ends].sum() < MAX_PHOTO_EXTREME_SHARE * total:
+            return file
+    return None
+
+
+def _detect_id_encoding(
+    by: Literal["grey", "alpha"], histograms: Sequence[Histogram], choice: str | None
+) -> tuple[MaskEncoding, int]:
+    """Return the encoding of masks whose levels are object IDs, and the number of objects."""
+    merged = merge_histograms(histograms)
+    background = _find_background(histograms, int(merged.codes[0]), choice)
+    objects = set(merged.codes.tolist()) - {background}
+    void = None
+    if choice != "objects":
+        last = 2**16 - 1 if 2**16 - 1 in objects else 255
+        if objects - {last} and max(objects - {last}) <= MAX_OBJECT_ID:
+            void = last
+        elif objects - {VOID_GREY} and objects - {VOID_GREY} <= VOC_GREYS:
+            void = VOID_GREY
+        elif objects - {MOTS_VOID} and all(n in MOTS_IDS for n in objects - {MOTS_VOID}):
+            void = MOTS_VOID
+    encoding = MaskEncoding(by, background, None, void if void != background else None)
+    return encoding, len(objects - {void})
+
+
+def _detect_colour_encoding(
+    stats: Sequence[MaskStats], choice: str | None
+) -> tuple[MaskEncoding, int]:
+    """Return the encoding of colour masks, and the number of objects."""
+    histograms = [file.get_histogram("colour") for file in stats]
+    merged = shades = merge_histograms(histograms)
+    centres = _find_colour_centres(merged)
+    is_mixed = _is_mixed(merged) or _is_crowded(merged, centres)
+    if is_mixed:
+        if not 0 < len(centres) <= MAX_CENTRES:
+            raise _make_natural_image_error(stats)
+        histograms = [t.regroup(_snap_to_centres(t.codes, centres)) for t in histograms]
+        merged = merge_histograms(histograms)
+    background = _find_background(histograms, 0, choice)
+    first_entries = {file.palette[0] for file in stats if 0 in file.palette}
+    if background not in merged.codes and len(first_entries) == 1 and not is_mixed:
+        (background,) = first_entries  # number 0 need not be black
+    # the background of a mask has one colour, that of a natural image many
+    has_flat_background = (
+        shades.pixels[shades.codes == background].sum() > MIN_BACKGROUND_SHARE * shades.pixels.sum()
+    )
+    if is_mixed and choice in (None, DARK_BACKGROUND) and not has_flat_background:
+        raise _make_natural_image_error(stats)
+    objects = set(merged.codes.tolist()) - {background}
+    void = None
+    if choice != "objects":
+        numbers = {number for file in stats for number in file.palette} - {0, 255}
+        last = max(file.palette.get(255, 0) for file in stats)
+        void = last if last and numbers and max(numbers) <= MAX_OBJECT_ID else VOID
+        void = void if objects - {void} and void != background else None
+    objects -= {void}
+    nearest = min(
+        objects,
+        key=lambda c: int(mask_decoding.compute_colour_distance(np.array(c), background)),
+        default=None,
+    )
+    if is_mixed:
+        return MaskEncoding("colour", background, nearest, void), len(objects)
+    return MaskEncoding("colour", background, None, void, _do_palettes_vary(stats)), len(objects)
+
+
+def _do_palettes_vary(stats: Sequence[MaskStats]) -> bool:
+    """Return whether files give a colour different palette entries, or only some have a palette.
+
+    Programs that make PNG files smaller give each file a palette of its own.
+    """
+    entries = {entry for file in stats for entry in file.palette.items()}
+    is_mixed = any(file.is_coloured and not file.palette for file in stats)
+    return bool(entries) and (is_mixed or len({colour for _, colour in entries}) < len(entries))
+
+
+def _make_natural_image_error(stats: Sequence[MaskStats]) -> DataError:
+    return DataError(
+        f"{stats[0].file}: looks like a photograph, not a mask. Check the folder of masks."
+    )
+
+
+def _is_mixed(histogram: Histogram) -> bool:
+    """Return whether most colours are only in thin lines, from soft edges or compression."""
+    thin = int((histogram.interior < MAX_THIN_INTERIOR_SHARE * histogram.pixels).sum())
+    return thin > max(3, len(histogram.codes) - thin)
+
+
+def _is_crowded(histogram: Histogram, centres: NDArray[np.int64]) -> bool:
+    """Return whether many colours are nearly equal, as in natural images and after compression."""
+    return len(histogram.codes) > 4 * len(centres) + 4
+
+
+def _find_colour_centres(histogram: Histogram) -> NDArray[np.int64]:
+    """Return the clearly different colours that fill areas, largest area first."""
+    order = np.argsort(-histogram.interior)
+    order = order[histogram.interior[order] > 0]
+    codes = histogram.codes[order]
+    inner = histogram.interior[order]
+    least = MIN_CENTRE_SHARE * inner.sum()
+    centres: list[int] = []
+    while len(codes) and len(centres) <= MAX_CENTRES:
+        far = mask_decoding.compute_colour_distance(codes, int(codes[0])) > 2 * NOISE_LEVELS
+        if inner[~far].sum() > least:
+            centres.append(int(codes[0]))
+        codes = codes[far]
+        inner = inner[far]
+    return np.array(centres, np.int64)
+
+
+def _snap_to_centres(codes: NDArray[np.int64], centres: NDArray[np.int64]) -> NDArray[np.int64]:
+    """Return the nearest of the colours `centres` for each of `codes`."""
+    return centres[
+        np.argmin(
+            [mask_decoding.compute_colour_distance(codes, int(centre)) for centre in centres],
+            axis=0,
+        )
+    ]
+
+
+def _find_background(histograms: Sequence[Histogram], default: int, choice: str | None) -> int:
+    """Return the value of the background: `default`, unless another one fills the image borders.
+
+    Raises UnclearMasksError if the borders are ambiguous.
+    """
+    merged = merge_histograms(histograms)
+    rest = (merged.codes != default) & (merged.codes != VOID)
+    if choice in ("white", DARK_BACKGROUND) or not rest.any():
+        return default
+    lighter = int(merged.codes[rest][np.argmax(merged.border[rest])])
+    if choice == "black":
+        return lighter
+    border_shares = [_measure_border_share(histogram, default, lighter) for histogram in histograms]
+    if default not in merged.codes:
+        return lighter if np.mean([share for share, _ in border_shares]) > 0.5 else default
+    both = [share for share, is_both in border_shares if is_both]
+    if not both:
+        return default
+    # a file votes for a light background by how much of its border is light
+    light_vote = float(
+        np.mean([1.0 if share > 0.9 else 0.5 if share > 0.7 else 0.0 for share in both])
+    )
+    if 0.25 <= light_vote <= 0.75:
+        raise UnclearMasksError(
+            "may have large light objects, or dark objects on a light background. Choose with "
+            "--masks-as white or --masks-as black."
+        )
+    return lighter if light_vote > 0.75 else default
+
+
+def _measure_border_share(histogram: Histogram, default: int, other: int) -> tuple[float, bool]:
+    """Return the fraction of `other` at the border, and whether the image has both values."""
+    least = min(histogram.pixels[histogram.codes == code].sum() for code in (default, other))
+    at_border = histogram.border[histogram.codes == other].sum() / histogram.border.sum()
+    return float(at_border), least > MIN_USUAL_FOREGROUND * histogram.pixels.sum()
+
+
+def _find_missed_files(stats: Sequence[MaskStats], encoding: MaskEncoding) -> list[MaskStats]:
+    """Return the files with an object in which `encoding` finds no foreground."""
+    with_objects = [file for file in stats if 1 < len(file.get_histogram(encoding.by).codes) <= 4]
+    without_void = [f for f in with_objects if not (f.is_coloured and VOID in f.values.codes)]
+    return [file for file in without_void if not file.measure_foreground(encoding)]

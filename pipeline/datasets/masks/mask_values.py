@@ -1,0 +1,234 @@
+"""Statistics of mask files: histograms of their values, and whether they are cut-outs."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import cv2
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.datasets.masks import mask_decoding
+from vsodpipe.io import images
+from vsodpipe.io.files import read_bytes
+
+NOISE_LEVELS = 16
+"""Differences up to this many levels may come from compression."""
+VOID = 0xE0E0C0
+"""The colour of void (255) in the palette of PASCAL VOC, which DAVIS also uses."""
+CUT_OUT_NOISE_LEVELS = 24
+"""Largest difference between a cut-out and its frame, as the cut-out is compressed once more."""
+CUT_OUT_CONTRAST = 0x202020
+"""In cut-outs, difference of the foreground from the background; what is nearer is noise."""
+CUT_OUT_SAMPLE_SIZE = 6
+"""Number of cut-outs to compare with their frames."""
+MAX_MASK_COLOURS = 32
+"""A cut-out of a natural image has more distinct colours than this, a mask fewer."""
+MIN_EXPLAINED_SHARE = 0.98
+"""Fraction of a cut-out's pixels that must equal the frame or the background colour."""
+MIN_EXPLAINED_SHARE_LOSSY = 0.95
+"""The same for cut-outs in JPEG or WebP files."""
+MIN_EQUAL_OBJECT_SHARE = 0.6
+"""Fraction of the object's pixels in a cut-out that must equal the frame."""
+MIN_STEP_SHARE = 0.1
+"""Fraction of the edge pixels that must be next to 0 for `has_steps`."""
+
+
+class Histogram(NamedTuple):
+    """A histogram: the n distinct values of an image, and their pixel counts; all are (n,)."""
+
+    codes: NDArray[np.int64]
+    pixels: NDArray[np.float64]
+    interior: NDArray[np.float64]
+    """Number of pixels whose neighbours have the same value."""
+    border: NDArray[np.float64]
+    """Number of pixels at the border of the image."""
+
+    def regroup(self, codes: NDArray[Any]) -> Histogram:
+        """Replace the values by `codes` (n,), and merge equal ones."""
+        unique, inverse = np.unique(codes, return_inverse=True)
+        counts = (np.bincount(inverse, column, len(unique)) for column in self[1:])
+        return Histogram(unique, *(column.astype(np.float64) for column in counts))
+
+
+@dataclass(frozen=True, slots=True)
+class MaskStats:
+    """Statistics of one file."""
+
+    file: str
+    is_coloured: bool
+    is_numbered: bool
+    """Whether it has a palette in which colours repeat, so that only the numbers matter."""
+    values: Histogram
+    alpha: Histogram | None
+    has_opaque_mask: bool
+    """Whether the mask is in the colours, not in alpha: the opaque part has both background
+    (black or void) and other values."""
+    has_steps: bool
+    """Whether levels above 1 are next to 0, as for object numbers, but not for dim maps."""
+    palette: dict[int, int]
+    """The colour of each entry of the palette that is used."""
+
+    def get_histogram(self, by: str) -> Histogram:
+        """Return the histogram of the grey levels, alpha levels or colours, as `by` says."""
+        if by == "alpha":
+            opaque = np.full(self.values.codes.shape, 255)
+            return self.alpha or self.values.regroup(opaque)
+        if by == "grey" and self.is_coloured:
+            return self.values.regroup(mask_decoding.colours_to_grey(self.values.codes))
+        if by == "colour" and not self.is_coloured:
+            return self.values.regroup(np.minimum(self.values.codes, 255) * 0x010101)
+        return self.values
+
+    def measure_foreground(self, encoding: mask_decoding.MaskEncoding) -> float:
+        """Return the fraction of foreground pixels."""
+        table = self.get_histogram(encoding.by)
+        inside = mask_decoding.values_to_levels(table.codes, encoding) > mask_decoding.THRESHOLD
+        return float(table.pixels[inside].sum() / table.pixels.sum())
+
+
+def compute_stats(file: str | Path) -> MaskStats:
+    """Read a mask file and return its statistics."""
+    pixels = mask_decoding.decode_pixels(file, read_bytes(file))
+    is_coloured = _is_coloured(pixels)
+    plane, codes = _index_values(pixels, is_coloured)
+    if is_coloured and pixels.index is None:  # compression adds noise to a colour image
+        interior = _find_interior(pixels.values, NOISE_LEVELS)
+    else:
+        interior = _find_interior(plane, 0)
+    table = _build_histogram(plane, codes, interior)
+    alpha = None
+    has_opaque_mask = False
+    if pixels.alpha is not None:
+        opacity = pixels.alpha if pixels.index is None else pixels.alpha[pixels.index]
+        alpha = _build_histogram(opacity, np.arange(256), _find_interior(opacity, 0))
+        opaque = np.bincount(plane[opacity > mask_decoding.THRESHOLD], minlength=len(codes))
+        opaque_background = opaque[np.isin(codes, (0, VOID))].sum()
+        has_opaque_mask = len(table.codes) <= 256 and bool(0 < opaque_background < opaque.sum())
+    palette = {}
+    if pixels.index is not None:
+        colours = mask_decoding.extract_values(pixels, "colour")
+        palette = {number: int(colours[number]) for number in np.unique(plane).tolist()}
+    return MaskStats(
+        file=str(file),
+        is_coloured=is_coloured,
+        is_numbered=pixels.index is not None and not pixels.is_rgb,
+        values=table,
+        alpha=alpha,
+        has_opaque_mask=has_opaque_mask,
+        has_steps=not is_coloured and _has_steps(plane, interior),
+        palette=palette,
+    )
+
+
+def _is_coloured(pixels: mask_decoding.Pixels) -> bool:
+    """Return whether the channels differ by more than compression noise."""
+    if not pixels.is_rgb:
+        return False
+    values = pixels.values
+    colours = values if pixels.index is None else values[None, np.unique(pixels.index)]
+    red, *others = (np.ascontiguousarray(colours[..., channel]) for channel in range(3))
+    return any(int(cv2.absdiff(red, other).max()) > NOISE_LEVELS for other in others)
+
+
+def _index_values(
+    pixels: mask_decoding.Pixels, is_coloured: bool
+) -> tuple[NDArray[Any], NDArray[Any]]:
+    """Return a plane (H, W) and `codes`, so that n in the plane stands for the value `codes[n]`."""
+    values = mask_decoding.extract_values(pixels, "colour" if is_coloured else "grey")
+    if pixels.index is not None:
+        return pixels.index, values
+    if not is_coloured:
+        return values, np.arange(2 ** (8 * values.dtype.itemsize))
+    codes, indices = np.unique(values, return_inverse=True)
+    if len(codes) > 2**16:  # quantise to 5 bits per channel
+        codes, quantised = np.unique(codes & 0xF8F8F8, return_inverse=True)
+        indices = quantised[indices]
+    return indices.reshape(pixels.values.shape[:2]).astype(np.uint16), codes
+
+
+def _has_steps(plane: NDArray[Any], interior: NDArray[np.bool_]) -> bool:
+    """Return whether levels above 1 are often next to 0."""
+    edge = (plane > 1) & ~interior
+    is_next_to_zero = cv2.erode(plane, np.ones((3, 3), np.uint8)) == 0
+    return bool((edge & is_next_to_zero).sum() > MIN_STEP_SHARE * edge.sum())
+
+
+def _find_interior(image: NDArray[Any], noise: int) -> NDArray[np.bool_]:
+    """Return where pixels differ from their neighbours by at most `noise`, bool (H, W)."""
+    kernel = np.ones((3, 3), np.uint8)
+    spread = np.atleast_3d(cv2.dilate(image, kernel) - cv2.erode(image, kernel))
+    interior: NDArray[np.bool_] = spread.max(axis=2) <= noise
+    return interior
+
+
+def _build_histogram(
+    plane: NDArray[Any], codes: NDArray[Any], inner: NDArray[np.bool_]
+) -> Histogram:
+    """Return the table of `plane` (H, W), in which n stands for the value `codes[n]`."""
+    border = np.concatenate([plane[0], plane[-1], plane[1:-1, 0], plane[1:-1, -1]])
+    parts = (plane.reshape(-1), plane[inner], border)
+    counts = [np.bincount(part, minlength=len(codes)).astype(np.float64) for part in parts]
+    used = counts[0] > 0
+    table = Histogram(codes[used].astype(np.int64), *(column[used] for column in counts))
+    return table.regroup(table.codes)
+
+
+def merge_histograms(tables: Sequence[Histogram]) -> Histogram:
+    """Return the table of several images."""
+    codes, *counts = (np.concatenate(column) for column in zip(*tables, strict=True))
+    return Histogram(codes, *counts).regroup(codes)
+
+
+def detect_cut_outs(
+    files: Sequence[str | Path], frames: Sequence[str | Path]
+) -> mask_decoding.MaskEncoding | None:
+    """Return how to read `files` if they are cut-outs from `frames`, None if they are not."""
+    is_lossy = str(files[0]).lower().endswith((*images.JPEG_SUFFIXES, ".webp"))
+    backgrounds = set()
+    for position in range(0, len(files), -(-len(files) // CUT_OUT_SAMPLE_SIZE)):
+        candidate = images.read_image(files[position])
+        frame_image = images.read_image(frames[position])
+        if candidate.shape != frame_image.shape:
+            return None
+        if (candidate == candidate[0, 0]).all():  # no object in this frame
+            continue
+        if (
+            candidate == candidate[..., :1]
+        ).all():  # grey, between the darkest and brightest channel
+            frame_image = np.clip(
+                candidate, frame_image.min(axis=2)[..., None], frame_image.max(axis=2)[..., None]
+            )
+        is_equal = (
+            np.abs(candidate.astype(np.int16) - frame_image).max(axis=2) <= CUT_OUT_NOISE_LEVELS
+        )
+        codes = mask_decoding.extract_values(mask_decoding.Pixels(candidate), "colour")
+        surroundings = codes[~is_equal]
+        if not len(surroundings):
+            return None
+        colours, counts = np.unique(surroundings, return_counts=True)
+        background = int(colours[np.argmax(counts)])
+        is_background = (
+            mask_decoding.compute_colour_distance(codes, background) <= CUT_OUT_NOISE_LEVELS
+        )
+        if is_lossy:  # compression spares the brightness more than the colours
+            brightness = (
+                cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (candidate, frame_image)
+            )
+            is_equal = cv2.absdiff(*brightness) <= CUT_OUT_NOISE_LEVELS
+        is_mask = len(np.unique(codes[~is_background])) < MAX_MASK_COLOURS
+        min_explained = MIN_EXPLAINED_SHARE_LOSSY if is_lossy else MIN_EXPLAINED_SHARE
+        if is_mask or np.mean(is_equal | is_background) < min_explained:
+            return None
+        if np.mean(is_equal[~is_background]) < MIN_EQUAL_OBJECT_SHARE:  # a small, noisy mask
+            return None
+        backgrounds.add(background)
+    if len(backgrounds) != 1:
+        return None
+    (background,) = backgrounds
+    return mask_decoding.MaskEncoding(
+        "colour", background, background ^ CUT_OUT_CONTRAST if is_lossy else None
+    )

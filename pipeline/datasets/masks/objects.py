@@ -1,0 +1,196 @@
+"""The objects and the void pixels of masks that tell objects apart.
+
+An object's ID follows from the one file that is read, so it is the same in every frame, in every
+selection and on every machine: its entry in the palette, its grey level, or its colour's number.
+"""
+
+import logging
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path, PurePath
+from typing import Any, NamedTuple, TypeVar
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.datasets.masks import mask_decoding
+from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
+from vsodpipe.errors import few
+from vsodpipe.io import images
+from vsodpipe.io.files import read_bytes
+
+log = logging.getLogger(__name__)
+
+P = TypeVar("P", bound=PurePath)
+IDs = NDArray[np.uint16]
+Region = NDArray[np.intp]
+"""The pixels of an object, as indices into its flattened frame."""
+
+MAX_ID = 2**16 - 1
+FIRST_COLOUR_ID = 256
+"""Colours outside the palette get IDs from here on."""
+
+
+def _make_palette() -> NDArray[np.uint8]:
+    """Return the colours of PASCAL VOC and DAVIS, which deal the bits of an ID to the channels."""
+    ids = np.arange(256)[:, None]
+    planes = (((ids >> 3 * step + np.arange(3)) & 1) << 7 - step for step in range(3))
+    return np.sum(list(planes), axis=0).astype(np.uint8)
+
+
+PALETTE = _make_palette()
+"""The RGB colour of the IDs 0 to 255."""
+_PALETTE_IDS = {int(r) << 16 | int(g) << 8 | int(b): n for n, (r, g, b) in enumerate(PALETTE)}
+
+
+class Objects(NamedTuple):
+    """The annotation of a frame; both arrays are (H, W), and named like their keys in a sample."""
+
+    object_ids: IDs
+    """0 for the background, and for void pixels."""
+    ignore: NDArray[np.uint8]
+    """1 for void pixels."""
+
+
+def list_arrays(encoding: MaskEncoding) -> tuple[str, ...]:
+    """Return the fields of `Objects` that masks of this `encoding` have something to say about."""
+    if encoding.foreground is not None:  # two levels, or soft edges between objects
+        return ()
+    return Objects._fields if encoding.void is not None else Objects._fields[:1]
+
+
+def read_objects(path: str | Path, encoding: MaskEncoding) -> Objects:
+    """Return the objects in a mask file. Raises DataError if it is not a mask."""
+    return decode_objects(path, read_bytes(path), encoding)
+
+
+def decode_objects(path: str | Path, data: bytes, encoding: MaskEncoding) -> Objects:
+    """Return the objects in `data`, the content of `path`. A binary mask has the object 1."""
+    pixels = mask_decoding.decode_pixels(path, data)
+    if encoding.foreground is not None:
+        mask = mask_decoding.pixels_to_levels(pixels, encoding) > mask_decoding.THRESHOLD
+        return Objects(mask.astype(np.uint16), np.zeros(mask.shape, np.uint8))
+    values = mask_decoding.extract_values(pixels, encoding.by)
+    index: NDArray[Any] | None = pixels.index
+    if index is None and encoding.by == "colour":
+        values, index = _index_colours(values)
+    elif index is None:
+        index, values = values, np.arange(np.iinfo(values.dtype).max + 1)
+    is_void = values == encoding.void
+    is_object = (values != encoding.background) & ~is_void
+    if encoding.by != "colour":
+        numbers = values
+    elif pixels.index is not None and not encoding.has_varying_palettes:
+        numbers = np.arange(len(values))
+    else:
+        numbers = _number_colours(path, values)
+    if is_object[numbers == 0].any():  # an object has the number 0, so it takes the background's
+        numbers = np.where(
+            numbers == 0, numbers[~is_object & ~is_void].min(initial=MAX_ID), numbers
+        )
+    ids = np.where(is_object, numbers, 0).astype(np.uint16)
+    return Objects(ids[index], is_void.view(np.uint8)[index])
+
+
+def _index_colours(colours: NDArray[Any]) -> tuple[NDArray[Any], NDArray[np.intp]]:
+    """Return the distinct colours of an image, and for each pixel the position of its own."""
+    pixels = colours.ravel()
+    distinct = np.unique(pixels[np.diff(pixels, prepend=-1) != 0])  # the first of each run
+    return distinct, np.searchsorted(distinct, colours)
+
+
+def _number_colours(path: str | Path, colours: NDArray[Any]) -> NDArray[np.int64]:
+    """Return the ID of each colour 0xRRGGBB: its place in the palette, or else a remainder."""
+    others = MAX_ID - FIRST_COLOUR_ID
+    ids = {c: _PALETTE_IDS.get(c, FIRST_COLOUR_ID + c % others) for c in colours.tolist()}
+    if len(set(ids.values())) < len(ids):
+        log.warning(f"{path}: two colours get the same object ID. Save the masks with a palette.")
+    return np.array([ids[colour] for colour in colours.tolist()])
+
+
+def decode_labels(path: str | Path, data: bytes) -> IDs:
+    """Return the numbers in an image of labels: palette entries, grey levels, or IDs of colours."""
+    pixels = mask_decoding.decode_pixels(path, data)
+    if pixels.index is not None:
+        return pixels.index.astype(np.uint16)
+    if not pixels.is_rgb:
+        return pixels.values.astype(np.uint16)
+    if not np.ptp(pixels.values, axis=2).any():
+        return pixels.values[..., 0].astype(np.uint16)
+    return decode_objects(path, data, MaskEncoding("colour")).object_ids
+
+
+def number_files(frames: Iterable[Sequence[P]]) -> dict[P, int]:
+    """Return the ID of each mask of a video that has a file for each object; else nothing.
+
+    `frames` are the masks of each frame. What differs between the names and folders of the masks of
+    one frame names the object. If that is a number, it is the ID, counted from 1.
+    """
+    words = [
+        {file: (file.parent.name, *re.findall(r"\d+|\D+", file.stem)) for file in files}
+        for files in frames
+    ]
+    varying = {
+        position
+        for own in words
+        for position in range(max(map(len, own.values()), default=0))
+        if len({parts[position : position + 1] for parts in own.values()}) > 1
+    }
+    if not varying:
+        return {}
+    names = {
+        file: "".join(part for position, part in enumerate(parts) if position in varying)
+        for own in words
+        for file, parts in own.items()
+    }
+    ids = number_names(names.values())
+    return {file: ids[name] for file, name in names.items()}
+
+
+def number_names(names: Iterable[str]) -> dict[str, int]:
+    """Return the ID of each name of an object: its number, or else its place in natural order."""
+    distinct = sorted(set(names), key=images.natural_key)
+    numbers = [int(name) for name in distinct if name.isascii() and name.isdigit()]
+    if len(set(numbers)) < len(distinct) or max(numbers) >= MAX_ID:
+        numbers = list(range(len(distinct)))
+    return {name: n + (numbers[0] == 0) for name, n in zip(distinct, numbers, strict=True)}
+
+
+def paint_objects(regions: Iterable[tuple[int, Region]], size: tuple[int, ...]) -> IDs:
+    """Return an image of IDs of this (height, width), given the ID and the pixels of each object.
+
+    Where objects overlap, the smaller one keeps its pixels, so that a shirt survives its wearer.
+    """
+    ids = np.zeros(size, np.uint16)
+    for object_id, region in sorted(regions, key=lambda pair: (-len(pair[1]), pair[0])):
+        ids.put(region, object_id)
+    return ids
+
+
+def have_overlap(regions: Sequence[Region]) -> bool:
+    """Return whether a pixel belongs to several of the `regions`."""
+    return len(regions) > 1 and bool(np.bincount(np.concatenate(regions)).max(initial=0) > 1)
+
+
+def describe_overlap(names: Sequence[str]) -> str:
+    """Return the warning for the videos or frames with these `names`, whose objects overlap."""
+    return f"objects overlap in {few(names, 3)}. In object_ids, the smaller one keeps its pixels."
+
+
+def join_objects(files: Mapping[Any, int], encoding: MaskEncoding) -> Objects:
+    """Return the objects in the masks of one frame, given the ID of the object in each file.
+
+    The ID 0 stands for the IDs in the file itself. See `paint_objects` for overlaps.
+    """
+    parts = [read_objects(file, encoding) for file in files]
+    if all(files.values()):
+        regions = [np.flatnonzero(part.object_ids) for part in parts]
+        ids = paint_objects(zip(files.values(), regions, strict=True), parts[0].object_ids.shape)
+    else:
+        ids = np.max([part.object_ids for part in parts], axis=0)
+    return Objects(ids, np.max([part.ignore for part in parts], axis=0) * (ids == 0))
+
+
+def colour_objects(ids: NDArray[Any]) -> NDArray[np.uint8]:
+    """Return an RGB image (H, W, 3) with a colour for each ID; the background is black."""
+    return PALETTE[np.where(ids > 0, (ids - 1) % 254 + 1, 0)]

@@ -1,0 +1,4 @@
+"""What the names of files and folders say about videos and frames.
+
+Read `frame_names` first.
+"""

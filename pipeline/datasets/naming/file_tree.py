@@ -1,0 +1,122 @@
+"""The files of a folder or archive, and path patterns that find some of them.
+
+Hidden files are left out, and so is the folder that macOS adds to archives.
+"""
+
+import os
+import re
+from collections.abc import Container, Iterable, Iterator, Mapping
+from pathlib import Path, PurePosixPath
+
+from vsodpipe.datasets.naming.folders import is_hidden
+from vsodpipe.errors import DataError
+from vsodpipe.io import images
+from vsodpipe.io.files import make_read_error, make_relative
+
+Tree = dict[str, list[str]]
+"""Folder, such as `JPEGImages/bear/` (at the top: empty) -> names of its files; all in order."""
+
+MAX_DEPTH = 16
+"""Deeper folders are ignored; no dataset needs them."""
+_ANY_IMAGE = "|".join(suffix[1:] for suffix in sorted(images.IMAGE_SUFFIXES))
+_OUTSIDE_NUMBER = r"(?!(?<=[0-9])[0-9])"
+"""Matches anywhere but between two digits."""
+
+
+def scan_folder(folder: Path) -> Tree:
+    """Return the files below `folder`, following links. Raises DataError if unreadable."""
+
+    def refuse(error: OSError) -> None:
+        raise make_read_error(error.filename or folder, error) from error
+
+    tree: Tree = {}
+    for current, subfolders, files in os.walk(folder, onerror=refuse, followlinks=True):
+        path = make_relative(current, folder) + "/"
+        tree["" if path == "./" else path] = _sort_visible(files)
+        real = Path(os.path.realpath(current))
+        subfolders[:] = [  # without links to a folder above
+            name
+            for name in _sort_visible(subfolders)
+            if path.count("/") < MAX_DEPTH
+            and not real.is_relative_to(os.path.realpath(os.path.join(current, name)))
+        ]
+    return tree
+
+
+def _sort_visible(names: Iterable[str]) -> list[str]:
+    return sorted((name for name in names if not is_hidden(name)), key=images.natural_key)
+
+
+def build_tree(names: Iterable[str]) -> Tree:
+    """Return the files of an archive, given their paths with forward slashes."""
+    tree: Tree = {}
+    paths = sorted(names, key=images.natural_key)
+    for path in paths:
+        if not any(map(is_hidden, path.split("/"))):
+            folder, separator, name = path.rpartition("/")
+            tree.setdefault(folder + separator, []).append(name)
+    files = set(paths)
+    for folder in tree:
+        for above in (folder.rstrip("/"), *map(str, PurePosixPath(folder).parents)):
+            if above in files:
+                raise DataError(f"{above}: is a file and a folder. Get the archive again.")
+    return tree
+
+
+def match_pattern(
+    tree: Tree, pattern: str, known: Mapping[str, str], start: str = ""
+) -> Iterator[tuple[dict[str, str], str]]:
+    """Yield the values of the placeholders and the path of every file that matches `pattern`.
+
+    A repeated placeholder has the same value everywhere, and `known` gives fixed values. `.*` at
+    the end matches any image extension, `*` any single folder; the case of extensions is ignored.
+    The pattern begins at the folder `start`.
+    """
+    folder_pattern = pattern[: pattern.rfind("/") + 1]
+    folder_regex = re.compile(re.escape(start) + pattern_to_regex(folder_pattern, known))
+    file_regex = re.compile(re.escape(start) + pattern_to_regex(pattern, known))
+    for folder, names in tree.items():
+        if not folder_regex.fullmatch(folder):
+            continue
+        for name in names:
+            if values := file_regex.fullmatch(folder + name):
+                yield {**known, **values.groupdict()}, folder + name
+
+
+def split_extension(pattern: str) -> tuple[str, str]:
+    """Return a pattern without its extension, and the extension without its dot, if it has one."""
+    parts = re.fullmatch(r"(.*)\.(\w+|\*)", pattern)
+    return (parts[1], parts[2]) if parts else (pattern, "")
+
+
+def pattern_to_regex(
+    pattern: str,
+    known: Mapping[str, str],
+    numeric: Container[str] = (),
+    *,
+    is_lazy: bool = False,
+    any_extension: str = _ANY_IMAGE,
+) -> str:
+    """Return the regular expression for a pattern; see `match_pattern`.
+
+    The placeholders in `numeric` match whole numbers. Others, and `*`, take the longest text, or
+    the shortest if `is_lazy`. `any_extension` is the expression for `.*` at the end.
+    """
+    stem, extension = split_extension(pattern)
+    laziness = "?" if is_lazy else ""
+    parts = []
+    named = set()
+    for position, part in enumerate(re.split(r"(\{\w+\}|\*)", stem)):
+        name = part[1:-1]
+        if position % 2 == 0:
+            parts.append(re.escape(part) or (_OUTSIDE_NUMBER if numeric else ""))
+        elif part == "*":
+            parts.append(f"[^/]*{laziness}")
+        elif name in known or name in named:
+            parts.append(re.escape(known[name]) if name in known else f"(?P={name})")
+        else:
+            parts.append(f"(?P<{name}>{'[0-9]' if name in numeric else '[^/]'}+{laziness})")
+            named.add(name)
+    if extension:
+        parts.append(rf"\.(?i:{any_extension if extension == '*' else extension})")
+    return "".join(parts)

@@ -1,0 +1,216 @@
+"""The folders of a dataset: their usual names, and the images in them."""
+
+import os
+import re
+import stat
+from collections import Counter
+from collections.abc import Collection, Sequence
+from pathlib import Path, PurePath
+
+from vsodpipe import arrays
+from vsodpipe.datasets.naming import frame_names
+from vsodpipe.io import images
+from vsodpipe.io.files import make_read_error
+from vsodpipe.io.text import read_toml
+
+FLOW_RECORD = "flow.json"
+"""File in a flow folder that records how the flow was computed."""
+DELETED_FLOW_RECORD = ".flow.json"
+"""In an imported dataset: the record of flow that an update has deleted, for its settings."""
+MAPS_RECORD = "maps.json"
+"""File in a folder of saliency maps that records how they were made."""
+STORE_SUFFIXES = (".zarr", ".h5", ".hdf5", ".zarr.zip")
+"""Endings of the stores in a data root. Of several with one name, the first is used."""
+UNFINISHED = ".unfinished"
+"""File in a dataset folder during its import, while videos may be missing."""
+NAMES = read_toml(Path(__file__).with_name("names.toml"))
+"""Common names of the folders and files of datasets."""
+KIND_OF = {name: kind for kind, array in arrays.FILE_KINDS.items() for name in array.folder_names}
+"""Usual names of folders, in lower case -> the kind of the images in them."""
+UNSUPPORTED_SUFFIXES: list[str] = NAMES["endings"]["unsupported"]
+"""Suffixes of images and masks in formats that are not read."""
+DOCUMENT_SUFFIXES: list[str] = NAMES["endings"]["documents"]
+"""Suffixes of other files that often come with videos."""
+INPUT_FOLDER = "input"
+"""The folder of a video's frames in CDnet; elsewhere, it may hold anything."""
+_PROXY_SUFFIXES = (".lrv", ".thm")
+"""Suffixes of the proxies and thumbnails that GoPro cameras save beside a video."""
+_FLOW_NAME = re.compile(r"(?i:flow(?!er)|^of$|^of[_-]|(^|[_-])raft|^optical)")
+"""Part of the name of a folder with optical flow."""
+_OWN_FLOW_SUFFIX = re.compile(r"_(BACKWARD|COLOUR|FLO|KITTI|OCCLUSION|RAW)$")
+"""End of the name of a folder with another format or direction of the flow beside it."""
+OVERLAY_SUFFIX = ".vsod.mp4"
+"""Suffix of the side-by-side videos that `vsodpipe predict` writes."""
+
+
+def find_run_folder(maps: Path) -> Path | None:
+    """Return the run folder if `maps` is its folder of maps, else None."""
+    is_in_run = maps.name == "maps" and (maps.parent / "run.json").is_file()
+    return maps.parent if is_in_run else None
+
+
+def list_frames(folder: Path) -> dict[str, Path]:
+    """Return the images of `folder` by name, in the order of the video.
+
+    Raises DataError for a file name without a number, and for a repeated number.
+    """
+    return frame_names.sort_frames(list_images(folder))
+
+
+def guess_kind(path: PurePath) -> str | None:
+    """Return what the images in a folder are by its name, such as img or gt; None if unclear.
+
+    The folder of a user's own map is called like its kind, such as `edge.mask`.
+    """
+    is_own_map = "." in path.name and arrays.is_map_kind(path.name)
+    return path.name if is_own_map else KIND_OF.get(path.name.lower())
+
+
+def list_folders_of_kind(folder: Path, kind: str) -> list[Path]:
+    """Return the folders inside `folder` whose names stand for this kind of images."""
+    return [path for path in list_entries(folder) if guess_kind(path) == kind]
+
+
+def find_frame_folder(folder: Path) -> Path | None:
+    """Return the folder with the frames of a video: `folder`, or its `RGB` or similar."""
+    own = list_images(folder)
+    if own and len(own) >= len(list_images(folder / INPUT_FOLDER)):
+        return folder
+    named = [path for path in list_folders_of_kind(folder, "img") if list_images(path)]
+    has_input = list_images(folder / INPUT_FOLDER) and list_folders_of_kind(folder, "gt")
+    if has_input and not named:
+        return folder / INPUT_FOLDER
+    return folder if own else named[0] if len(named) == 1 else None
+
+
+def is_inner_name(path: PurePath) -> bool:
+    """Return whether a video's file or folder has a name that any has, as in `cat/video.mp4`."""
+    return path.stem.lower() in (INPUT_FOLDER, "video") or guess_kind(path) == "img"
+
+
+def list_map_folders(folder: Path) -> list[tuple[str, Path]]:
+    """Return kind and path of the folders inside `folder` that have maps, such as depth images."""
+    kinds = ((guess_kind(path), path) for path in sorted(list_entries(folder)))
+    return [(kind, path) for kind, path in kinds if kind and arrays.is_map_kind(kind)]
+
+
+def list_unknown_folders(frames: Path) -> list[Path]:
+    """Return the folders of images beside a folder of `frames`, such as RGB, that are not read."""
+    siblings = sorted(list_entries(frames.parent)) if guess_kind(frames) == "img" else []
+    unknown = (p for p in siblings if guess_kind(p) is None and not _FLOW_NAME.search(p.name))
+    return [path for path in unknown if list_images(path) and not has_record(path)]
+
+
+def list_maps(frames: Path, video: str = "") -> dict[str, list[Path]]:
+    """Return the maps, such as depth images, in the folders beside `frames`, by kind.
+
+    If these have a folder for each video, `video` names the one to read.
+    """
+    if guess_kind(frames) != "img":
+        return {}
+    folders = list_map_folders(frames.parent)
+    return {kind: files for kind, path in folders if (files := list_images(path / video))}
+
+
+def is_mask_or_result(path: Path) -> bool:
+    """Return whether a file or folder has masks or results (flow, maps, overlay), not a video."""
+    return KIND_OF.get(path.stem.lower()) == "gt" or ".vsod." in path.name or has_record(path)
+
+
+def find_proxies(paths: Collection[Path]) -> set[Path]:
+    """Return the GoPro proxies and thumbnails of videos that are among `paths`, too."""
+
+    def get_recording(path: Path) -> Path:  # GL010001.LRV is a copy of GX010001.MP4 or GH010001.MP4
+        return path.with_name(re.sub(r"^G[HLX](?=\w\w\d{4}$)", "", path.stem.upper()))
+
+    proxies = [path for path in paths if path.suffix.lower() in _PROXY_SUFFIXES]
+    videos = {get_recording(path) for path in paths if path.suffix.lower() == ".mp4"}
+    return {path for path in proxies if get_recording(path) in videos}
+
+
+def make_unique_names(names: list[str], places: Sequence[Path]) -> list[str]:
+    """Return the `names` of videos; equal ones get as many parts of their `places` as they need."""
+    for length in range(1, max(len(place.parts) for place in places) + 1):
+        counts = Counter(names)
+        if max(counts.values()) == 1:
+            break
+        names = [
+            "-".join(part.strip("/\\") for part in place.parts[-length:])
+            if counts[name] > 1
+            else name
+            for name, place in zip(names, places, strict=True)
+        ]
+    return names
+
+
+def name_flow_beside(video: Path) -> Path:
+    """Return the flow folder of a video file, or of a folder of frames that is in no layout."""
+    # keep the suffix, as clip.avi, clip.mp4 and a folder `clip` may be side by side
+    return video.parent / f"{video.name}_FLOW"
+
+
+def locate_flow_record(folder: Path, video: str = "") -> Path:
+    """Return the record of the flow of `video` in `folder`, which other videos may share."""
+    own_record = folder / f"{video}.{FLOW_RECORD}"
+    return own_record if video and os.path.isfile(own_record) else folder / FLOW_RECORD
+
+
+def list_other_flow_folders(folder: Path) -> list[Path]:
+    """Return the folders in `folder` that `is_flow_name` accepts."""
+    return sorted(p for p in list_entries(folder) if is_flow_name(p.name) and is_folder(p))
+
+
+def is_flow_name(name: str) -> bool:
+    """Return whether a folder is named like flow, such as FLOW, OF_FlowNet2 or flow_raft.
+
+    Those that `vsodpipe flow` writes beside FLOW, such as FLOW_RAW, do not count.
+    """
+    return bool(_FLOW_NAME.search(name)) and not _OWN_FLOW_SUFFIX.search(name)
+
+
+def is_store(path: Path) -> bool:
+    """Return whether `path` exists and has the name of a store."""
+    return path.name.endswith(STORE_SUFFIXES) and os.path.exists(path)
+
+
+def has_record(folder: Path) -> bool:
+    """Return whether `folder` has flow or maps made by vsodpipe."""
+    return any((folder / name).is_file() for name in (FLOW_RECORD, MAPS_RECORD))
+
+
+def list_images(folder: Path) -> list[Path]:
+    """Return the images in `folder`, unordered; none if there is no such folder."""
+    return [path for path in list_entries(folder) if path.suffix.lower() in images.IMAGE_SUFFIXES]
+
+
+def suggest_conversion(folder: Path) -> str:
+    """Return a remedy for an error message if `folder` has images in unsupported formats."""
+    unsupported = [
+        path.name for path in list_entries(folder) if path.suffix.lower() in UNSUPPORTED_SUFFIXES
+    ]
+    return f" Convert its images, such as {min(unsupported)}, to PNG." if unsupported else ""
+
+
+def list_entries(folder: Path) -> list[Path]:
+    """Return the entries of `folder` that are not hidden; none if there is no such folder."""
+    if not is_folder(folder):
+        return []
+    try:
+        return [path for path in folder.iterdir() if not is_hidden(path.name)]
+    except OSError as error:
+        raise make_read_error(folder, error) from error
+
+
+def is_hidden(name: str) -> bool:
+    """Return whether a file or folder is not meant to be seen; macOS adds some to archives."""
+    return name.startswith(".") or name == "__MACOSX"
+
+
+def is_folder(path: Path) -> bool:
+    """Return whether `path` is a folder. Raises DataError if permissions forbid to check."""
+    try:
+        return stat.S_ISDIR(path.stat().st_mode)
+    except PermissionError as error:
+        raise make_read_error(path, error) from error
+    except (OSError, ValueError):
+        return False

@@ -1,0 +1,342 @@
+"""Check against the pixels what names said: the order of frames, and the frames of masks.
+
+A fault of names affects a whole dataset, and a false alarm is worse than a miss. So a few videos
+vote, and a single one needs stronger evidence. The thresholds were chosen on DAVIS_train, and the
+quorum for shifted masks also with DAVIS's validation videos.
+"""
+
+import hashlib
+import json
+import os
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import islice
+from typing import NamedTuple
+
+import numpy as np
+
+from vsodpipe import __version__
+from vsodpipe.datasets.masks import mask_decoding as masks
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
+from vsodpipe.datasets.pixels import pixel_measures
+from vsodpipe.datasets.pixels.pixel_measures import Contour, Fit, Image
+from vsodpipe.errors import DataError, few
+from vsodpipe.io import images
+from vsodpipe.io.fingerprints import locate_cache
+from vsodpipe.runtime.opencv import use_one_thread
+from vsodpipe.runtime.progress import Reporter
+
+SAMPLED_VIDEOS = 6
+"""Videos that vote for a dataset, or that are compared with each other."""
+PROBES = 5
+"""Places in a video at which three consecutive frames and one mask are decoded."""
+PIXEL_BUDGET = 10**8
+"""Pixels of JPEG frames that are decoded for a dataset; fewer videos vote if they have more."""
+LOSSLESS_COST = 2
+"""How many pixels of the budget one of another format takes."""
+MIN_FRAMES = 12
+"""A shorter video shows nothing about its order or its masks."""
+MIN_MASK_SIDE = 100
+"""Masks are not judged in frames with a shorter side, in pixels."""
+MIN_VOTERS = 3
+"""Fewer videos than this are judged one by one."""
+MIN_CONTOURS = 3
+"""Masks with a contour that a video needs to be judged."""
+MIN_DIFFERENCE = 2.0
+"""Levels by which neighbours differ at least in a wrong order; less may be noise."""
+MIN_NEIGHBOUR_RATIO = 0.8
+"""In a wrong order, neighbours differ at least this much, relative to distant frames."""
+MAX_NEAREST_RATIO = 0.7
+"""And a better order exists: the most similar frames differ at most this much, relative to them."""
+MIN_ALIGNMENT = 2.2
+"""On an edge, the gradient across a contour is at least this many times that along it."""
+MAX_CHANCE_ALIGNMENT = 1.5
+"""A contour that has nothing to do with a frame stays below this ratio."""
+MIN_VOTE_LEAD = 1.1
+"""A video votes for a shift if the gradient across its contours is this many times larger there."""
+MIN_SINGLE_LEAD = 1.4
+"""The same for a video that is judged alone, and for the frames of another video."""
+MAX_SUSPECTS = 3
+"""Videos whose masks are tried on the frames of the others."""
+
+
+class StoredVideo(NamedTuple):
+    """A video in a store."""
+
+    fingerprint: str
+    read: Callable[[int, str], Image]
+    """Returns `img` as RGB, or `gt` as 0 and 1, given the position of a frame."""
+
+
+@dataclass(frozen=True)
+class CheckedVideo:
+    """The files of a video as names have matched them."""
+
+    name: str
+    size: tuple[int, int]
+    frames: Sequence[str]
+    masks: Sequence[str | None]
+    """One for each frame."""
+    encoding: MaskEncoding = WHITE_ON_BLACK
+    stored: StoredVideo | None = None
+    """If it is given, `frames` and `masks` are only names for messages."""
+
+
+class Finding(NamedTuple):
+    """What the pixels show about some videos, and the remedy."""
+
+    videos: list[str]
+    text: str
+
+
+class _SampledVideo:
+    """A video with the frames that have been decoded."""
+
+    def __init__(self, files: CheckedVideo) -> None:
+        self.files = files
+        self.name = files.name
+        self.length = len(files.frames)
+        inner = range(1, self.length - 1)
+        masked = [n for n in inner if files.masks[n]]
+        self.probes = images.spaced(masked if len(masked) >= PROBES else inner, PROBES)
+        self.positions = sorted({n + offset for n in self.probes for offset in (-1, 0, 1)})
+        self._frames: dict[int, Image] = {}
+
+    @property
+    def cost(self) -> int:
+        is_jpeg = self.files.frames[0].lower().endswith(images.JPEG_SUFFIXES)
+        height, width = self.files.size
+        return len(self.positions) * height * width * (1 if is_jpeg else LOSSLESS_COST)
+
+    def read_frame(self, position: int) -> Image:
+        if position not in self._frames:
+            stored = self.files.stored
+            self._frames[position] = (
+                pixel_measures.reduce_image(stored.read(position, "img"))
+                if stored
+                else pixel_measures.read_reduced(self.files.frames[position])
+            )
+        return self._frames[position]
+
+    def _read_mask(self, position: int) -> Image:
+        if stored := self.files.stored:
+            return stored.read(position, "gt") * np.uint8(255)
+        return masks.read_soft_mask(str(self.files.masks[position]), self.files.encoding)
+
+    @cached_property
+    def contours(self) -> dict[int, Contour]:
+        """By position; none if there are too few to judge the masks."""
+        if self.length < MIN_FRAMES or min(self.files.size) < MIN_MASK_SIDE:
+            return {}
+        contours = {}
+        for position in self.probes:
+            if self.files.masks[position]:
+                mask = pixel_measures.reduce_image(self._read_mask(position))
+                if contour := pixel_measures.trace_contour(mask):
+                    contours[position] = contour
+        return contours if len(contours) >= MIN_CONTOURS else {}
+
+    @cached_property
+    def fits(self) -> dict[int, Fit]:
+        """How the masks fit the frames before (-1), their own (0) and those after (1)."""
+        return {n: self.measure_fit(self, list(self.contours), n) for n in (-1, 0, 1)}
+
+    def measure_fit(self, other: "_SampledVideo", probes: Sequence[int], offset: int = 0) -> Fit:
+        fits = [
+            pixel_measures.measure_fit(self.contours[n], other.read_frame(n + offset))
+            for n in probes
+        ]
+        return Fit(*np.mean(fits, axis=0).tolist())
+
+    @cached_property
+    def has_two_levels(self) -> bool:
+        counts = set()
+        for position in self.probes:
+            counts.add(pixel_measures.count_levels(self.read_frame(position)))
+            if None in counts:
+                return False
+        return 2 in counts
+
+
+def warn_of_dataset(
+    place: str, count: int, open_video: Callable[[int], CheckedVideo], reporter: Reporter
+) -> None:
+    """Warn if a sample of a dataset shows that its names were read wrongly.
+
+    Args:
+        place: The name or path of the dataset.
+        count: The number of its videos.
+        open_video: Returns one of them by its number. It is called for a few only.
+        reporter: Receives the warnings, which are cached until a sampled file changes.
+    """
+    with suppress(DataError):  # unreadable files are reported by the commands that need them
+        sample = _choose_sample(count, open_video)
+        key = _hash_sample(sample)
+        name = hashlib.sha256(os.fsencode(os.path.abspath(place))).hexdigest()[:16]
+        texts = _read_cached(name, key)
+        if texts is None:
+            with use_one_thread():
+                findings = _judge_videos(sample, by_vote=True)
+                texts = [f"{few(found.videos)}: {found.text}" for found in findings]
+            _write_cached(name, key, texts)
+        for text in texts:
+            reporter.warn(f"{place}: {text}")
+
+
+def judge_each_video(count: int, open_video: Callable[[int], CheckedVideo]) -> Iterator[Finding]:
+    """Yield what the pixels show about each video; see `warn_of_dataset`. Raises DataError."""
+    for start in range(0, count, SAMPLED_VIDEOS):
+        # the last group overlaps the one before, so that its videos have others to compare with
+        numbers = range(count)[: start + SAMPLED_VIDEOS][-SAMPLED_VIDEOS:]
+        group = [_SampledVideo(open_video(number)) for number in numbers]
+        new = {video.name for video in group[start - numbers[0] :]}
+        findings = _judge_videos(group, by_vote=False)
+        yield from (finding for finding in findings if finding.videos[0] in new)
+
+
+def _choose_sample(count: int, open_video: Callable[[int], CheckedVideo]) -> list[_SampledVideo]:
+    """Return two runs of consecutive videos, as masks mostly stray to a neighbour by name."""
+    run = SAMPLED_VIDEOS // 2
+    starts = (0, run) if count <= SAMPLED_VIDEOS else (max(0, count // 3 - run), count // 2)
+    numbers = [n for start in starts for n in range(start, min(start + run, count))]
+    sample = []
+    budget = PIXEL_BUDGET
+    for video in (_SampledVideo(open_video(number)) for number in numbers):
+        if video.probes and video.cost <= budget:
+            budget -= video.cost
+            sample.append(video)
+    return sample
+
+
+def _judge_videos(videos: Sequence[_SampledVideo], by_vote: bool) -> Iterator[Finding]:
+    """Yield the findings in `videos`: one of each kind if they vote, else one for each video."""
+    yield from _join_findings(list(_find_mask_videos(videos)), 1, by_vote)
+    ordered = [video for video in videos if video.length >= MIN_FRAMES]
+    disordered = list(filter(None, map(_judge_order, ordered)))
+    yield from _join_findings(disordered, len(ordered) / 2, by_vote)
+    masked = [video for video in ordered if video.contours]
+    has_voters = by_vote and len(masked) >= MIN_VOTERS
+    lead = MIN_VOTE_LEAD if has_voters else MIN_SINGLE_LEAD
+    # a video with little motion fits all three frames alike, and abstains
+    against = sum(_fits_best(video, 0, MIN_VOTE_LEAD) for video in masked)
+    for offset in (-1, 1):
+        shifted = [_describe_shift(v, offset) for v in masked if _fits_best(v, offset, lead)]
+        yield from _join_findings(shifted, max(len(masked) / 2, 2 * against), by_vote)
+    suspects = sorted(filter(_fits_no_frame, masked), key=lambda v: _compute_alignment(v.fits[0]))
+    tried = islice(suspects, MAX_SUSPECTS if by_vote else None)
+    strays = [finding for video in tried if (finding := _find_owner(video, suspects))]
+    yield from _join_findings(strays, 2, by_vote)
+
+
+def _join_findings(findings: list[Finding], quorum: float, by_vote: bool) -> list[Finding]:
+    if not by_vote or not findings:
+        return findings
+    videos = [finding.videos[0] for finding in findings]
+    return [Finding(videos, findings[0].text)] if len(findings) >= quorum else []
+
+
+def _find_mask_videos(videos: Sequence[_SampledVideo]) -> Iterator[Finding]:
+    for video in videos:
+        if video.has_two_levels and not any(video.files.masks):
+            twins = [v for v in videos if v.length == video.length and not v.has_two_levels]
+            if twins:
+                twin = max(twins, key=lambda v: len(os.path.commonprefix([v.name, video.name])))
+                yield Finding(
+                    [video.name],
+                    f"{video.name} has two levels and as many frames as {twin.name}, so it seems "
+                    f"to be its masks (see {video.files.frames[video.probes[0]]}). Move it to "
+                    f"masks/{twin.name} beside the videos, and import them as a new dataset.",
+                )
+
+
+def _judge_order(video: _SampledVideo) -> Finding | None:
+    order = pixel_measures.measure_order({n: video.read_frame(n) for n in video.positions})
+    is_far = order.neighbours >= max(MIN_DIFFERENCE, MIN_NEIGHBOUR_RATIO * order.distant)
+    if not is_far or order.nearest > MAX_NEAREST_RATIO * order.neighbours:
+        return None
+    first, second = video.files.frames[video.probes[0] :][:2]
+    return Finding(
+        [video.name],
+        "neighbouring frames differ as much as distant ones, so the order is wrong, or several "
+        f"videos are mixed (see {first} and {os.path.basename(second)}). Give each video a folder, "
+        "and number its frames in temporal order.",
+    )
+
+
+def _compute_alignment(fit: Fit) -> float:
+    return fit.across / max(fit.along, 1.0)
+
+
+def _fits_best(video: _SampledVideo, offset: int, lead: float) -> bool:
+    """Return whether the masks lie on edges of the frames at `offset`, and less of the others."""
+    best = video.fits[offset]
+    # a dilated mask fits both neighbours better than its own frame
+    others = max(fit.across for other, fit in video.fits.items() if other != offset)
+    return best.across >= lead * others and _compute_alignment(best) >= MIN_ALIGNMENT
+
+
+def _describe_shift(video: _SampledVideo, offset: int) -> Finding:
+    position = next(iter(video.contours))
+    side, change = ("after", "Add 1 to") if offset > 0 else ("before", "Subtract 1 from")
+    return Finding(
+        [video.name],
+        f"the masks fit the frame {side} their own better, so they seem to be shifted (see "
+        f"{video.files.masks[position]} on {video.files.frames[position + offset]}). {change} "
+        "their numbers.",
+    )
+
+
+def _fits_no_frame(video: _SampledVideo) -> bool:
+    return max(map(_compute_alignment, video.fits.values())) < MAX_CHANCE_ALIGNMENT
+
+
+def _find_owner(video: _SampledVideo, suspects: Sequence[_SampledVideo]) -> Finding | None:
+    """Return a finding if the masks of `video` fit another one, whose own masks do not."""
+    probes = list(video.contours)[:MIN_CONTOURS]
+    own = video.measure_fit(video, probes)
+    for other in suspects:
+        if other is video or other.length <= probes[-1]:
+            continue
+        fit = video.measure_fit(other, probes)
+        if _compute_alignment(fit) >= MIN_ALIGNMENT and fit.across >= MIN_SINGLE_LEAD * own.across:
+            return Finding(
+                [video.name],
+                f"the masks seem to belong to another video: {video.files.masks[probes[0]]} fits "
+                f"{other.files.frames[probes[0]]} better than its own frame. Name each folder of "
+                "masks after its video.",
+            )
+    return None
+
+
+def _hash_sample(sample: Sequence[_SampledVideo]) -> str:
+    """Return a key that changes with the sampled files, or with their store."""
+    parts: list[object] = [__version__]
+    for video in sample:
+        files = video.files
+        parts += [files.name, video.length, str(files.encoding)]
+        if files.stored:
+            parts.append(files.stored.fingerprint)
+            continue
+        paths = (own[n] for n in video.positions for own in (files.frames, files.masks))
+        for path in filter(None, paths):
+            parts.append(path)
+            with suppress(OSError):
+                state = os.stat(path)
+                parts += [state.st_size, state.st_ino, state.st_mtime_ns, state.st_ctime_ns]
+    return hashlib.sha256(json.dumps(parts).encode()).hexdigest()
+
+
+def _read_cached(name: str, key: str) -> list[str] | None:
+    with suppress(OSError, RuntimeError, ValueError, KeyError, TypeError):
+        return list(map(str, json.loads((locate_cache() / "pixels" / name).read_bytes())[key]))
+    return None
+
+
+def _write_cached(name: str, key: str, texts: Sequence[str]) -> None:
+    """Keep the warnings if that is possible. A torn file is no JSON, so it counts as missing."""
+    with suppress(OSError, RuntimeError):
+        folder = locate_cache() / "pixels"
+        folder.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(json.dumps({key: texts}))

@@ -1,0 +1,116 @@
+"""The maps that a user names with `--map KEY[:ROLE]=FOLDER`: their files, and what they hold."""
+
+import os
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from vsodpipe import arrays
+from vsodpipe.arrays import Array
+from vsodpipe.datasets import array_files
+from vsodpipe.datasets.discovery import patterns
+from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import DataError, UsageError, shell
+from vsodpipe.io.files import read_bytes
+from vsodpipe.runtime.progress import Reporter
+
+ROLE_WORDS = {
+    "image": "RGB in 0..1",
+    "mask": "0 and 1",
+    "labels": "whole numbers",
+    "scalar": "8 bits as 0..1",
+    "float": "its values as they are",
+    "float3": "three channels with their values as they are",
+}
+"""What a sample has of a map with each role."""
+
+
+@dataclass(frozen=True)
+class MapName:
+    """The key of a map, and its role if the user has given one."""
+
+    key: str
+    role: str | None = None
+
+    @classmethod
+    def parse(cls, text: str) -> "MapName":
+        """Parse `edge` or `edge:mask`. Raises UsageError if a map cannot have this name or role."""
+        key, has_role, role = text.partition(":")
+        if key not in arrays.MAP_KINDS:
+            arrays.name_own_map(key, role if has_role else "mask")
+        elif has_role:
+            raise UsageError(f"map {key}: is built in, and has its role. Remove :{role}.")
+        return cls(key, role or None)
+
+    def inherit_role(self, names: Iterable[str]) -> "MapName":
+        """Return it with the role that it has among the `names` of arrays, unless it has one."""
+        known = (array for array in map(arrays.get_array, names) if array.is_own)
+        roles = (array.role.name for array in known if array.key == self.key)
+        return MapName(self.key, self.role or next(roles, None))
+
+    def choose_array(self, files: Sequence[Path]) -> Array:
+        """Return the array that the `files` of the map hold. Raises DataError for a bad file."""
+        if self.key in arrays.MAP_KINDS:
+            array = arrays.get_file_array(self.key)
+            array_files.warn_of_lost_precision(array, files[:1])
+            return array
+        role = self.role or array_files.detect_role(files)
+        if role == "scalar" and self.role:  # users need not know that 16 bits have another role
+            depths = (array_files.decode_values(f, f.read_bytes()).itemsize for f in files[:1])
+            role = "float" if max(depths, default=1) > 1 else role
+        if role == "float" and files:  # nor that three channels have one
+            is_vector = array_files.decode_values(files[0], read_bytes(files[0])).ndim == 3
+            role = "float3" if is_vector else role
+        return arrays.get_array(arrays.name_own_map(self.key, role))
+
+
+def is_present(source: str) -> bool:
+    """Return whether the folder of a map exists; for a pattern, the folder that it begins with."""
+    return folders.is_folder(Path(patterns.locate_base(source)))
+
+
+def parse_options(texts: Iterable[str]) -> dict[MapName, Path]:
+    """Return the folder or pattern of each map of `--map`. Raises UsageError and DataError."""
+    maps: dict[MapName, Path] = {}
+    for text in texts:
+        name, _, place = text.partition("=")
+        if not place:
+            raise UsageError(f"--map {text}: expected NAME=FOLDER, such as edge=edges.")
+        if "://" in place or not is_present(os.path.expanduser(place)):
+            raise DataError(f"--map {text}: {place} is not a local folder. Check the path.")
+        parsed = MapName.parse(name)
+        if any(other.key == parsed.key for other in maps):
+            raise UsageError(f"--map {parsed.key}: is given twice. Name one folder for each map.")
+        maps[parsed] = Path(os.path.abspath(Path(place).expanduser()))
+    return maps
+
+
+def make_key(folder: str) -> str:
+    """Return the key that a map gets from the name of its folder, such as edge_gt for Edge-GT."""
+    return re.sub(r"[^a-z0-9]+", "_", folder.lower()).strip("_")
+
+
+def describe_map(array: Array, files: int, frames: int, is_detected: bool) -> str:
+    """Return how a map is read, and for how many frames there are `files`."""
+    text = f"{array.key}: {files} of {frames} frames"
+    if not array.is_own:
+        return text
+    text += f", with the role {array.role.name} ({ROLE_WORDS[array.role.name]})"
+    return f"{text}; --map {array.key}:ROLE=FOLDER sets another" if is_detected else text
+
+
+def note_unused_folders(
+    frames: Path, root: Path, used: Iterable[str], command: Sequence[object], reporter: Reporter
+) -> None:
+    """Say once how to read the images that lie beside the folder `frames`, and are not used.
+
+    `root` has all videos, `used` are the keys of maps, and `command` takes the option `--map`.
+    """
+    keys = set(used)
+    for folder in folders.list_unknown_folders(frames):
+        key = make_key(folder.name)
+        if arrays.is_own_key(key) and key not in keys:
+            line = shell("vsodpipe", *command, "--map", f"{key}={root}")
+            reporter.say(f"note: {folder} is not used. To read it as the key {key}: {line}")
+            return

@@ -1,0 +1,4 @@
+"""Describing, verifying and cleaning up existing stores.
+
+Read `inspect` first.
+"""

@@ -1,0 +1,109 @@
+"""`store --check`: verifying the checksums of a store, and comparing it with its source files."""
+
+import math
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from functools import partial
+from operator import call
+from pathlib import Path
+
+from vsodpipe.errors import DataError, VsodpipeError
+from vsodpipe.io import remote
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.pack.maintenance import damage
+from vsodpipe.pack.sources.source_check import Originals, SourceComparison
+from vsodpipe.pack.transaction.journal import PackJournal
+from vsodpipe.runtime.background import map_in_threads
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.reader import Store
+
+FRAMES_PER_TASK = 32
+"""Frames that a thread checks in one go, so that all threads share a long video."""
+
+
+@dataclass
+class CheckResult(SourceComparison):
+    """Result of a check."""
+
+    chunks: int = 0
+    """Frames checked in the store, over all arrays."""
+
+
+@dataclass
+class _CheckedPart(CheckResult):
+    """What one task has found."""
+
+    frames: int = 0
+    damaged: set[str] = field(default_factory=set)
+    """The files of damaged shards."""
+
+
+def check_store(store: Store, root: Path, reporter: Reporter) -> tuple[CheckResult, str]:
+    """Verify the checksums of all frames, and those of the source files on this machine.
+
+    Returns the result, and the remedy if there are faults. `root` is the data root. Damaged shards
+    are noted in the store, for the next `pack`.
+    """
+    result = CheckResult()
+    originals = None if store.is_from_arrays else Originals(store, root, reporter)
+    damaged: set[str] = set()
+    pixels = max(math.prod(store.size(number)) for number in range(len(store.videos)))
+    threads = choose_threads(THREAD_BYTES_PER_PIXEL * pixels)
+    with (
+        reporter.task(f"check {store.url}", len(store), "frame") as counter,
+        map_in_threads(call, _list_tasks(store, originals), threads) as parts,
+    ):
+        for part in parts:
+            result.sources += part.sources
+            result.chunks += part.chunks
+            result.faults += part.faults
+            damaged |= part.damaged
+            counter.advance(part.frames)
+    result.faults = list(dict.fromkeys(result.faults))  # the frames of a shard share its fault
+    return result, _prepare_repair(store, damaged, reporter) if result.faults else ""
+
+
+def _list_tasks(store: Store, originals: Originals | None) -> Iterator[Callable[[], _CheckedPart]]:
+    """Yield the comparison of each video with its sources, and the checks of its frames."""
+    for number in range(len(store.videos)):
+        if originals is not None:
+            yield partial(_compare_video, originals, number)
+        indices = range(store.offsets[number], store.offsets[number + 1])
+        for start in range(0, len(indices), FRAMES_PER_TASK):
+            yield partial(_check_frames, store, indices[start : start + FRAMES_PER_TASK])
+
+
+def _compare_video(originals: Originals, number: int) -> _CheckedPart:
+    part = _CheckedPart()
+    originals.compare_video(number, part)
+    return part
+
+
+def _check_frames(store: Store, indices: range) -> _CheckedPart:
+    part = _CheckedPart(frames=len(indices))
+    for index in indices:
+        for array in store.arrays:
+            try:
+                part.chunks += store.chunk(index, array) is not None
+            except DataError as error:
+                part.faults.append(str(error))
+                part.damaged.add(damage.name_shard_file(store, index, array))
+    return part
+
+
+def _prepare_repair(store: Store, damaged: set[str], reporter: Reporter) -> str:
+    """Note the `damaged` files in the store, and return the remedy for its faults."""
+    if not damaged:
+        return "Run its vsodpipe pack command again: it updates the store."
+    if store.container == "zarr" and not remote.is_web_url(store.url):
+        try:
+            PackJournal(OutputFolder(store.url)).save_damaged(damaged)
+            return store.choose_remedy(
+                "Run its vsodpipe pack command again: it rebuilds the damaged shards. If train has "
+                "packed the store, the next training does that.",
+                "the same videos: it rebuilds the damaged shards",
+            )
+        except VsodpipeError as error:
+            reporter.warn(f"the damaged shards are not noted for pack: {error}")
+    return store.choose_remedy("Copy it again, or re-pack it with --force.", "force=True")

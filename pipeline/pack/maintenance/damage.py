@@ -1,0 +1,107 @@
+"""Finding the damaged shards of a zarr store, which the next job rebuilds from their sources.
+
+A job cannot read a whole store. It verifies the shards that `store --check` has noted in the
+journal, and those that are missing or have another size than the store's metadata says.
+"""
+
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from vsodpipe.arrays import SOFT_MASKS
+from vsodpipe.errors import DataError, few
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.pack.writer.layout import Shard, ShardLayout
+from vsodpipe.pack.writer.rows import list_copied_arrays
+from vsodpipe.store import spare_metadata, zarr_format
+from vsodpipe.store.reader import Store
+
+
+@dataclass(frozen=True)
+class Damage:
+    """What of a store can neither stay nor be copied."""
+
+    shards: Collection[str] = frozenset()
+    """The keys of the shards with a damaged file."""
+    frames: Mapping[str, set[int]] = field(default_factory=dict)
+    """For each array, the indices of the frames that cannot be read."""
+    videos: Collection[str] = ()
+    """The names of the videos that these belong to."""
+
+    def has_frames(self, array: str, indices: range) -> bool:
+        """Return whether `array` is damaged in any of these frames."""
+        return array in self.frames and not self.frames[array].isdisjoint(indices)
+
+
+def restore_metadata(output: OutputFolder, say: Callable[[str], None]) -> None:
+    """Replace damaged metadata and tables of a store by their spare copies."""
+    if repairs := spare_metadata.find_repairs(output.url):
+        for name, data in repairs.items():
+            output.write(name, data)
+        say(f"{output.url}: restored {few(list(repairs))} from its spare copy.")
+
+
+def name_shard_file(store: Store, index: int, array: str) -> str:
+    """Return the file of a zarr store that holds `array` of the frame `index`."""
+    group, number = store.shard_of(index)
+    return zarr_format.name_shard_file(store.groups[group].named(array), number)
+
+
+def find_misfits(
+    attributes: Mapping[str, Any], layout: ShardLayout[Any], sizes: Mapping[str, int | None]
+) -> set[str]:
+    """Return the shard files that are missing from the `sizes` of all files, or differ there."""
+    misfits = set()
+    arrays = layout.arrays
+    if SOFT_MASKS in attributes.get("arrays", ()):
+        arrays = (*arrays, SOFT_MASKS)
+    for shard in layout.shards:
+        for array, file in zip(arrays, shard.name_files(arrays), strict=True):
+            try:
+                (group,) = (g for g in attributes["groups"] if g["path"] == shard.group.path)
+                if sizes[file] not in (None, group["bytes"][array][shard.number]):
+                    misfits.add(file)
+            except (LookupError, TypeError, ValueError):  # also damaged metadata
+                misfits.add(file)
+    return misfits
+
+
+def verify_shards(
+    url: str, layout: ShardLayout[Any], misfits: Collection[str], suspects: Collection[str]
+) -> Damage:
+    """Read the shard files that are `misfits` or `suspects`, and return their damage.
+
+    Raises DataError if the metadata of the store is damaged.
+    """
+    if not misfits and not suspects:
+        return Damage()
+    store = Store(url, allow_damage=True)
+    keys = set()
+    frames: dict[str, set[int]] = {}
+    videos: dict[str, None] = {}
+    arrays = list_copied_arrays(store, layout.arrays)
+    for shard in layout.shards:
+        for array, file in zip(arrays, shard.name_files(arrays), strict=True):
+            if file in misfits:
+                keys.add(shard.key)
+            elif file not in suspects:
+                continue
+            for video, indices in _find_unreadable(store, layout, shard, array):
+                keys.add(shard.key)
+                frames.setdefault("gt" if array == SOFT_MASKS else array, set()).update(indices)
+                videos[video] = None
+    return Damage(keys, frames, list(videos))
+
+
+def _find_unreadable(
+    store: Store, layout: ShardLayout[Any], shard: Shard, array: str
+) -> Iterator[tuple[str, range]]:
+    """Yield the name and the frames in `shard` of each video that has a damaged one there."""
+    for span in shard.spans:
+        offset = layout.offsets[span.video]
+        indices = range(offset + span.start, offset + span.stop)
+        try:
+            for index in indices:
+                store.chunk(index, array)
+        except DataError:
+            yield layout.videos[span.video].name, indices

@@ -1,0 +1,152 @@
+"""Describing and previewing a store."""
+
+import json
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from vsodpipe.arrays import SOFT_MASKS, sort_names
+from vsodpipe.datasets import array_files
+from vsodpipe.errors import DataError, counted, few
+from vsodpipe.flows.colour import flow_to_picture
+from vsodpipe.flows.files import STEPS
+from vsodpipe.io import images
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.manifest import preview as manifest_preview
+from vsodpipe.pack.features import feature_index
+from vsodpipe.pack.writer.stored_state import SOURCES
+from vsodpipe.provenance.records.scanned import VIDEOS
+from vsodpipe.redaction import has_secrets
+from vsodpipe.resolve import differences
+from vsodpipe.store import schema
+from vsodpipe.store.fetch import Files
+from vsodpipe.store.reader import Store
+from vsodpipe.store.zip_files import ZipFiles
+
+SUFFIXES = (".jpg", ".jpeg", ".png")
+"""File types of a preview."""
+LISTED_SIZES = 6
+"""The most frequent frame sizes that a description names."""
+PREVIEW_ROWS = 24
+"""Frames on a contact sheet."""
+
+
+def describe(store: Store) -> dict[str, Any]:
+    """Return the content of a store as JSON values."""
+    counts = {key: int(store.has(key).sum()) for key in store.arrays}
+    return {
+        "store": store.url,
+        "dataset": store.dataset,
+        "compression": store.attributes["compression"],
+        "exact": store.is_exact,
+        "changes": [str(change) for change in differences.list_pixel_changes(store)],
+        "videos": len(store.videos),
+        "frames": len(store),
+        "sizes": {"x".join(map(str, g.size)): g.frames for g in store.groups},
+        "arrays": {key: {"frames": counts[key], "codec": store.codec(key)} for key in store.arrays},
+        "shards": sum(group.shards for group in store.groups),
+        "frames_a_shard": [group.shard for group in store.groups],
+        "bytes": store.nbytes,
+        "fingerprint": store.fingerprint,
+        "flow": store.attributes.get("flow"),
+        "flow_error": store.flow_error,
+        "renders_flow_images": store.name_source("flow_picture") == "flow",
+        "cuts": sum(len(store.cuts(video)) for video in range(len(store.videos))),
+        "skipped": [dict(bad) for bad in store.attributes.get("skipped", ())],
+        "features": {
+            name: {"shape": array.get("shape", [])[1:], "provenance": array["provenance"]}
+            for name, array in feature_index.list_arrays(OutputFolder(store.url)).items()
+        },
+    }
+
+
+def format_description(description: dict[str, Any]) -> list[str]:
+    """Return the result of `describe` as lines of text."""
+    counts = sorted(description["sizes"].items(), key=lambda entry: -entry[1])
+    sizes = few([f"{count} of {size}" for size, count in counts], LISTED_SIZES)
+    text = [
+        f"{description['store']}: {description['dataset']}, "
+        f"{counted(description['videos'], 'video')}, compression {description['compression']}",
+        f"{counted(description['frames'], 'frame')} (height x width): {sizes}",
+    ]
+    for name, array in description["arrays"].items():
+        missing = description["frames"] - array["frames"]
+        gaps = f", missing in {missing} frames" if missing else ""
+        if name == SOFT_MASKS:
+            gaps = f", the grey levels of {counted(array['frames'], 'mask')}"
+        text.append(f"  {name}: {array['codec']}{gaps}")
+    if description["exact"]:
+        text.append("exact: its images and masks have the pixels of their source")
+    else:
+        text.append(f"not exact: {'; '.join(description['changes'])}")
+    if (bound := description["flow_error"]) is not None:
+        text.append(f"flow vectors are at most {bound:g} px from the computed ones")
+    if description["renders_flow_images"]:
+        text.append("flow images are rendered from the vectors")
+    for name, array in description["features"].items():
+        origin = ", ".join(f"{key} {value}" for key, value in array["provenance"].items())
+        text.append(f"  {name}: float16 {'x'.join(map(str, array['shape']))} ({origin})")
+    if description["cuts"]:
+        text.append(f"{counted(description['cuts'], 'cut')} between shots")
+    text += [f"skipped: {bad.get('reason')}" for bad in description["skipped"]]
+    per_frame = description["bytes"] / description["frames"] / 1000
+    size = f"{description['bytes'] / 1e6:.0f} MB, {per_frame:.0f} kB per frame"
+    shards = f"{counted(description['shards'], 'shard')} per array"
+    text.append(f"{size}, {shards}, fingerprint {description['fingerprint']}")
+    return text
+
+
+def has_stored_secrets(store: Store) -> bool:
+    """Return whether a store of decoded videos has the secrets of URLs, as older ones do."""
+    if "skipped" not in store.attributes or store.container == "hdf5":
+        return False
+    texts = [json.dumps(store.attributes["skipped"])]
+    with suppress(DataError, ValueError, KeyError, TypeError):  # `pack` reports these
+        files = (ZipFiles if store.container == "zip" else Files)(store.url, None, 0)
+        videos = json.loads(bytes(files.read_whole([SOURCES])[0]))["attributes"]["videos"]
+        texts += (f"{v.url} {v.labels.list_files()}" for v in VIDEOS.validate_python(videos))
+    return any(map(has_secrets, texts))
+
+
+def write_preview(file: Path, store: Store) -> int:
+    """Write a contact sheet of a store and return its number of rows.
+
+    Frames are evenly spaced; of a video with masks, only frames that have one. Raises DataError for
+    a damaged store.
+    """
+    rows = [
+        _make_preview_row(store, video, index) for video, index in _select_preview_frames(store)
+    ]
+    manifest_preview.save_sheet(file, rows)
+    return len(rows)
+
+
+def _select_preview_frames(store: Store) -> list[tuple[int, int]]:
+    """Return evenly spaced pairs of video and frame number."""
+    candidates = []
+    for video in range(len(store.videos)):
+        annotated = store.annotated(video)
+        candidates += [(video, n) for n, has in enumerate(annotated) if has or not any(annotated)]
+    return images.spaced(candidates, PREVIEW_ROWS)
+
+
+def _make_preview_row(store: Store, video: int, frame: int) -> manifest_preview.Row:
+    index = int(store.offsets[video]) + frame
+    names = sort_names((*store.arrays, "flow_picture"))
+    arrays = {name: store.read(video, frame, name) for name in names if store.has(name)[index]}
+    others = {"flow": arrays.get("flow_picture")}
+    for array in (array for array in store.maps.values() if array.name in arrays):
+        others[array.title] = array_files.render_array(array, arrays[array.name])
+    if "flow_backward" in arrays:
+        others["backward flow"] = store.read(video, frame, schema.BACKWARD_IMAGES)
+    if "occlusion" in arrays:
+        others["occlusion"] = arrays["occlusion"] == 1
+    if "flow" in arrays and store.name_source("flow_picture") != "flow":
+        # int16 (2, H, W) -> pixels (H, W, 2)
+        flow = np.moveaxis(arrays["flow"], 0, -1).astype(np.float32) / np.float32(STEPS)
+        others["flow u, v"] = flow_to_picture(flow)
+    label = store.dataset, store.videos[video], store.frames(video)[frame]
+    mask = arrays["gt"] == 1 if "gt" in arrays else None
+    return manifest_preview.make_row(label, arrays["img"], mask, others)

@@ -1,0 +1,167 @@
+"""Reading rows from files: frames, masks, flow images, vectors and maps."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property, partial, reduce
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.arrays import SOFT_MASKS, get_array
+from vsodpipe.datasets import array_files
+from vsodpipe.datasets.masks import mask_decoding, objects
+from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
+from vsodpipe.errors import DataError
+from vsodpipe.flows import Image
+from vsodpipe.flows.files import STEPS, read_flo, read_kitti
+from vsodpipe.flows.output import raw as flow_raw
+from vsodpipe.io import images
+from vsodpipe.io.files import read_bytes
+from vsodpipe.manifest.schema import REWRITE
+from vsodpipe.pack.exact import is_copyable_jpeg
+from vsodpipe.pack.writer.rows import (
+    Cell,
+    LazyRow,
+    ReadContext,
+    Row,
+    RowReader,
+    resize_frame,
+    scale_flow,
+)
+from vsodpipe.provenance.records.scanned import compress, decompress
+from vsodpipe.store import shards
+from vsodpipe.store.settings import Size
+
+FrameFile = str | Sequence[str] | Mapping[str, int] | None
+"""The path or URL of an array of a frame; several for the masks of its objects; None for none.
+
+For an array that follows from masks, each mask has the ID of its object; see `join_objects`.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class FileRows(RowReader):
+    """Reads arrays that have a file for each frame, or a folder of raw flow for the video."""
+
+    files: str
+    """The names of the frames, and array -> the `FrameFile` of each; compressed."""
+    native: Size
+    reading: MaskEncoding
+    """How masks are read."""
+
+    def read_rows(
+        self, context: ReadContext, size: Size, decoded: Iterator[Image]
+    ) -> Iterator[LazyRow]:
+        """See `RowReader`."""
+        names, files = decompress(self.files)
+        vectors = VectorFiles(files.get("flow", ()))
+        for number, name in enumerate(names):
+            own = {array: urls[number] for array, urls in files.items() if urls[number]}
+            yield partial(self._read_row, name, own, vectors, context, size)
+
+    def _read_row(
+        self,
+        name: str,
+        files: Mapping[str, Any],
+        vectors: "VectorFiles",
+        context: ReadContext,
+        size: Size,
+    ) -> Row:
+        row = {}
+        joined = None
+        for array, file in files.items():
+            if array == "flow":
+                flow, crc = vectors.read_flow(file, name)
+                remedy = "Run vsodpipe flow with --force."
+                images.check_size(file, flow.shape[:2], self.native, "flow like its frame", remedy)
+                row[array] = Cell(scale_flow(resize_frame(flow, size), self.native), crc)
+            elif array == "gt":
+                row |= self._read_mask(file, size)
+            elif isinstance(file, str):
+                may_copy = context.settings.choose_codec(array) == "jpeg"
+                row[array] = self._read_image(file, array, size, may_copy)
+            else:
+                joined = joined or objects.join_objects(file, self.reading)
+                values = resize_frame(getattr(joined, array), size, is_discrete=True)
+                row[array] = Cell(values, compute_source_crc(array, list(file), name, vectors))
+        return row
+
+    def _read_mask(self, files: str | Sequence[str], size: Size) -> Row:
+        """Return the cell `gt` of a frame, and its soft mask if the `files` have grey levels."""
+        parts = []
+        crcs = []
+        for file in [files] if isinstance(files, str) else files:
+            data = read_bytes(file)
+            part = mask_decoding.pixels_to_levels(
+                mask_decoding.decode_pixels(file, data), self.reading
+            )
+            self._check_size(file, part)
+            parts.append(resize_frame(part, size, is_discrete=True))
+            crcs.append(shards.crc32c(data))
+        levels = reduce(np.maximum, parts)
+        mask = (levels > mask_decoding.THRESHOLD).view(np.uint8)
+        crc = crcs[0] if isinstance(files, str) else shards.crc32c(np.array(crcs, "<u4"))
+        row = {"gt": Cell(mask, crc)}
+        if not np.array_equal(levels, mask * np.uint8(255)):
+            row[SOFT_MASKS] = Cell(levels)
+        return row
+
+    def _read_image(self, file: str, array: str, size: Size, may_copy: bool) -> Cell:
+        data = read_bytes(file)
+        crc = shards.crc32c(data)
+        if may_copy and size == self.native and is_copyable_jpeg(data, size):
+            images.check_jpeg(file, data)
+            return Cell(data, crc)
+        image = array_files.decode_array(get_array(array), file, data, self.reading)
+        self._check_size(file, image)
+        return Cell(resize_frame(image, size, get_array(array).role.is_discrete), crc)
+
+    def _check_size(self, file: str, image: NDArray[Any]) -> None:
+        remedy = f"Give all files of the video one size. {REWRITE}"
+        images.check_size(file, image.shape[:2], self.native, "as in the manifest", remedy)
+
+
+def plan_file_rows(
+    names: Sequence[str],
+    files: Mapping[str, Sequence[FrameFile]],
+    native: Size,
+    reading: MaskEncoding,
+) -> FileRows:
+    """Return the reader of the frames with these `names`; `files` has theirs by array."""
+    return FileRows(compress([names, files]), native, reading)
+
+
+class VectorFiles:
+    """Reads the flow vectors of one video from `files`: one for each frame, or all one folder."""
+
+    def __init__(self, files: Sequence[FrameFile]) -> None:
+        self._first = Path(next((file for file in files if isinstance(file, str)), ""))
+
+    @cached_property
+    def _raw_flow(self) -> tuple[dict[str, int], Any]:
+        names, array = flow_raw.open_raw_flow(self._first)
+        return {name: number for number, name in enumerate(names)}, array
+
+    def read_flow(self, file: str, name: str) -> tuple[NDArray[np.float32], int]:
+        """Return the flow (H, W, 2) of the frame `name`, and the CRC-32C of its source."""
+        if not Path(file).is_dir():
+            crc = shards.crc32c(read_bytes(file))
+            return read_flo(file) if file.endswith(".flo") else read_kitti(file)[0], crc
+        numbers, array = self._raw_flow
+        if name not in numbers:
+            raise DataError(f"{file}: frame {name} has no flow. Run vsodpipe flow again.")
+        steps = np.ascontiguousarray(flow_raw.read_entry(Path(file), array, numbers[name]))
+        flow = np.stack([steps[0], steps[1]], axis=-1) / np.float32(STEPS)
+        return flow.astype(np.float32, copy=False), shards.crc32c(steps)
+
+
+def compute_source_crc(array: str, file: FrameFile, name: str, vectors: VectorFiles) -> int:
+    """Return the checksum that the store has of the source of frame `name`; 0 if it has none."""
+    if file is None:
+        return 0
+    if not isinstance(file, str):
+        crcs = [compute_source_crc(array, part, name, vectors) for part in file]
+        return shards.crc32c(np.array(crcs, "<u4"))
+    return vectors.read_flow(file, name)[1] if array == "flow" else shards.crc32c(read_bytes(file))

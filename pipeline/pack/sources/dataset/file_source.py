@@ -1,0 +1,411 @@
+"""The files that a manifest lists, as the source of a store.
+
+The store keeps no list of its sources: its tables and the fingerprints in its record describe them.
+"""
+
+import hashlib
+import json
+import math
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Any
+
+from vsodpipe.arrays import SOFT_MASKS, Array, get_array, get_file_array, sort_names
+from vsodpipe.datasets import array_files
+from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
+from vsodpipe.errors import DataError
+from vsodpipe.flows.output.formats import FLOW_FORMATS
+from vsodpipe.flows.records import record as flow_record
+from vsodpipe.io import derived
+from vsodpipe.io.derived import Record
+from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.manifest import current, inheritance, maps, mask_reading
+from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
+from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
+from vsodpipe.pack.sources.dataset.file_rows import FrameFile, plan_file_rows
+from vsodpipe.pack.writer.rows import ReadContext, RowReader
+from vsodpipe.pack.writer.tasks import split_tasks
+from vsodpipe.provenance import flow_at_cuts
+from vsodpipe.provenance.records.decode_settings import ORIGIN
+from vsodpipe.resolve.store_inputs import (
+    FLOW_KIND,
+    MASK_READING,
+    VectorFolders,
+    find_vectors,
+    list_folder_files,
+    name_input,
+)
+from vsodpipe.runtime.background import check_cancelled
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store import schema
+from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import PackSettings, Size
+
+MAX_VIDEOS_PER_TASK = 64
+"""Maximum videos whose files one task checks."""
+
+
+@dataclass(frozen=True, slots=True)
+class FileVideo:
+    """A video of a manifest, or of a store that was packed from one; a `PackVideo`."""
+
+    name: str
+    size: Size
+    cuts: tuple[int, ...] | None
+    names: tuple[str, ...]
+    present: Mapping[str, Sequence[bool]]
+    """For each of its arrays, which frames have it."""
+    inputs: Mapping[str, str]
+    """Fingerprints of its files, by `name_input`."""
+    shared: Mapping[str, str]
+    """The inputs of its dataset: MASK_READING and FLOW_KIND."""
+
+    @property
+    def count(self) -> int:
+        """Number of its frames."""
+        return len(self.names)
+
+    def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
+        """Return for each of its arrays a hash of all that it depends on, besides `settings`."""
+        hashes = {a: self.inputs.get(name_input(a), f"? {self.name}") for a in self.present}
+        for array, key in (("gt", MASK_READING), ("flow_picture", FLOW_KIND)):
+            if array in hashes:
+                hashes[array] += f" {self.shared.get(key)}"
+        for array in (array for array in hashes if get_array(array).origin == "objects"):
+            hashes[array] += f" {hashes.get('gt')}"
+        if "flow" in hashes:  # the fingerprint is that of a folder, in which frames are looked up
+            hashes["flow"] += _hash_json(self.names)
+        return hashes
+
+    def list_names(self) -> Sequence[str]:
+        """Return the name of each frame."""
+        return self.names
+
+    def list_present(self, array: str) -> Sequence[bool]:
+        """Return whether each frame has `array`, which is one of the video's."""
+        return self.present[array]
+
+
+@dataclass(frozen=True)
+class FileSource:
+    """A dataset of a manifest, whose files are relative to `root`; a `PackSource`.
+
+    The store has its videos in the order of the manifest, and no others. Everything that looks at
+    the files raises DataError if vectors are asked for and missing.
+    """
+
+    split: Split
+    root: str
+    settings: PackSettings
+    skip_bad: bool = False
+    unreadable: Mapping[str, BadVideo] = field(default_factory=dict)
+    """Videos of the dataset that `split` lacks as they could not even be listed, by name."""
+    origin: str | None = None
+    """The list, manifest or store that `split` is read from; see `origin.name_origin`."""
+    is_cheap: bool = field(default=True, init=False)
+
+    @property
+    def dataset(self) -> str:
+        """The name of the dataset."""
+        return self.split.dataset
+
+    @property
+    def context(self) -> ReadContext:
+        """The settings."""
+        return ReadContext(self.settings)
+
+    @cached_property
+    def videos(self) -> list[FileVideo]:
+        """The videos of the dataset, with the fingerprints of their files."""
+        shared = self._shared_inputs
+        inputs = self._fingerprint_files()
+        videos = []
+        for video in self.split.videos:
+            names = tuple(frame.name for frame in video.frames)
+            files = self.list_files(video.name)
+            present = {array: [url is not None for url in urls] for array, urls in files.items()}
+            videos.append(
+                FileVideo(
+                    video.name, video.size, video.cuts, names, present, inputs[video.name], shared
+                )
+            )
+        return videos
+
+    @property
+    def _shared_inputs(self) -> dict[str, str]:
+        return {
+            MASK_READING: str(self._mask_reading),
+            FLOW_KIND: str((self.split.flow or {}).get("fingerprint")),
+        }
+
+    @cached_property
+    def _by_name(self) -> dict[str, Video]:
+        return {video.name: video for video in self.split.videos}
+
+    @cached_property
+    def _mask_reading(self) -> MaskEncoding:
+        return mask_reading.get_mask_reading(self.split, self.root)
+
+    @cached_property
+    def _vectors(self) -> VectorFolders | None:
+        return None if self.settings.flow == "picture" else find_vectors(self.split, self.root)
+
+    @property
+    def _vector_record(self) -> dict[str, Any] | None:
+        return self._vectors.record if self._vectors else None
+
+    @cached_property
+    def _kinds(self) -> list[str]:
+        """The kinds of the manifest's files that are stored."""
+        return [k for k in self.split.list_kinds() if k != "flow" or self.settings.flow != "raw"]
+
+    @cached_property
+    def _file_arrays(self) -> dict[str, Array]:
+        """The array of the store for each kind of file, and for what the masks say of objects."""
+        found = {kind: get_file_array(kind) for kind in self._kinds}
+        for array in maps.list_maps(self.split, self._mask_reading).values():
+            paths = (f.get_file(array.kind) for video in self.split.videos for f in video.frames)
+            files = (f"{self.root}/{path}" for path in paths if path)
+            found[array.kind] = array_files.choose_stored_array(array, files)
+        return found
+
+    def _locate_file(self, frame: Frame, array: Array) -> FrameFile:
+        if path := frame.get_file(array.kind):
+            return f"{self.root}/{path}"
+        mask = maps.find_source(frame, array)
+        return {f"{self.root}/{mask}": 0} if mask else None
+
+    def list_files(
+        self, name: str, start: int = 0, stop: int | None = None
+    ) -> dict[str, list[FrameFile]]:
+        """Return array -> the file of each frame of a video, for the arrays that these have."""
+        video = self._by_name[name]
+        frames = video.frames[start:stop]
+        files = {
+            array.name: [self._locate_file(frame, array) for frame in frames]
+            for array in self._file_arrays.values()
+        }
+        if vectors := self._vectors:
+            suffix = FLOW_FORMATS[vectors.form].suffix
+            folder = vectors.folders[name]
+            files["flow"] = [f"{folder}/{f.name}{suffix}" if suffix else folder for f in frames]
+            if vectors.record.get("tail") == "none" and frames[-1] is video.frames[-1]:
+                files["flow"][-1] = None
+        return {array: urls for array, urls in files.items() if any(urls)}
+
+    def _fingerprint_files(self) -> dict[str, dict[str, str]]:
+        """Return video -> the fingerprints of its files as they are now."""
+        manifest = Manifest(name=self.dataset, root=self.root, datasets=(self.split,))
+        source = Source(manifest, self.root, self.root)
+        inputs = current.fingerprint_videos(source, self.split, self._kinds)
+        if self._vectors:
+            folders = self._vectors.folders
+            fingerprints = compute_fingerprints(map(list_folder_files, folders.values()))
+            for name, fingerprint in zip(folders, fingerprints, strict=True):
+                inputs[name][name_input("flow")] = fingerprint
+        return inputs
+
+    def load_stored(self, url: str) -> list[FileVideo]:
+        """See `PackSource`."""
+        return load_file_videos(Store(url, allow_damage=True))
+
+    def list_videos(self, context: ListContext[FileVideo]) -> Listing[FileVideo]:
+        """See `PackSource`. A stored video whose files have gone bad stays as it is."""
+        videos = [video for video in self.videos if not context.is_removed(video.name)]
+        stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
+        skipped = self._find_bad_videos(videos, stored, context) if self.skip_bad else {}
+        videos = [
+            stored[video.name] if video.name in skipped else video
+            for video in videos
+            if video.name not in skipped or video.name in stored
+        ]
+        for position, video in enumerate(stored.values()):
+            if video.name in self.unreadable and not context.is_removed(video.name):
+                videos.insert(position, video)
+        skipped |= self.unreadable
+        records = [bad.as_record() for bad in skipped.values()]
+        is_stored = (
+            not context.is_rebuilt
+            and self._summarize(videos) == self._summarize(context.stored)
+            and records == context.attributes.get("skipped", [])
+            and self._part == context.attributes.get(inheritance.ATTRIBUTE)
+        )
+        return Listing(videos, list(skipped.values()), is_stored)
+
+    @cached_property
+    def _part(self) -> dict[str, Any] | None:
+        return inheritance.describe_part(self.split).as_attribute()
+
+    def _summarize(self, videos: Sequence[FileVideo]) -> list[object]:
+        return [list_inputs(videos), [video.cuts or () for video in videos]]
+
+    def _find_bad_videos(
+        self,
+        videos: Sequence[FileVideo],
+        stored: Mapping[str, FileVideo],
+        context: ListContext[FileVideo],
+    ) -> dict[str, BadVideo]:
+        """Read the files of all new and changed videos once; return those that fail, by name."""
+        requests = [
+            (video.name, video.size, self.plan_readers(video, 0, video.count, video.present))
+            for video in videos
+            if video.name not in stored or stored[video.name].inputs != video.inputs
+        ]
+        batches = split_tasks(requests, MAX_VIDEOS_PER_TASK)
+
+        def list_files(batch: Sequence[tuple[str, Size, list[RowReader]]]) -> list[str]:
+            arrays = (files for name, _, _ in batch for files in self.list_files(name).values())
+            return [file for files in arrays for file in files if isinstance(file, str)]
+
+        reasons: dict[str, str] = {}
+        title = f"scan {self.dataset}"
+        with context.reporter.task(title, len(requests), "video") as counter:
+            check = _FileChecker(self.context)
+            pixels = max((math.prod(size) for _, size, _ in requests), default=1)
+            for faults in context.cluster.map_unordered(
+                check,
+                batches,
+                advance=counter.advance,
+                list_files=list_files,
+                threads=choose_threads(THREAD_BYTES_PER_PIXEL * pixels),
+            ):
+                reasons |= faults
+        return {
+            video.name: BadVideo(f"{self.dataset}/{video.name}", reasons[video.name])
+            for video in videos
+            if video.name in reasons
+        }
+
+    def list_whole_video(self, video: FileVideo) -> Sequence[str] | None:
+        """See `PackSource`."""
+        return None if self._part else video.names
+
+    def plan_readers(
+        self, video: FileVideo, start: int, stop: int, arrays: Collection[str]
+    ) -> list[RowReader]:
+        """See `PackSource`."""
+        files = self.list_files(video.name, start, stop)
+        wanted = {array: urls for array, urls in files.items() if array in arrays}
+        return [plan_file_rows(video.names[start:stop], wanted, video.size, self._mask_reading)]
+
+    def check_unchanged(self, url: str) -> None:
+        """See `PackSource`."""
+        before = _flatten({video.name: video.inputs for video in self.videos})
+        record = Record("vsodpipe pack", {}, before)
+        derived.check_unchanged(url, record, lambda: _flatten(self._fingerprint_files()))
+
+    def _read_flow_at_cuts(self) -> flow_record.FlowAtCuts:
+        if vectors := self._vectors:
+            return flow_at_cuts.read_from_files(
+                self.split, self.root, vectors.record, vectors.folders
+            )
+        return flow_at_cuts.read_from_files(self.split, self.root, self.split.flow)
+
+    def describe(self, listing: Listing[FileVideo]) -> Provenance:
+        """See `PackSource`."""
+        vectors = self._vector_record
+        settings = {"dataset": self.dataset, **self.settings.as_record()}
+        at_cuts = self._read_flow_at_cuts().select_videos([video.name for video in listing.videos])
+        is_needed = at_cuts.stops or any(video.cuts for video in listing.videos)
+        made = at_cuts.as_made() if is_needed else {}
+        made |= {ORIGIN: self.origin} if self.origin else {}
+        return Provenance(
+            dataset=self.dataset,
+            split=self.split.split,
+            flow=self.split.flow or vectors,
+            vectors=vectors,
+            flow_error=self.settings.flow_error,
+            is_colored_first=True,
+            part=self._part,
+            record=Record("vsodpipe pack", settings, list_inputs(listing.videos), made),
+            skipped=listing.skipped or None,
+        )
+
+    def report_videos(self, videos: Sequence[FileVideo], reporter: Reporter) -> None:
+        """See `PackSource`. The manifest has said how the files are read."""
+
+    def take_sample(self, frames: int) -> SourceSample:
+        """See `PackSource`."""
+        counts: Counter[Size] = Counter()
+        present: set[str] = set()
+        for video in self.split.videos:
+            counts[video.size] += len(video.frames)
+            present.update(self.list_files(video.name))
+        first = self.split.videos[0]
+        names = [frame.name for frame in first.frames[:frames]]
+        files = self.list_files(first.name, 0, frames)
+        reader = plan_file_rows(names, files, first.size, self._mask_reading)
+        arrays = sort_names(present)
+        return SourceSample(len(self.split.videos), counts, arrays, first.size, [reader])
+
+
+@dataclass(frozen=True)
+class _FileChecker:
+    """Reads all files of videos on a worker, and returns the fault of each bad one by its name."""
+
+    context: ReadContext
+
+    def __call__(
+        self, batch: Sequence[tuple[str, Size, list[RowReader]]], advance: Callable[[], None]
+    ) -> dict[str, str]:
+        faults = {}
+        for name, size, readers in batch:
+            try:
+                for reader in readers:
+                    for read_row in reader.read_rows(self.context, size, iter(())):
+                        check_cancelled()
+                        read_row()
+            except DataError as error:
+                faults[name] = str(error)
+            advance()
+        return faults
+
+
+def is_colored_first(store: Store) -> bool:
+    """Return `Provenance.is_colored_first` of a store."""
+    return "after" not in str(store.attributes.get("resize"))
+
+
+def load_file_videos(store: Store) -> list[FileVideo]:
+    """Return the videos of a store that was packed from files. Raises DataError."""
+    record = derived.parse_record(store.attributes.get("packed_from"), store.url, schema.REPACK)
+    shared = {key: record.inputs.get(key, "") for key in (MASK_READING, FLOW_KIND)}
+    tables = {array: store.has(array) for array in store.arrays if array != SOFT_MASKS}
+    input_keys = [name_input(array) for array in tables]
+    videos = []
+    for number, name in enumerate(store.videos):
+        rows = slice(store.offsets[number], store.offsets[number + 1])
+        present = {array: table[rows].tolist() for array, table in tables.items()}
+        keys = (key for key in input_keys if f"{name}/{key}" in record.inputs)
+        video = FileVideo(
+            name=name,
+            size=store.size(number),
+            cuts=tuple(store.cuts(number)) if store.attributes["has_cuts"] else None,
+            names=tuple(store.frames(number)),
+            present={array: flags for array, flags in present.items() if any(flags)},
+            inputs={key: record.inputs[f"{name}/{key}"] for key in keys},
+            shared=shared,
+        )
+        videos.append(video)
+    return videos
+
+
+def list_inputs(videos: Sequence[FileVideo]) -> dict[str, str]:
+    """Return the inputs in the record of a store of `videos`."""
+    names = [(video.name, video.size, video.names) for video in videos]
+    inputs = _flatten({video.name: video.inputs for video in videos})
+    vectors = [key for key in inputs if key.endswith(name_input("flow"))]
+    last = {key: inputs.pop(key) for key in vectors}
+    shared = videos[0].shared if videos else {}
+    return {"names of frames": _hash_json(names), **shared, **inputs, **last}
+
+
+def _flatten(inputs: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
+    return {f"{name}/{key}": value for name, own in inputs.items() for key, value in own.items()}
+
+
+def _hash_json(values: object) -> str:
+    return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:16]

@@ -1,0 +1,219 @@
+"""What to refuse or to say when scanned videos join those of a store."""
+
+import re
+from collections.abc import Mapping, Sequence
+
+from vsodpipe.datasets.discovery import locations, matching
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.masks import mask_survey, objects
+from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
+from vsodpipe.errors import DataError, UsageError, counted, few, shell
+from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.runtime.progress import Reporter
+
+MAX_NOTES = 10
+"""Notes on the matching of masks that are shown."""
+_SPLIT = re.compile(
+    r"(?i)(?:.*[_-])?(train|val|test)(?:ing|id|idation)?(?:[_-]?(?:set|videos|\d+))?"
+)
+"""The name of a folder that holds a split."""
+
+
+def check_masks(videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) -> None:
+    """Raise DataError if two different videos would get the same masks, or one would lose its."""
+    before = {video.name: video.labels for video in stored}
+    has_new_masks = any(v.labels.arrays and before.get(v.name) != v.labels for v in videos)
+    owners: dict[str, ScannedVideo] = {}
+    for video in videos:
+        labels = video.labels
+        if "gt" not in labels.arrays:
+            old = before.get(video.name)
+            is_own_layout = old is not None and "gt" in dict(old.fingerprints)
+            if old and "gt" in old.arrays and not is_own_layout and not labels.left_out:
+                raise DataError(
+                    f"{video.url}: its stored masks would be lost. Name their folder with --masks, "
+                    "or first take the video out with --remove."
+                )
+            continue
+        if not has_new_masks:
+            continue
+        first = str(next(filter(None, labels.list_files()["gt"])))
+        owner = owners.setdefault(first, video)
+        is_new = any(before.get(v.name) != v.labels for v in (owner, video))
+        if is_new and owner.frames.content != video.frames.content:
+            path = locations.to_path(video.url)
+            raise DataError(
+                f"{owner.url} and {video.url} have the same name, and would share the masks "
+                f"({first}). Put masks into folders like those of their videos, such as "
+                f"{path.parent.name}/{path.stem}."
+            )
+
+
+def check_moved_masks(videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) -> None:
+    """Raise DataError if new masks of a video that has moved would displace stored ones.
+
+    The scan merges masks by a video's URL, as it does not know the content yet.
+    """
+    before = {video.name: video for video in stored if "gt" in video.labels.arrays}
+    for video in videos:
+        old = before.get(video.name)
+        if old is None or old.url == video.url or "gt" not in video.labels.arrays:
+            continue
+        if old.frames.numbers != video.frames.numbers:
+            continue
+        pairs = zip(old.labels.list_files()["gt"], video.labels.list_files()["gt"], strict=True)
+        if lost := sum(bool(earlier) and not later for earlier, later in pairs):
+            raise DataError(
+                f"{video.url}: has moved, and would lose {counted(lost, 'stored mask')}. Pack it "
+                "with --masks none first, then add the new masks."
+            )
+
+
+def check_reused_names(
+    videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo], reporter: Reporter
+) -> None:
+    """Warn if a file has new content, but the masks under its name are still the old ones.
+
+    It may only have been encoded again. Raises DataError if their video is still in the store.
+    """
+    by_url = {video.url: video for video in stored if "gt" in video.labels.arrays}
+    known_pairs = {(video.frames.content, video.labels.content) for video in stored}
+    by_content = {video.frames.content: video for video in videos}
+    changed = []
+    for video in videos:
+        old = by_url.get(video.url)
+        if old is None or old.stamp == video.stamp or old.labels.content != video.labels.content:
+            continue
+        if (video.frames.content, video.labels.content) in known_pairs:
+            continue
+        owner = by_content.get(old.frames.content)
+        if owner is not None and owner.labels.content != old.labels.content:
+            raise DataError(
+                f"{video.url}: would get the masks of the video that had this name, and is now "
+                f"{owner.url}. Rename the masks as you have renamed the videos."
+            )
+        changed.append(video.name)
+    if changed:
+        reporter.warn(
+            f"the frames of {few(changed)} have changed, but not the masks. If these are other "
+            "videos now, replace their masks too, and pack again."
+        )
+
+
+def check_related(url: str, videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) -> None:
+    """Raise UsageError unless a listed video lies beside a `stored` one, or is one.
+
+    This is for a store that the user has not named: `train/videos` and `val/videos` lead to one.
+    """
+    if not videos or not stored:
+        return
+    folders = {locations.to_path(video.url).parent for video in stored}
+    contents = {video.frames.content for video in stored}
+    if any(
+        locations.to_path(v.url).parent in folders or v.frames.content in contents for v in videos
+    ):
+        return
+    raise UsageError(
+        f"{url}: holds other videos, such as {stored[0].url}. Name another store with --out, or "
+        f"add these to it with {shell('--out', url)}."
+    )
+
+
+def report_changes(
+    videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo], reporter: Reporter
+) -> None:
+    """Report videos that have moved, new copies of a video, and videos of several splits."""
+    before = {video.name: video for video in stored}
+    moved = [
+        video.name
+        for video in videos
+        if (old := before.get(video.name))
+        and old.url != video.url
+        and old.frames.content == video.frames.content
+    ]
+    if moved:
+        count = counted(len(moved), "video")
+        reporter.say(f"note: {count} moved or renamed, and not stored again: {few(moved)}")
+    originals: dict[str, str] = {}
+    copies = [
+        f"{video.name} of {original}"
+        for video in videos
+        if (original := originals.setdefault(video.frames.content, video.name)) != video.name
+        and video.name not in before
+    ]
+    if copies:
+        reporter.warn(
+            f"the store gets identical copies of videos: {few(copies)}. To keep one, delete the "
+            "file of the other, and use --remove."
+        )
+    if any(video.name not in before for video in videos):
+        _warn_of_splits(videos, reporter)
+
+
+def _warn_of_splits(videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
+    examples: dict[str, str] = {}
+    for folder in dict.fromkeys(locations.to_path(video.url).parent for video in videos):
+        if match := next(filter(None, map(_SPLIT.fullmatch, reversed(folder.parts))), None):
+            examples.setdefault(match[1].lower(), str(folder))
+    if len(examples) > 1:
+        reporter.warn(
+            f"the store mixes videos of the splits {' and '.join(examples)} "
+            f"({few(list(examples.values()))}). Pack each split with an --out of its own."
+        )
+
+
+def report_left_out(videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
+    """Warn of masks whose frames `--stride` or `--fps` does not select."""
+    names = [video.name for video in videos if video.labels.left_out]
+    if names:
+        count = counted(sum(video.labels.left_out for video in videos), "mask")
+        reporter.warn(
+            f"{count} left out, as --stride or --fps skips their frames (in {few(names)})."
+        )
+
+
+def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
+    """Say how the masks of decoded videos were read and matched, and which have none."""
+    labels = [video.labels for video in videos if "gt" in video.labels.arrays]
+    surveys = [
+        mask_survey.Survey(
+            MaskEncoding.parse(x.reading), x.foreground, 1, False, doubtful_levels=x.doubtful_levels
+        )
+        for x in labels
+    ]
+    mask_survey.report_surveys(dataset, surveys, reporter)
+    names: dict[str, list[str]] = {}
+    for video in videos:
+        if video.labels.note:
+            names.setdefault(video.labels.note, []).append(video.name)
+    for note in list(names)[:MAX_NOTES]:
+        reporter.say(f"note: {few(names[note])}: {note}")
+    unlabelled = [video.name for video in videos if "gt" not in video.labels.arrays]
+    if labels and unlabelled:
+        reporter.warn(f"no masks for {counted(len(unlabelled), 'video')}: {few(unlabelled)}.")
+
+
+def report_pairing(
+    videos: Sequence[ScannedVideo],
+    found: Mapping[str, FoundVideo],
+    unlabelled: str | None,
+    reporter: Reporter,
+) -> None:
+    """Show one frame with its mask, and what is doubtful, for the videos `found` now, by URL."""
+    labelled = [
+        (video, masks)
+        for video in videos
+        if "gt" in video.labels.arrays and video.url in found and (masks := found[video.url].masks)
+    ]
+    for video, masks in labelled[:1]:
+        pairs = zip(video.list_names(), video.labels.list_files()["gt"], strict=True)
+        files_of = {name: [file] if isinstance(file, str) else file for name, file in pairs if file}
+        reporter.say(matching.describe_pair(video.name, files_of, masks))
+    matching.report_doubts((video.labels.doubt for video, _ in labelled), reporter)
+    if overlapping := [video.name for video, _ in labelled if video.labels.has_overlap]:
+        reporter.warn(objects.describe_overlap(overlapping))
+    omitted = sum(v.list_present("gt").count(False) for v, masks in labelled if masks.omits_empty)
+    if omitted and unlabelled is None:
+        reporter.say(f"note: {matching.describe_unlabelled(omitted)}")
+    if unlabelled == "empty" and not any(video.labels.is_filled for video in videos):
+        reporter.warn("--unlabelled empty has no effect, as no video has a mask. Add --masks.")

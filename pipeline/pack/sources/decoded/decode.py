@@ -1,0 +1,166 @@
+"""Reading rows by decoding a video, and computing its flow shot by shot."""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from functools import lru_cache, partial
+from itertools import islice
+
+import numpy as np
+
+from vsodpipe.datasets.discovery import locations
+from vsodpipe.errors import DataError
+from vsodpipe.flows import Flow, Image
+from vsodpipe.flows.colour import flow_to_picture
+from vsodpipe.flows.compute.pairs import FrameFlow, compute_shot_flows
+from vsodpipe.flows.engines.resized import upscale_flow
+from vsodpipe.flows.occlusion import find_occlusion
+from vsodpipe.io import images
+from vsodpipe.io.video import video_index
+from vsodpipe.io.video.video_index import SeekPoint
+from vsodpipe.pack.writer.rows import (
+    Cell,
+    LazyRow,
+    ReadContext,
+    Row,
+    RowReader,
+    resize_frame,
+    scale_flow,
+)
+from vsodpipe.provenance.records.scanned import Frames, ScannedVideo, compress, decompress
+from vsodpipe.runtime.background import map_in_threads
+from vsodpipe.runtime.cores import choose_threads
+from vsodpipe.store.settings import Size
+
+DECODER_THREAD_BYTES = 2**26
+"""Memory of a thread that decodes image files: three frames of 4K."""
+
+
+@dataclass(frozen=True, slots=True)
+class ShotPart:
+    """Consecutive frames of one shot. Flow may need one frame more on either side."""
+
+    count: int
+    has_previous: bool
+    """Whether the frame before them is decoded too, for the flow that leads back to it."""
+    has_next: bool
+    """Whether the frame after them is decoded too; if not, the shot ends with them."""
+
+
+@dataclass(frozen=True, slots=True)
+class ComputedRows(RowReader):
+    """Computes the flow of the frames that a subclass yields from `decode_frames`."""
+
+    arrays: tuple[str, ...]
+    parts: tuple[ShotPart, ...]
+
+    def read_rows(
+        self, context: ReadContext, size: Size, decoded: Iterator[Image]
+    ) -> Iterator[LazyRow]:
+        """See `RowReader`."""
+        for part in self.parts:
+            frames = islice(decoded, part.has_previous + part.count + part.has_next)
+            if context.get_engine is None or self.arrays == ("img",):
+                yield from (partial(self._make_row, image, None, size) for image in frames)
+                continue
+            flows = compute_shot_flows(
+                context.get_engine(),
+                frames,
+                has_previous=part.has_previous,
+                has_next=part.has_next,
+                with_reverse="occlusion" in self.arrays,
+                with_backward="flow_backward" in self.arrays,
+            )
+            yield from (partial(self._make_row, image, flow, size) for image, flow in flows)
+
+    def _make_row(self, image: Image, motion: FrameFlow | None, size: Size) -> Row:
+        row = {"img": Cell(resize_frame(image, size))} if "img" in self.arrays else {}
+        if motion is None:
+            return row
+        native = image.shape[:2]
+        flow = _restore_size(motion.flow, native, size)
+        computed = flow.shape[:2]
+        resized = resize_frame(flow, size)
+        if "flow" in self.arrays:
+            row["flow"] = Cell(scale_flow(resized, computed))
+        if "flow_picture" in self.arrays:  # before scaling, which would change directions
+            row["flow_picture"] = Cell(flow_to_picture(resized))
+        if motion.backward is not None:
+            backward = _restore_size(motion.backward, native, size)
+            row["flow_backward"] = Cell(scale_flow(resize_frame(backward, size), computed))
+        if "occlusion" in self.arrays and motion.reverse is not None:
+            reverse = _restore_size(motion.reverse, native, size)
+            occluded = find_occlusion(flow, reverse, max(computed) / max(native))
+            row["occlusion"] = Cell(resize_frame(occluded.view(np.uint8), size, is_discrete=True))
+        return row
+
+
+@dataclass(frozen=True, slots=True)
+class DecodedRows(ComputedRows):
+    """Decodes frames of a video file or a folder of frames, and computes their flow."""
+
+    url: str
+    stamp: str
+    frames: str
+    """The numbers of the frames to decode, or the files of a folder of frames, compressed."""
+    seek_point: SeekPoint | None
+
+    def decode_frames(self) -> Iterator[Image]:
+        """See `RowReader`."""
+        numbers = decompress(self.frames)
+        if isinstance(numbers[0], str):
+            threads = choose_threads(DECODER_THREAD_BYTES)
+            with map_in_threads(images.read_image, numbers, threads) as frames:
+                yield from frames
+            return
+        if "://" not in self.url and locations.read_stamp(self.url) != self.stamp:
+            raise DataError(f"{self.url}: has changed while it was packed. Run again.")
+        location = locations.locate_file(self.url, self.stamp)
+        yield from video_index.read_frames(location, numbers, self.seek_point)
+
+
+def _restore_size(flow: Flow, native: Size, stored: Size) -> Flow:
+    """Return flow that was computed small at its `native` size, unless it is `stored` smaller."""
+    is_shrunk = stored[0] < native[0] or stored[1] < native[1]
+    return flow if is_shrunk else upscale_flow(flow, native)
+
+
+def plan_decoding(
+    video: ScannedVideo, start: int, stop: int, arrays: Collection[str]
+) -> DecodedRows:
+    """Return the reader of computed `arrays` of the stored frames `start` to `stop` - 1."""
+    frames = video.frames
+    parts = plan_shots(frames.cuts, frames.count, start, stop, arrays)
+    to_decode = _list_frames(frames)[start - parts[0].has_previous : stop + parts[-1].has_next]
+    earlier_points = 0
+    if frames.seek_points:
+        earlier_points = bisect_right(
+            frames.seek_points, to_decode[0], key=lambda point: point.frame
+        )
+    seek_point = frames.seek_points[earlier_points - 1] if earlier_points else None
+    return DecodedRows(
+        tuple(arrays), parts, video.url, video.stamp, compress(to_decode), seek_point
+    )
+
+
+def plan_shots(
+    cuts: Sequence[int], count: int, start: int, stop: int, arrays: Collection[str]
+) -> tuple[ShotPart, ...]:
+    """Split the frames `start` to `stop` - 1 of `count`, so that no flow crosses the `cuts`."""
+    if set(arrays) == {"img"}:
+        return (ShotPart(stop - start, has_previous=False, has_next=False),)
+    with_backward = "flow_backward" in arrays
+    edges = (0, *cuts, count)
+    parts = []
+    for shot in range(bisect_right(edges, start) - 1, bisect_left(edges, stop)):
+        first = max(edges[shot], start)
+        end = min(edges[shot + 1], stop)
+        is_lone_last = first == edges[shot + 1] - 1
+        has_previous = first > edges[shot] and (with_backward or is_lone_last)
+        parts.append(ShotPart(end - first, has_previous, has_next=end < edges[shot + 1]))
+    return tuple(parts)
+
+
+@lru_cache(maxsize=1)  # the tasks of a long video follow each other
+def _list_frames(frames: Frames) -> Sequence[int] | Sequence[str]:
+    return [file for _, file in decompress(frames.files)] if frames.files else frames.list_numbers()

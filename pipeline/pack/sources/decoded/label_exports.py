@@ -1,0 +1,249 @@
+"""Masks that are no folder of images yet: exports of labelling tools, arrays and mask videos.
+
+Discovery converts them. They are kept in the data root, since a store finds its masks again
+when it is updated or checked:
+
+    datasets/.sources/.labels/drawn/EXPORT/.sources.json      the digests of the export's files
+    datasets/.sources/.labels/drawn/EXPORT/VIDEO/.origin.json
+    datasets/.sources/.labels/drawn/EXPORT/VIDEO/cat/00000.png
+"""
+
+import hashlib
+import io
+import os
+import tempfile
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import numpy as np
+from PIL import Image
+from pydantic import BaseModel, ValidationError
+
+from vsodpipe.datasets.discovery import patterns, search
+from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
+from vsodpipe.datasets.discovery.mask_source import MaskRequest
+from vsodpipe.datasets.importing import mask_rules, source_record
+from vsodpipe.datasets.importing.annotations import annotation_masks
+from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER
+from vsodpipe.datasets.masks import objects
+from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import DataError, counted, few
+from vsodpipe.io.files import (
+    link_or_copy,
+    name_in_project,
+    read_bytes,
+    shorten_location,
+    write_bytes,
+)
+from vsodpipe.pack.sources.decoded import listing
+from vsodpipe.redaction import redact
+from vsodpipe.runtime.progress import Reporter
+
+NO_MASKS = "none"
+"""The value of `--masks` with which none are looked for."""
+USE_IMPORT = "Use vsodpipe import --own, then pack its dataset."
+_FOLDER = Path(UNPACKED_FOLDER, ".labels", annotation_masks.FOLDER)
+_ORIGIN_FILE = ".origin.json"
+_VOID_ID = 255
+"""The entry of the palette for void pixels, as in DAVIS."""
+
+
+class _Origin(BaseModel):
+    """What the masks of a video were converted from; paths may be relative to this file."""
+
+    video: str
+    """What names the video to `pack`."""
+    masks: str | None
+    """The value of `--masks`; None if they were found beside the video."""
+    version: str
+    """A hash of the record of the export's files at that time."""
+
+
+def find_lasting_masks(
+    discovery: search.Discovery, source: str | None, root: Path, *, is_required: bool
+) -> list[FoundVideo]:
+    """Return the videos with their masks in `source`, as files that outlast this command.
+
+    `root` is the data root; see `MaskRequest` for the rest.
+    """
+    if source == NO_MASKS:
+        return discovery.videos
+    with tempfile.TemporaryDirectory(prefix="vsodpipe-labels-") as temporary:
+        work = Path(temporary, annotation_masks.FOLDER)
+        unpack = partial(search.choose_unpacked_folder, root=root)
+        videos = discovery.find_masks(MaskRequest(source, work, unpack, is_required=is_required))
+        by_source: dict[str, list[tuple[FoundVideo, FileSet]]] = {}
+        for video in videos:
+            if video.masks is not None and _needs_folder(video.masks):
+                by_source.setdefault(video.masks.source, []).append((video, video.masks))
+        kept: dict[str, FileSet] = {}
+        for export, labelled in by_source.items():
+            kept |= _keep_export(export, labelled, root)
+    if source is None:
+        _note_nearby_masks(videos, discovery.reporter)
+    _warn_of_emptied(videos, by_source, root, discovery.reporter)
+    return [replace(v, masks=kept[v.url]) if v.url in kept else v for v in videos]
+
+
+def _needs_folder(masks: FileSet) -> bool:
+    """Return whether masks are converted, or were picked from a folder that other videos share."""
+    if masks.origins:
+        return True
+    is_local = bool(masks.source) and "://" not in masks.source
+    return is_local and masks.folder is None and not patterns.is_pattern(masks.source)
+
+
+def _note_nearby_masks(videos: Sequence[FoundVideo], reporter: Reporter) -> None:
+    counts = Counter(video.masks.source for video in videos if video.masks and video.masks.source)
+    if counts:
+        sources = few(list(map(shorten_location, counts)), 2)
+        reporter.say(
+            f"note: {sources} {'has' if len(counts) == 1 else 'have'} masks of "
+            f"{counted(counts.total(), 'video')}; --masks {NO_MASKS} ignores them"
+        )
+
+
+def _warn_of_emptied(
+    videos: Sequence[FoundVideo], sources: Collection[str], root: Path, reporter: Reporter
+) -> None:
+    """Warn of videos without masks that had some in their own folder, or in the only source."""
+    if not (root / _FOLDER).is_dir():
+        return
+    shared = list(sources) if len(sources) == 1 else []
+    emptied = [
+        video.name
+        for video in videos
+        if video.masks is None
+        and any(_locate_kept(source, video, root).is_dir() for source in (video.url, *shared))
+    ]
+    if emptied:
+        reporter.warn(
+            f"the labels no longer have masks of {few(emptied)}. A store keeps those that it has; "
+            "to drop them, take these videos out with --remove, and pack them again."
+        )
+
+
+def _locate_kept(source: str, video: FoundVideo, root: Path) -> Path:
+    """Return the folder for the masks that a `video` has from a `source` of labels."""
+    export = root / _FOLDER / _hash_path(source, root)
+    return Path(os.path.abspath(export / _hash_path(video.url, root) / video.name))
+
+
+def _keep_export(
+    source: str, labelled: Sequence[tuple[FoundVideo, FileSet]], root: Path
+) -> dict[str, FileSet]:
+    """Keep the masks that videos have from one `source`; return them by the URL of their video."""
+    targets = {video.url: _locate_kept(source, video, root) for video, _ in labelled}
+    kept = {video.url: _keep_masks(masks, targets[video.url]) for video, masks in labelled}
+    export = next(iter(targets.values())).parents[1]
+    watched = {path for _, masks in labelled for path in masks.list_sources()}
+    source_record.record_places(export, sorted(watched))
+    version = source_record.hash_record(export)
+    for video, masks in labelled:
+        folder = targets[video.url].parent
+        origin = _Origin(
+            video=_name_place(listing.locate_argument(video.url, video.pattern), folder),
+            masks=name_in_project(source, folder) if masks.is_named else None,
+            version=version,
+        )
+        write_bytes(folder / _ORIGIN_FILE, origin.model_dump_json().encode())
+    return kept
+
+
+def _keep_masks(masks: FileSet, folder: Path) -> FileSet:
+    """Put the `masks` of a video into `folder`, and return them as they are there."""
+    stems = {file: Path(file).stem for file in masks.list_files()}
+    if len(set(stems.values())) < len(stems):  # objects have folders of their own
+        stems = {file: f"{stem}_{Path(file).parent.name}" for file, stem in stems.items()}
+    for entry in masks.placed:
+        stems[entry.file] = f"{entry.frame}_{entry.object}" if entry.object else entry.frame
+    copies = _write_masks(folder, stems, converted=masks.origins)
+    origins = {copy: masks.origins.get(file, file) for file, copy in copies.items()}
+    if masks.placed and patterns.is_pattern(masks.source):
+        placed = tuple(entry._replace(file=copies[entry.file]) for entry in masks.placed)
+        return replace(masks, placed=placed, origins=origins)
+    return replace(masks, folder=str(folder), files=(), placed=(), origins=origins)
+
+
+def _name_place(place: str, folder: Path) -> str:
+    return redact(place) if "://" in place else name_in_project(place, folder)
+
+
+def _hash_path(path: str | Path, root: Path) -> str:
+    return hashlib.sha256(os.fsencode(_name_place(str(path), root))).hexdigest()[:12]
+
+
+def _write_masks(
+    folder: Path, stems: Mapping[str, str], converted: Collection[str]
+) -> dict[str, str]:
+    """Give `folder` just the masks in `stems`, under these names; return the new path of each.
+
+    The `converted` masks are copied, and the others linked. Unchanged files are left alone, so that
+    a store does not read them again.
+    """
+    folder.mkdir(parents=True, exist_ok=True)
+    stale = set(folders.list_images(folder))
+    copies = {}
+    for source, name in stems.items():
+        mask = Path(source)
+        has_ids = mask_rules.locate_object_ids(mask).exists()
+        file = folder / f"{name}{'.png' if has_ids else mask.suffix}"
+        stale.discard(file)
+        copies[source] = str(file)
+        if source in converted:
+            data = _encode_objects(mask) if has_ids else read_bytes(mask)
+            if not file.is_file() or read_bytes(file) != data:
+                write_bytes(file, data)
+        elif os.path.realpath(file) != os.path.realpath(mask):
+            file.unlink(missing_ok=True)
+            link_or_copy(mask, file, relative=True)
+    for file in stale:
+        file.unlink()
+    return copies
+
+
+def _encode_objects(mask: Path) -> bytes:
+    """Return the object IDs and void pixels of a converted mask as a PNG with a palette."""
+    file = mask_rules.locate_object_ids(mask)
+    ids = objects.decode_labels(file, read_bytes(file))
+    is_void = ids == mask_rules.SAVED_VOID
+    if ids[~is_void].max(initial=0) >= _VOID_ID:
+        raise DataError(f"{mask.parent.name}: has {_VOID_ID} objects or more. {USE_IMPORT}")
+    image = Image.fromarray(np.where(is_void, _VOID_ID, ids).astype(np.uint8))
+    image.putpalette(objects.PALETTE.tobytes())
+    buffer = io.BytesIO()
+    image.save(buffer, "PNG")
+    return buffer.getvalue()
+
+
+class ExportChanges:
+    """Collects the videos of a store whose export has changed."""
+
+    def __init__(self) -> None:
+        self._versions: dict[Path, str | None] = {}
+        self.outdated: dict[str | None, list[str]] = {}
+        """The value of `--masks` -> what names each of these videos to `pack`."""
+
+    def add_video(self, folder: Path) -> None:
+        """Compare the video with this result of `find_converted`."""
+        with suppress(DataError, ValidationError):  # it is gone, which is no change
+            origin = _Origin.model_validate_json(read_bytes(folder / _ORIGIN_FILE))
+            if (export := folder.parent) not in self._versions:
+                is_changed = source_record.list_changed(export)
+                self._versions[export] = None if is_changed else source_record.hash_record(export)
+            masks = origin.masks and _locate_place(origin.masks, folder)
+            if origin.version != self._versions[export]:
+                self.outdated.setdefault(masks, []).append(_locate_place(origin.video, folder))
+
+
+def find_converted(mask: str) -> Path | None:
+    """Return the folder that has the origin of a video's `mask`, if it was converted."""
+    return Path(mask).parents[1] if str(_FOLDER) in mask else None
+
+
+def _locate_place(name: str, folder: Path) -> str:
+    return name if "://" in name else os.path.normpath(folder / name)

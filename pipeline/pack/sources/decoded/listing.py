@@ -1,0 +1,132 @@
+"""The videos to pack: which arguments name videos, and what the scan needs of their discovery."""
+
+import glob
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.discovery import found, local_videos, patterns, roboflow, search, video_lists
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.locations import is_image_file, is_video_file, to_path
+from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import DataError, RefusedError, UsageError
+from vsodpipe.io import archive, text
+from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.io.remote import url_listing
+from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.settings import check_video_count
+
+
+class SilentReporter(Reporter):
+    """For a repeated discovery, whose warnings the user has seen."""
+
+    def __init__(self) -> None:
+        super().__init__(quiet=True)
+
+    def warn(self, text: str) -> None:
+        """Print nothing."""
+
+
+def is_video_argument(name: str) -> bool:
+    """Return whether an argument of `pack` names video files, rather than a dataset or manifest."""
+    if patterns.is_pattern(name) or video_lists.is_video_list(name):
+        return True
+    if name.rstrip("/").endswith(folders.STORE_SUFFIXES):
+        return False
+    if "://" in name:
+        is_plain = name.endswith("/") or url_listing.has_wildcards(name) or is_video_file(name)
+        return is_plain or _is_remote_video_folder(name)
+    path = Path(name)
+    if path.is_dir():
+        if roboflow.list_frames(path):
+            return True
+        is_dataset = catalogue.has_videos(path) or bool(folders.list_images(path))
+        return not is_dataset and local_videos.has_video_files(path, depth=2)
+    if path.is_file():
+        return is_video_file(name) or archive.is_archive(path)
+    return glob.has_magic(name) or is_video_file(name)
+
+
+def _is_remote_video_folder(url: str) -> bool:
+    """Return whether a URL without a slash at its end is a folder with video files."""
+    if to_path(url).suffix.lower() in (".json", *text.LIST_SUFFIXES):
+        return False
+    with suppress(DataError, RefusedError):  # a manifest or a store may be readable all the same
+        return any(map(is_video_file, url_listing.list_folder(url)))
+    return False
+
+
+def discover_sources(
+    names: Sequence[str], root: Path, reporter: Reporter, skip_bad: bool = False
+) -> search.Discovery:
+    """Return the videos that `names` stand for. Raises UsageError for more than `MAX_VIDEOS`."""
+    rules = search.PackRules(check_video_count, skip_bad)
+    return search.discover_videos(names, root, reporter, rules)
+
+
+def rediscover(argument: str) -> list[FoundVideo]:
+    """Return the videos that an argument of an earlier `pack` has now; none if it is unreadable."""
+    with suppress(DataError, UsageError):
+        return discover_sources([argument], Path(), SilentReporter()).videos
+    return []
+
+
+def locate_argument(url: str, pattern: str = "") -> str:
+    """Return what names a video to `pack`, given its `FoundVideo.url` and `FoundVideo.pattern`."""
+    if pattern or "://" in url or not is_image_file(url):
+        return pattern or url
+    first_frame = Path(url)
+    if roboflow.is_exported(first_frame.stem):
+        return str(roboflow.locate_export(first_frame))
+    is_flat = folders.guess_kind(first_frame.parent) == "img"
+    return str(first_frame.parents[1]) if is_flat else url
+
+
+def is_archive(name: str) -> bool:
+    """Return whether an argument is or matches an archive, which discovery unpacks."""
+    files = map(Path, [name, *(glob.glob(name, recursive=True) if "://" not in name else ())])
+    return any(archive.is_archive(file) and file.is_file() for file in files)
+
+
+def find_again(videos: Sequence[ScannedVideo]) -> Iterator[FoundVideo]:
+    """Yield stored videos as if they were named again, except those whose frames are gone."""
+
+    @cache
+    def index_videos(argument: str) -> dict[str, FoundVideo]:
+        return {video.url: video for video in add_stamps(rediscover(argument))}
+
+    for video in videos:
+        if not video.frames.files:
+            yield FoundVideo(video.url, video.name, pattern=video.pattern)
+        elif listed := index_videos(locate_argument(video.url, video.pattern)).get(video.url):
+            yield listed
+
+
+def add_dataset_masks(video: FoundVideo) -> FoundVideo:
+    """Return a folder of frames with the masks that it has as a video of its dataset, if any."""
+    place = catalogue.locate_in_layout(Path(video.url))
+    if place is None:
+        return video
+    frames = tuple(map(found.make_absolute, catalogue.read_video(*place).frames))
+    is_whole = [frame.img for frame in frames] == [frame.img for frame in video.frames]
+    return replace(video, frames=frames, masks=None) if is_whole else video
+
+
+def add_stamps(videos: Sequence[FoundVideo]) -> list[FoundVideo]:
+    """Return `videos`; those that are image files get the fingerprint of these as their stamp."""
+    stamps = iter(_stamp_folders([video for video in videos if video.frames]))
+    return [replace(video, stamp=next(stamps)) if video.frames else video for video in videos]
+
+
+def _stamp_folders(videos: Sequence[FoundVideo]) -> list[str]:
+    """Return the fingerprint of the frames of each video."""
+    try:
+        return compute_fingerprints({str(n): f.img for n, f in enumerate(v.frames)} for v in videos)
+    except DataError:
+        if len(videos) == 1:
+            return ["unreadable"]  # the scan says why, or skips it
+        return [stamp for video in videos for stamp in _stamp_folders([video])]

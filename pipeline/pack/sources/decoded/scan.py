@@ -1,0 +1,204 @@
+"""Scanning videos on a worker: their frames, shot boundaries and masks, or why they are bad."""
+
+import hashlib
+import json
+import math
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import NamedTuple
+
+import numpy as np
+
+from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.flows import shots
+from vsodpipe.io import images
+from vsodpipe.io.files import make_read_error
+from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.io.remote.seekable_file import RemoteFile
+from vsodpipe.io.video import Location, video_index
+from vsodpipe.manifest import inheritance
+from vsodpipe.pack.source import BadVideo
+from vsodpipe.pack.sources.decoded import mask_matching
+from vsodpipe.pack.sources.decoded.credentials import redact_video
+from vsodpipe.pack.transaction.journal import PackJournal
+from vsodpipe.provenance.records.decode_settings import DecodeSettings
+from vsodpipe.provenance.records.scanned import (
+    VIDEOS,
+    Frames,
+    Labels,
+    ScannedVideo,
+    compress,
+    compress_numbers,
+    decompress,
+)
+from vsodpipe.store.settings import MAX_VIDEO_FRAMES
+
+TIMESTAMP_TOLERANCE = 1.001e-3
+"""Seconds by which a frame may precede its tick: containers round timestamps to a millisecond."""
+THREAD_BYTES = 2**28
+"""Memory of a thread that scans videos; its decoder has threads and frames of its own."""
+
+
+class ScanRequest(NamedTuple):
+    """A video to scan."""
+
+    source: FoundVideo
+    known: ScannedVideo | None
+    """What an earlier scan has found."""
+    stored: ScannedVideo | None
+    """The video at this URL in the store."""
+
+
+@dataclass(frozen=True)
+class Scanner:
+    """Scans batches of videos; the results are also kept in the journal."""
+
+    journal: PackJournal
+    settings: DecodeSettings
+    masks: mask_matching.MaskSettings
+    skip_bad: bool
+
+    def __call__(
+        self, batch: Sequence[ScanRequest], advance: Callable[[], None]
+    ) -> list[ScannedVideo | BadVideo]:
+        """Return a result for each video; without `skip_bad`, the first bad one is the last."""
+        results: list[ScannedVideo | BadVideo] = []
+        for request in batch:
+            try:
+                results.append(self._scan_video(*request))
+            except DataError as error:
+                results.append(BadVideo(request.source.url, str(error)))
+                if not self.skip_bad:
+                    break
+            advance()
+        pairs = zip(results, batch, strict=False)
+        fresh = [new for new, old in pairs if isinstance(new, ScannedVideo) and new != old.known]
+        if fresh:
+            data = json.dumps(VIDEOS.dump_python(list(map(redact_video, fresh)))).encode()
+            self.journal.save_scans(_name_selection(self.settings), data)
+        return results
+
+    def _scan_video(
+        self, source: FoundVideo, known: ScannedVideo | None, stored: ScannedVideo | None
+    ) -> ScannedVideo:
+        stamp = source.stamp or locations.read_stamp(source.url)
+        if known is not None and known.stamp == stamp and _has_same_files(known, source):
+            frames = known.frames
+        elif source.frames:
+            frames = _scan_folder(source, self.settings)
+        else:
+            frames = _scan_file(locations.locate_file(source.url, stamp), self.settings)
+        if stored and stored.stamp != stamp and stored.frames.content != frames.content:
+            stored = None  # another video has taken its name, but not its masks
+        cached = known.labels if known else Labels()
+        source = replace(source, stamp=stamp)
+        scanned_labels = mask_matching.scan_labels(source, frames, self.masks, stored, cached)
+        return ScannedVideo(source.url, source.name, stamp, frames, scanned_labels, source.pattern)
+
+
+def _has_same_files(known: ScannedVideo, source: FoundVideo) -> bool:
+    """Return whether a video and its frames have kept their names, which no stamp covers."""
+    if known.url != source.url:
+        return False
+    files = {(frame.name, str(frame.img)) for frame in source.frames}
+    return not known.frames.files or files.issuperset(map(tuple, decompress(known.frames.files)))
+
+
+def list_files(batch: Sequence[ScanRequest]) -> Iterator[object]:
+    """Yield the files and folders that a scan reads; None for what a video does not have."""
+    for source, _, stored in batch:
+        yield source.url
+        if source.masks is not None:
+            yield from [source.masks.folder] if source.masks.folder else source.masks.list_files()
+        for frame in source.frames:
+            yield from frame.files().values()
+        for files in stored.labels.list_files().get("gt", ()) if stored else ():
+            yield from files if isinstance(files, list) else [files]
+
+
+def load_scans(
+    journal: PackJournal, settings: DecodeSettings, files: Iterable[str]
+) -> list[ScannedVideo]:
+    """Return the scans of an interrupted job; `files` are those of the journal."""
+    scans = []
+    for data in journal.load_scans(_name_selection(settings), files):
+        with suppress(ValueError):  # it is only a cache
+            scans += VIDEOS.validate_python(json.loads(data))
+    return scans
+
+
+def _name_selection(settings: DecodeSettings) -> str:
+    return f"{settings.stride}-{settings.fps}"
+
+
+def select_frames(times: Sequence[float], settings: DecodeSettings, url: str) -> list[int]:
+    """Return the numbers of the frames to store, given the ascending times of a video's frames.
+
+    With `fps`, that is the first frame at or after each tick. No frame is repeated. Raises
+    DataError if the times are unknown.
+    """
+    if settings.fps is None:
+        return list(range(0, len(times), settings.stride or 1))
+    if any(map(math.isnan, times)):
+        raise DataError(f"{url}: its frames have no timestamps, which --fps needs. Use --stride.")
+    ticks = np.floor((np.array(times) - times[0] + TIMESTAMP_TOLERANCE) * settings.fps)
+    return [0, *(np.flatnonzero(np.diff(ticks)) + 1).tolist()]
+
+
+def _scan_file(location: Location, settings: DecodeSettings) -> Frames:
+    index = video_index.index_video(location, shots.THUMBNAIL, MAX_VIDEO_FRAMES)
+    numbers = select_frames(index.times, settings, str(location))
+    return _describe_frames(hash_file(location), index, numbers)
+
+
+def _scan_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
+    if settings.fps is not None:
+        raise UsageError(
+            f"--fps: {source.url} is a folder of frames, without a frame rate. Use --stride."
+        )
+    frames = ((math.nan, partial(images.read_image, frame.img)) for frame in source.frames)
+    try:
+        index = video_index.index_images(frames, shots.THUMBNAIL)
+    except DataError as error:
+        raise DataError(f"{source.name}: {error}") from error
+    numbers = select_frames(index.times, settings, source.url)
+    files = [(source.frames[n].name, str(source.frames[n].img)) for n in numbers]
+    (content,) = compute_fingerprints([{str(place): file for place, (_, file) in enumerate(files)}])
+    # the frames may be an unpacked selection, whose gaps are cuts
+    record = inheritance.read_folder(source.frames[0].img.parent)
+    gaps = [n for n, frame in enumerate(source.frames) if n and frame.img.stem in record.cuts]
+    marks = inheritance.FolderRecord(selections=record.selections, ends=record.ends)
+    scanned = _describe_frames(content, index, numbers, gaps)
+    return replace(scanned, files=compress(files), record=marks.dump())
+
+
+def _describe_frames(
+    content: str, index: video_index.VideoIndex, numbers: list[int], known_cuts: Sequence[int] = ()
+) -> Frames:
+    # cuts are found among all frames: with a stride, every change would look like one
+    cuts = {bisect_left(numbers, cut) for cut in (*shots.find_cuts(index.changes), *known_cuts)}
+    return Frames(
+        content=content,
+        size=index.size,
+        count=len(numbers),
+        total=len(index.times),
+        numbers=compress_numbers(numbers),
+        cuts=tuple(sorted(cuts - {len(numbers)})),
+        seek_points=tuple(index.seek_points),
+    )
+
+
+def hash_file(location: Location) -> str:
+    """Return a hash of a file's content."""
+    if isinstance(location, RemoteFile):
+        return location.compute_sha256()[:16]
+    try:
+        with open(location, "rb") as file:
+            return hashlib.file_digest(file, "sha256").hexdigest()[:16]
+    except OSError as error:
+        raise make_read_error(location, error) from error

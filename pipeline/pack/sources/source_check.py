@@ -1,0 +1,161 @@
+"""Comparing a store with what it was packed from."""
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.errors import DataError, UsageError, counted
+from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.manifest import inheritance
+from vsodpipe.manifest.build import split_of
+from vsodpipe.manifest.schema import Split
+from vsodpipe.pack.sources import added_maps
+from vsodpipe.pack.sources.copied import is_copy
+from vsodpipe.pack.sources.dataset import file_rows
+from vsodpipe.pack.sources.dataset.file_source import FileSource
+from vsodpipe.pack.sources.decoded import mask_matching, scan
+from vsodpipe.provenance.dataset_changes import format_commands, propose_update
+from vsodpipe.provenance.records.decode_settings import DecodeSettings, parse_settings
+from vsodpipe.provenance.records.scanned import ScannedVideo, decompress
+from vsodpipe.provenance.records.source_list import load_videos
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.reader import Store
+
+FrameSources = Mapping[str, Sequence[file_rows.FrameFile]]
+"""Array -> the source of each frame of a video."""
+
+
+@dataclass
+class SourceComparison:
+    """What comparing a store with its sources has found so far."""
+
+    sources: int = 0
+    """Source files compared; 0 if they are not available."""
+    faults: list[str] = field(default_factory=list)
+
+
+class Originals:
+    """The sources of a `store` on this machine; `root` is the data root.
+
+    Raises DataError if its dataset has other frames by now.
+    """
+
+    def __init__(self, store: Store, root: Path, reporter: Reporter) -> None:
+        self._store = store
+        self._added_maps = added_maps.read_stored_maps(store.attributes).keys()
+        self._files: FileSource | None = None
+        self._videos: dict[str, ScannedVideo] = {}
+        if store.is_from_arrays:
+            reporter.say("note: it was written from arrays, so no source files are compared")
+        elif isinstance(parse_settings(store.attributes, store.url), DecodeSettings):
+            self._videos = _find_decoded_videos(store, reporter)
+        elif is_copy(store):
+            reporter.say("note: it was packed from another store, so no source files are compared")
+        else:
+            self._files = _find_file_source(store, root, reporter)
+
+    def compare_video(self, number: int, result: SourceComparison) -> None:
+        """Compare the sources of a video of the store with their checksums."""
+        store = self._store
+        name = store.videos[number]
+        files: FrameSources = {}
+        if self._files is not None:
+            files = {array: [None] * len(store.frames(number)) for array in store.arrays}
+            files = {**files, **self._files.list_files(name)}
+            files = {array: files[array] for array in files.keys() - self._added_maps}
+        elif name in self._videos:
+            files = _compare_video(self._videos[name], result)
+        _compare_frame_sources(store, number, files, result)
+
+
+def _compare_frame_sources(
+    store: Store, video: int, files: FrameSources, result: SourceComparison
+) -> None:
+    """Compare the checksums of the source `files` of a video with those in the store."""
+    vectors = file_rows.VectorFiles(files.get("flow", ()))
+    for frame, name in enumerate(store.frames(video)):
+        checksums = store.source_crc32c[store.offsets[video] + frame]
+        for array, checksum in zip(store.arrays, checksums, strict=True):
+            if array not in files:
+                continue
+            try:
+                crc = file_rows.compute_source_crc(array, files[array][frame], name, vectors)
+            except DataError as error:
+                result.faults.append(str(error))
+                continue
+            result.sources += crc != 0
+            if crc != checksum:
+                place = f"{store.dataset}/{store.videos[video]}/{name}"
+                result.faults.append(f"{place}: {array} has changed since packing.")
+
+
+def _compare_video(video: ScannedVideo, result: SourceComparison) -> FrameSources:
+    """Compare the file or the frames of a decoded video; return its labels on this machine."""
+    frames = [file for _, file in decompress(video.frames.files)] if video.frames.files else []
+    try:
+        if frames:
+            (content,) = compute_fingerprints([{str(n): file for n, file in enumerate(frames)}])
+        else:
+            content = scan.hash_file(video.url)
+        result.sources += len(frames) or 1
+        if content != video.frames.content:
+            result.faults.append(f"{video.url}: has changed since packing.")
+    except DataError as error:
+        result.faults.append(str(error))
+    sources = mask_matching.list_sources(video.labels)
+    return {array: files for array, files in sources.items() if "://" not in str(files)}
+
+
+def _find_decoded_videos(store: Store, reporter: Reporter) -> dict[str, ScannedVideo]:
+    """Return the videos of the store whose sources are on this machine, by their names."""
+    try:
+        videos = load_videos(store.url) if store.container == "zarr" else []
+    except DataError as error:
+        reporter.warn(f"checking only the store, without its source files: {error}")
+        return {}
+    present = {v.name: v for v in videos if os.path.isfile(v.url) or os.path.isdir(v.url)}
+    if absent := len(store.videos) - len(present):
+        reporter.say(f"note: the sources of {counted(absent, 'video')} are not on this machine")
+    return present
+
+
+def _find_file_source(store: Store, root: Path, reporter: Reporter) -> FileSource | None:
+    """Return the source files of the store, None if they are not in the data root."""
+    settings = parse_settings(store.attributes, store.url)
+    part = inheritance.read_part(store.attributes, store.url)
+    try:
+        dataset = catalogue.find(part.origin or store.dataset, root)
+    except (UsageError, DataError) as error:
+        reporter.warn(f"checking only the store, without its source files: {error}")
+        return None
+    split = split_of(dataset, root, reporter)
+    if part.as_attribute():
+        split = _select_stored_frames(split, store)
+    source = FileSource(split, str(root.resolve()), settings)
+    try:
+        source.list_files(split.videos[0].name)
+    except DataError as error:  # raw flow is often deleted after packing
+        reporter.warn(f"checking only the store, without its source files: {error}")
+        return None
+    skipped = {bad["video"] for bad in store.attributes.get("skipped", ())}
+    listed = [
+        (video.name, [frame.name for frame in video.frames])
+        for video in split.videos
+        if video.name in store.videos or f"{store.dataset}/{video.name}" not in skipped
+    ]
+    if listed != [(name, store.frames(number)) for number, name in enumerate(store.videos)]:
+        remedy = format_commands(propose_update(store, (), root))
+        raise DataError(f"{store.url}: its frames differ from those in {dataset.root}. {remedy}")
+    return source
+
+
+def _select_stored_frames(split: Split, store: Store) -> Split:
+    """Return those frames of a dataset that the store of a part has; all, if it has none."""
+    stored = {name: set(store.frames(number)) for number, name in enumerate(store.videos)}
+    videos = []
+    for video in split.videos:
+        if frames := tuple(f for f in video.frames if f.name in stored.get(video.name, ())):
+            videos.append(video.model_copy(update={"frames": frames}))
+    return split.model_copy(update={"videos": tuple(videos)}) if videos else split

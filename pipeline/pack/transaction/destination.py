@@ -1,0 +1,132 @@
+"""The place of a store: what is there, and the folder that a job writes to.
+
+An existing zarr store, and any store at a URL, is written in place. A new local store and an HDF5
+file are drafted beside their place, and appear with one rename.
+"""
+
+import json
+import os
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.errors import DataError, UsageError, unwritable
+from vsodpipe.io.files import (
+    get_partial_path,
+    is_being_made,
+    is_leftover,
+    lock_partial_folder,
+    remove,
+    replace_file,
+)
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.pack.transaction.journal import is_journal_file
+from vsodpipe.runtime import locks
+from vsodpipe.store import hdf5_format, reader, schema
+from vsodpipe.store.settings import Container
+from vsodpipe.store.zarr_format import ROOT
+
+
+@dataclass(frozen=True)
+class Destination:
+    """A place that this job holds."""
+
+    name: str
+    """Its path or URL as the user wrote it."""
+    url: str
+    """Where workers find the store, until the job ends."""
+    output: OutputFolder
+    """Where shards and journal are written."""
+
+    def read_attributes(self, files: Collection[str]) -> dict[str, Any]:
+        """Return the attributes of the store, empty if it is new, given the journal's `files`.
+
+        Raises DataError if something else is there.
+        """
+        if self.url != self.output.url:
+            is_new = not os.path.lexists(self.url)
+        else:
+            is_ours = any(map(is_journal_file, files)) or all(map(is_leftover, files))
+            is_new = ROOT not in files and (is_ours or is_leftover(Path(self.url).name))
+        attributes = {} if is_new else read_attributes(self.url)
+        if attributes is None:
+            raise _make_occupied_error(self.name)
+        return attributes
+
+    def has_lost_root(self) -> bool:
+        """Return whether a folder without valid attributes has the tables of a store."""
+        tables = ("video_offset", "stored_crc32c")
+        return all(self.output.read(f"{table}/{ROOT}") is not None for table in tables)
+
+
+def check_name(url: str, container: Container) -> None:
+    """Raise UsageError if the suffix of `url` does not fit the container."""
+    is_hdf5 = url.endswith(hdf5_format.SUFFIXES)
+    if container == "hdf5" and (not is_hdf5 or "://" in url):
+        raise UsageError(f"{url}: HDF5 can only be written to a local file NAME.h5. Copy it later.")
+    if container == "zarr" and is_hdf5:
+        raise UsageError(f"{url}: HDF5 suffix. Add --format hdf5, or name it NAME.zarr.")
+
+
+def read_attributes(url: str) -> dict[str, Any] | None:
+    """Return the attributes of a store of any version, None if it is not a store."""
+    try:
+        if url.endswith(hdf5_format.SUFFIXES):
+            return reader.Store(url).attributes
+        attributes = json.loads(OutputFolder(url).read(ROOT) or b"")["attributes"]
+        return dict(attributes) if attributes["schema"]["name"] == schema.SCHEMA else None
+    except (DataError, ValueError, KeyError, TypeError, NotADirectoryError):
+        return None
+
+
+@contextmanager
+def hold_destination(
+    name: str, container: Container, say: Callable[[str], None]
+) -> Iterator[Destination]:
+    """Lock the local store `name` during the block, and then put its finished draft in place."""
+    check_name(name, container)
+    if "://" in name:
+        yield Destination(name, name, OutputFolder(name))
+        return
+    path = Path(name) if Path(name).name else Path(os.path.abspath(name))
+    url = os.path.abspath(path)
+    try:
+        if container == "hdf5":
+            if path.is_file() and not os.access(path.parent, os.W_OK):  # it may be up to date
+                yield Destination(name, url, OutputFolder(str(get_partial_path(Path(url)))))
+                return
+            with _hold_draft(path, say) as draft:
+                yield Destination(name, url, OutputFolder(str(draft)))
+                remove(draft)
+            return
+        if not path.is_dir() or is_being_made(path):
+            with _hold_draft(path, say) as draft:
+                if not os.path.lexists(path):
+                    yield Destination(name, str(draft), OutputFolder(str(draft)))
+                    replace_file(draft, path)
+                    return
+                remove(draft)
+        if not path.is_dir():
+            raise _make_occupied_error(name)
+        with locks.hold_lock(path, say):
+            yield Destination(name, url, OutputFolder(url))
+    except OSError as error:
+        raise unwritable(name, error) from error
+
+
+@contextmanager
+def _hold_draft(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
+    """Lock the folder beside `path` in which it is made. After an error, an empty one goes."""
+    with lock_partial_folder(path, say) as draft:
+        try:
+            yield Path(os.path.abspath(draft))
+        except BaseException:
+            with suppress(OSError):
+                draft.rmdir()
+            raise
+
+
+def _make_occupied_error(name: str) -> DataError:
+    return DataError(f"{name}: already exists and is not a store. Use --out.")

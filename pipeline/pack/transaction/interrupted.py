@@ -1,0 +1,31 @@
+"""Before a command opens a store: finishing an interrupted update, and restoring its metadata."""
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from vsodpipe.io import remote
+from vsodpipe.pack.maintenance import damage
+from vsodpipe.pack.transaction import claim, commit, destination
+from vsodpipe.pack.transaction.journal import PackJournal
+from vsodpipe.store.spare_metadata import DamagedMetadataError
+from vsodpipe.store.zarr_format import COMMIT, UnfinishedUpdateError
+
+T = TypeVar("T")
+
+
+def open_after_finishing(open_stores: Callable[[], T], say: Callable[[str], None]) -> T:
+    """Return `open_stores()`, after finishing or restoring each store that makes it fail."""
+    finished = set()
+    while True:
+        try:
+            return open_stores()
+        except (UnfinishedUpdateError, DamagedMetadataError) as error:
+            if error.url in finished or remote.is_web_url(error.url):
+                raise
+            url = error.url
+        with destination.hold_destination(url, "zarr", say) as place:
+            if place.output.read(COMMIT) is not None:  # else its own job has finished it meanwhile
+                commit.finish_commit(PackJournal(claim.claim_store(place.output)))
+                say(f"{url}: finished its interrupted update.")
+            damage.restore_metadata(place.output, say)
+        finished.add(url)

@@ -1,0 +1,123 @@
+"""The journal, `.pack` in a store: what an interrupted job needs to resume. A commit deletes it.
+
+owner            token of the job that owns the store; see `claim`
+damaged.json     the shard files in which `store --check` has found damage
+scans/HASH/...   scanned videos, by the settings that select their frames
+order.json       the videos in their planned order, which new arrivals must not shift
+notes/KEY.json   one for each finished shard; KEY is a hash of the shard's content
+staged/...       files that replace those of the store, which stays readable meanwhile
+commit.json      all files are staged; lists those to delete after moving them
+"""
+
+import hashlib
+import json
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.io.files import is_leftover, remove
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.pack.transaction.claim import OWNER
+from vsodpipe.store.zarr_format import ROOT, STAGED
+
+FOLDER = ".pack"
+DAMAGED = f"{FOLDER}/damaged.json"
+ORDER = f"{FOLDER}/order.json"
+NOTES = f"{FOLDER}/notes"
+_EARLIER_JOURNAL = (".plan", ".done/")
+"""What earlier versions kept while they packed a dataset's files. That work is done again."""
+
+Note = dict[str, Any]
+"""The summary of a finished shard, from which the store's metadata is made. For each array, `bytes`
+is its size; `stored` and `source` list the CRC-32C of each frame and of its source file.
+The module `soft_masks` explains `soft_rows`."""
+
+
+@dataclass(frozen=True)
+class PackJournal:
+    """The journal of the store in `output`."""
+
+    output: OutputFolder
+
+    @property
+    def staging(self) -> OutputFolder:
+        """Where files wait that replace those of the store."""
+        return replace(self.output, url=f"{self.output.url}/{STAGED}")
+
+    def list_files(self) -> set[str]:
+        """Return the files of the journal and those at the top of its folder.
+
+        Only a folder without a finished store is listed whole, as requests would grow with it.
+        """
+        files = set(self.output.match_files("*"))
+        if ROOT not in files or any(map(is_journal_file, files)):
+            return set(self.output.list_files())
+        return files.union(self.output.list_files(FOLDER))
+
+    def save_damaged(self, files: Iterable[str]) -> None:
+        """Note shard files that the next job is to verify."""
+        self.output.write(DAMAGED, json.dumps(sorted(files)).encode())
+
+    def load_damaged(self) -> set[str]:
+        """Return what `save_damaged` has noted."""
+        try:
+            return set(json.loads(self.output.read(DAMAGED) or b"[]"))
+        except (ValueError, TypeError):  # the next check writes it again
+            return set()
+
+    def save_scans(self, selection: str, data: bytes) -> None:
+        """Keep scanned videos; `selection` names the settings that they depend on."""
+        name = hashlib.sha256(data).hexdigest()[:16]
+        self.output.write(f"{FOLDER}/scans/{selection}/{name}.json", data)
+
+    def load_scans(self, selection: str, files: Iterable[str]) -> Iterator[bytes]:
+        """Yield what `save_scans` has kept; `files` are from `list_files`."""
+        folder = f"{FOLDER}/scans/{selection}/"
+        names = (file for file in files if file.startswith(folder) and _is_finished(file))
+        return (data or b"" for data in self.output.read_many(names))
+
+    def save_order(self, urls: Sequence[str]) -> None:
+        """Keep the planned order of the videos."""
+        self.output.write(ORDER, json.dumps(urls).encode())
+
+    def load_order(self) -> list[str]:
+        """Return the order that an interrupted job had planned."""
+        return list(json.loads(self.output.read(ORDER) or b"[]"))
+
+    def name_note(self, key: str) -> str:
+        """Return the file of the note of a shard."""
+        return f"{NOTES}/{key}.json"
+
+    def save_note(self, key: str, note: Note) -> None:
+        """Mark a shard as finished."""
+        self.output.write(self.name_note(key), json.dumps(note).encode())
+
+    def load_notes(self, keys: Iterable[str]) -> Iterator[Note | None]:
+        """Yield the note of each shard, None if it is not finished."""
+        for data in self.output.read_many(map(self.name_note, keys)):
+            yield None if data is None else dict(json.loads(data))
+
+    def discard(self, shards: Sequence[str] = ()) -> None:
+        """Delete the journal, and the files of `shards` that will not be committed.
+
+        Notes go first, as they mark shards as finished. The claim goes last, as it also marks the
+        folder as ours.
+        """
+        files = sorted(filter(is_journal_file, self.list_files() - {OWNER}))
+        self.output.remove([file for file in files if file.startswith(NOTES)])
+        self.output.remove(list(shards))
+        self.output.remove([file for file in files if not file.startswith(NOTES)])
+        self.output.remove([OWNER])
+        if "://" not in self.output.url:
+            remove(Path(self.output.url, FOLDER))
+        self.output.remove_empty_folders()
+
+
+def is_journal_file(name: str) -> bool:
+    """Return whether a file of a store belongs to the journal of an unfinished job."""
+    return name.startswith((f"{FOLDER}/", *_EARLIER_JOURNAL))
+
+
+def _is_finished(file: str) -> bool:
+    return not is_leftover(file.rpartition("/")[2])

@@ -1,0 +1,133 @@
+"""Assigning the frames of all videos to shards. Nothing here loops over single frames."""
+
+import hashlib
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from itertools import accumulate
+from typing import Generic, NamedTuple
+
+from vsodpipe.arrays import sort_names
+from vsodpipe.pack.source import V
+from vsodpipe.store import h264, schema, zarr_format
+from vsodpipe.store.settings import PackSettings, Size
+
+
+class Span(NamedTuple):
+    """The stored frames `start` to `stop` - 1 of video number `video`."""
+
+    video: int
+    start: int
+    stop: int
+
+
+@dataclass(frozen=True, slots=True)
+class Shard:
+    """One shard of each array."""
+
+    group: schema.SizeGroup
+    number: int
+    spans: tuple[Span, ...]
+    key: str
+    """Hash of its place and of everything that its content depends on."""
+
+    @property
+    def frames(self) -> int:
+        """Number of its frames."""
+        return sum(span.stop - span.start for span in self.spans)
+
+    def name_files(self, arrays: Iterable[str]) -> list[str]:
+        """Return its file in each array."""
+        return [zarr_format.name_shard_file(self.group.named(a), self.number) for a in arrays]
+
+
+def read_capacities(groups: Iterable[schema.SizeGroup]) -> dict[Size, int]:
+    """Return the `capacities` of a layout with these groups."""
+    return {group.size: group.shard for group in groups}
+
+
+def choose_capacity(settings: PackSettings, arrays: tuple[str, ...], size: Size) -> int:
+    """Return the frames per shard of a new group of frames that are stored at `size`."""
+    frames = schema.shard_frames(arrays, size)
+    if settings.compression == "video":  # each shard begins a new group of frames
+        frames = max(frames, h264.choose_group_frames(size))
+    return settings.limit_shard(frames)
+
+
+@dataclass(frozen=True)
+class ShardLayout(Generic[V]):
+    """The videos of a store in order, and where their frames lie."""
+
+    videos: Sequence[V]
+    settings: PackSettings
+    capacities: Mapping[Size, int] = field(default_factory=dict)
+    """Frames per shard by stored size, where that is decided already, as in an existing store."""
+
+    @cached_property
+    def arrays(self) -> tuple[str, ...]:
+        """The pixel arrays, in the order of the schema."""
+        return sort_names(name for v in self.videos for name in v.hash_arrays(self.settings))
+
+    @cached_property
+    def offsets(self) -> list[int]:
+        """Index of the first frame of each video, and the number of all frames."""
+        return [0, *accumulate(video.count for video in self.videos)]
+
+    @cached_property
+    def groups(self) -> list[tuple[schema.SizeGroup, list[int]]]:
+        """Each group of frames of one size, with the numbers of its videos."""
+        by_size: dict[Size, list[int]] = {}
+        for number, video in enumerate(self.videos):
+            by_size.setdefault(self.settings.choose_size(video.size), []).append(number)
+        return [
+            (self._describe_group(size, numbers, is_alone=len(by_size) == 1), numbers)
+            for size, numbers in by_size.items()
+        ]
+
+    @cached_property
+    def shards(self) -> list[Shard]:
+        """All shards, group by group."""
+        settings = json.dumps([self.settings.as_record(), self.arrays], sort_keys=True)
+        return [
+            Shard(group, number, spans, self._hash_shard(settings, group, number, spans))
+            for group, videos in self.groups
+            for number, spans in enumerate(self._fill_shards(videos, group.shard))
+        ]
+
+    def _describe_group(self, size: Size, videos: list[int], is_alone: bool) -> schema.SizeGroup:
+        return schema.SizeGroup(
+            path="" if is_alone else f"size_{size[0]}x{size[1]}",
+            size=size,
+            frames=sum(self.videos[number].count for number in videos),
+            shard=self.capacities.get(size) or choose_capacity(self.settings, self.arrays, size),
+            bytes={},
+        )
+
+    def _fill_shards(self, videos: list[int], capacity: int) -> Iterator[tuple[Span, ...]]:
+        spans: list[Span] = []
+        free = capacity
+        for number in videos:
+            start = 0
+            count = self.videos[number].count
+            while start < count:
+                stop = min(count, start + free)
+                spans.append(Span(number, start, stop))
+                free -= stop - start
+                start = stop
+                if not free:
+                    yield tuple(spans)
+                    spans = []
+                    free = capacity
+        if spans:
+            yield tuple(spans)
+
+    def _hash_shard(
+        self, settings: str, group: schema.SizeGroup, number: int, spans: tuple[Span, ...]
+    ) -> str:
+        videos = [(self.videos[span.video], span) for span in spans]
+        rows = [(v.hash_arrays(self.settings), v.size, span[1:]) for v, span in videos]
+        text = json.dumps(
+            [settings, group.path, group.size, group.shard, number, rows], sort_keys=True
+        )
+        return hashlib.sha256(text.encode()).hexdigest()[:24]

@@ -1,0 +1,64 @@
+"""The manifest of a store made from videos. Its root is the store, whose frames are its files."""
+
+import json
+from itertools import chain, count
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.datasets.hints import manifest_commands
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
+from vsodpipe.io.files import replace_atomically
+from vsodpipe.manifest import inheritance
+from vsodpipe.manifest.build import relative_root
+from vsodpipe.resolve import stores
+from vsodpipe.store.reader import Store
+
+FOLDER = manifest_commands.MANIFESTS
+MAX_FRAMES = 2_000_000
+"""Frames up to which a manifest is written; a larger one would take gigabytes to read."""
+
+
+def write_manifest(url: str) -> Path:
+    """Write the manifest of the store at `url`, one video at a time; return its file.
+
+    That is `manifests/NAME.json`, or `NAME.zarr.json` if the first belongs to other data, and
+    then `NAME.2.zarr.json` and so on. One of the same content stays: runs have recorded it.
+    """
+    store = Store(url)
+    name = store.dataset
+    root = url if "://" in url else relative_root(Path(url), FOLDER)
+    stems = chain([name, f"{name}.zarr"], (f"{name}.{number}.zarr" for number in count(2)))
+    files = (FOLDER / f"{stem}.json" for stem in stems)
+    file = next(f for f in files if not f.exists() or _read_head(f).get("root") == root)
+    head = {"version": 1, "name": name, "root": root, "store": store.fingerprint}
+    if _read_head(file) == head:
+        return file
+    split = {
+        "dataset": name,
+        "split": store.attributes["split"],
+        "flow": store.attributes["flow"],
+        "masks": str(WHITE_ON_BLACK) if "gt" in store.arrays else None,
+        "selections": store.attributes.get(inheritance.ATTRIBUTE, {}).get("selections"),
+    }
+    # `[:-1]` leaves an object open, so that the videos can be appended one by one
+    with (
+        replace_atomically(file) as partial,
+        open(partial, "w", encoding="utf-8", newline="") as opened,
+    ):
+        opened.write(
+            f'{json.dumps(head)[:-1]},\n"datasets": [{_dump_json(split)[:-1]}, "videos": [\n'
+        )
+        for number, video in enumerate(stores.describe_videos(store)):
+            opened.write((",\n" if number else "") + video.model_dump_json(exclude_none=True))
+        opened.write("\n]}]}\n")
+    return file
+
+
+def _read_head(file: Path) -> dict[str, Any]:
+    """Return what a manifest of a whole store has before its datasets; empty for other files."""
+    head = manifest_commands.read_head(file)
+    return head if "store" in head and "made_by" not in head else {}
+
+
+def _dump_json(values: dict[str, Any]) -> str:
+    return json.dumps({key: value for key, value in values.items() if value is not None})

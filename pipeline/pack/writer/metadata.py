@@ -1,0 +1,187 @@
+"""The attributes and tables of a store, from its videos and the notes of its shards."""
+
+import hashlib
+import json
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict, replace
+from itertools import pairwise
+from typing import Any
+
+import cv2
+import numpy as np
+
+from vsodpipe import __version__
+from vsodpipe.arrays import SOFT_MASKS
+from vsodpipe.datasets.naming import frame_names
+from vsodpipe.flows.output import raw as flow_raw
+from vsodpipe.manifest import inheritance
+from vsodpipe.pack.source import PackVideo, Provenance
+from vsodpipe.pack.transaction.journal import Note
+from vsodpipe.pack.writer import soft_masks
+from vsodpipe.pack.writer.layout import ShardLayout
+from vsodpipe.store import schema
+
+NOT_CONTENT = ("packed_from", "created_with")
+"""Attributes that the fingerprint leaves out: it covers the content, not where that came from."""
+
+
+def describe_store(
+    layout: ShardLayout[Any],
+    provenance: Provenance,
+    notes: Iterable[Note],
+    stored_rows: Mapping[str, schema.Tables],
+) -> tuple[dict[str, Any], schema.Tables]:
+    """Return attributes and tables; `notes` are those of all shards, group by group.
+
+    `stored_rows` has the result of `Store.slice_tables` for the videos that stay as they are.
+    """
+    tables = _tabulate_videos(layout, stored_rows)
+    remaining = iter(notes)
+    offsets = layout.offsets
+    arrays = soft_masks.add_soft_array(layout.arrays)
+    stored = np.zeros((offsets[-1], len(arrays)), np.uint32)
+    source = stored.copy()
+    is_soft = np.zeros(offsets[-1], bool)
+    sizes: dict[tuple[str, str], list[int]] = defaultdict(list)  # by group and array
+    for group, videos in layout.groups:
+        ranges = [np.arange(offsets[n], offsets[n + 1], dtype=np.int64) for n in videos]
+        order = np.concatenate(ranges)
+        for start in range(0, group.frames, group.shard):
+            note = next(remaining)
+            rows = order[start : start + group.shard]
+            if soft_masks.SOFT_ROWS in note:
+                is_soft[rows[note[soft_masks.SOFT_ROWS]]] = True
+            else:  # an earlier version has begun this job
+                provenance = replace(provenance, keeps_soft_masks=False)
+            note = soft_masks.complete_note(note, group.shard)
+            for column, array in enumerate(arrays):
+                stored[rows, column] = note["stored"][array]
+                source[rows, column] = note["source"][array]
+                sizes[group.path, array].append(note["bytes"][array])
+        if group.path:
+            tables[group.named("order")] = order
+    if is_soft.any():
+        tables[f"has_{SOFT_MASKS}"] = is_soft
+    else:
+        columns = [arrays.index(array) for array in layout.arrays]
+        stored = stored.take(columns, axis=1)
+        source = source.take(columns, axis=1)
+        arrays = layout.arrays
+    tables |= {"stored_crc32c": stored, "source_crc32c": source}
+    groups = []
+    for group, _ in layout.groups:
+        shard_sizes = {array: tuple(sizes[group.path, array]) for array in arrays}
+        groups.append(group.model_copy(update={"bytes": shard_sizes}))
+    return _list_attributes(layout, arrays, provenance, groups, tables), tables
+
+
+def _list_attributes(
+    layout: ShardLayout[Any],
+    arrays: Sequence[str],
+    provenance: Provenance,
+    groups: list[schema.SizeGroup],
+    tables: schema.Tables,
+) -> dict[str, Any]:
+    vectors = provenance.vectors
+    compression = layout.settings.compression
+    flow_error = provenance.flow_error if "flow" in layout.arrays else None
+    coloring = "before" if provenance.is_colored_first else "after"
+    attributes: dict[str, Any] = {
+        "schema": {
+            "name": schema.SCHEMA,
+            "version": schema.choose_version(compression, arrays),
+        },
+        "dataset": provenance.dataset,
+        "split": provenance.split,
+        "compression": compression,
+        "arrays": list(arrays),
+        "color": "RGB",
+        "resize": {
+            "pictures": "area, linear where enlarged",
+            "gt": "nearest",
+            "flow": "as pictures, u and v scaled",
+            "flow_picture": f"made {coloring} the resize",
+            "library": f"opencv {cv2.__version__}",
+        },
+        "videos": [video.name for video in layout.videos],
+        "groups": [group.model_dump(mode="json") for group in groups],
+        "flow": provenance.flow,
+        "flow_vectors": {
+            "record": vectors,
+            "direction": f"t -> t+{(vectors or {}).get('gap', 1)}",
+            "last_frame": (vectors or {}).get("tail", "missing"),
+            **({} if flow_error is None else {"max_error": flow_error}),
+        },
+        **({"has_cuts": True} if "cut" in tables else {}),
+        **({inheritance.ATTRIBUTE: provenance.part} if provenance.part else {}),
+        "packed_from": asdict(provenance.record),
+        "created_with": f"vsodpipe {__version__}",
+    }
+    attributes["fingerprint"] = _hash_content(attributes, tables)
+    if provenance.keeps_soft_masks:
+        attributes["keeps_soft_masks"] = True
+    if provenance.has_lossy_source:
+        attributes["has_lossy_source"] = True
+    if provenance.skipped is not None:
+        attributes["skipped"] = [video.as_record() for video in provenance.skipped]
+    return attributes
+
+
+def _hash_content(attributes: Mapping[str, Any], tables: schema.Tables) -> str:
+    """Return the fingerprint of a store. The tables cover the pixels through their checksums."""
+    digest = hashlib.sha256()
+    content = {key: value for key, value in attributes.items() if key not in NOT_CONTENT}
+    digest.update(json.dumps(content, sort_keys=True).encode())
+    for name in sorted(set(tables) - {"source_crc32c"}):
+        digest.update(np.ascontiguousarray(tables[name]).tobytes())
+    return digest.hexdigest()[:16]
+
+
+def _number_frames(names: Sequence[str]) -> list[int]:
+    """Return the frame numbers in the names, or 0, 1, ... if there are none or only times."""
+    if all(name.isascii() and name.isdigit() for name in names):  # a shortcut for video files
+        numbers = {name: int(name) for name in names}
+    else:
+        numbers = frame_names.parse_frame_numbers(names)
+    if len(numbers) < len(names) or frame_names.are_times(names):
+        return list(range(len(names)))
+    return [numbers[name] for name in names]
+
+
+def _tabulate_videos(
+    layout: ShardLayout[Any], stored_rows: Mapping[str, schema.Tables]
+) -> schema.Tables:
+    """Return the tables of the videos, with objects for the frames of one video at a time."""
+    videos: Sequence[PackVideo] = layout.videos
+    parts = [stored_rows.get(video.name) or _tabulate_frames(video, layout) for video in videos]
+    count = layout.offsets[-1]
+    width = max(part["frame_name"].shape[1] for part in parts)
+    tables = {f"has_{array}": np.zeros(count, bool) for array in layout.arrays if array != "img"}
+    tables["source_frame"] = np.zeros(count, np.int32)
+    names = np.zeros((count, width), np.uint8)
+    cut = np.zeros(count, bool)
+    for video, part, (start, stop) in zip(videos, parts, pairwise(layout.offsets), strict=True):
+        for name in tables.keys() & part.keys():
+            tables[name][start:stop] = part[name]
+        names[start:stop, : part["frame_name"].shape[1]] = part["frame_name"]
+        for frame in video.cuts or ():
+            cut[start + frame] = True
+    while not names[:, -1].any():  # the longest names were those of a video that is gone
+        names = names[:, :-1]
+    if any(video.cuts is not None for video in videos):
+        tables["cut"] = cut
+    tables["video_offset"] = np.array(layout.offsets, np.int64)
+    tables["video_size"] = np.array([video.size for video in videos], np.int32)
+    return {**tables, "frame_name": np.ascontiguousarray(names)}
+
+
+def _tabulate_frames(video: PackVideo, layout: ShardLayout[Any]) -> schema.Tables:
+    """Return the rows of a video in the tables of names, numbers, and arrays that it has."""
+    names = list(video.list_names())
+    arrays = video.hash_arrays(layout.settings).keys() - {"img"}
+    return {
+        "frame_name": flow_raw.encode_names(names),
+        "source_frame": np.array(_number_frames(names)).astype(np.int32),
+        **{f"has_{array}": np.array(video.list_present(array), bool) for array in arrays},
+    }

@@ -1,0 +1,132 @@
+"""Rows: the arrays of one frame at the stored size, on their way into a shard."""
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+import cv2
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.arrays import SOFT_MASKS
+from vsodpipe.errors import DataError
+from vsodpipe.flows import Engine, Flow, Image
+from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import PackSettings, Size
+
+
+class Cell(NamedTuple):
+    """One array of one frame."""
+
+    value: NDArray[Any] | bytes
+    """Pixels as in the schema, but flow as float32 (H, W, 2); or a chunk that is encoded."""
+    source_crc: int = 0
+    """CRC-32C of its source file, if it has one."""
+
+
+Row = dict[str, Cell]
+"""The cells of a frame by array; those that it lacks are left out."""
+LazyRow = Callable[[], Row]
+"""Returns a row. It runs in a thread, so it has all work that need not be done in order."""
+
+
+@dataclass(frozen=True)
+class ReadContext:
+    """What the readers of a job share."""
+
+    settings: PackSettings
+    get_engine: Callable[[], Engine] | None = None
+    """Returns the engine of the process that calls it; None if no flow is computed."""
+
+
+class RowReader:
+    """Reads some arrays of consecutive frames of a video. It travels to a worker."""
+
+    def decode_frames(self) -> Iterator[Image]:
+        """Yield what `read_rows` needs decoded in order; a thread does so ahead of it."""
+        return iter(())
+
+    def read_rows(
+        self, context: ReadContext, size: Size, decoded: Iterator[Image]
+    ) -> Iterator[LazyRow]:
+        """Yield each row at `size`, and take from `decoded` all that `decode_frames` gave."""
+        raise NotImplementedError
+
+
+@dataclass(frozen=True, slots=True)
+class StoredRows:
+    """Encoded frames that are copied from the store that is being replaced."""
+
+    url: str
+    fingerprint: str
+    arrays: tuple[str, ...]
+    indices: range
+
+
+@dataclass(frozen=True, slots=True)
+class FetchedRows(RowReader):
+    """Rows that are in memory."""
+
+    rows: Sequence[Row]
+
+    def read_rows(
+        self, context: ReadContext, size: Size, decoded: Iterator[Image]
+    ) -> Iterator[LazyRow]:
+        """See `RowReader`."""
+        return (row.copy for row in self.rows)
+
+
+def list_copied_arrays(store: Store, arrays: Collection[str]) -> tuple[str, ...]:
+    """Return what to read of `store` for a copy of `arrays`: masks come with their soft masks."""
+    has_soft_masks = "gt" in arrays and SOFT_MASKS in store.arrays
+    return (*arrays, SOFT_MASKS) if has_soft_masks else tuple(arrays)
+
+
+def fetch_stored_rows(parts: Sequence[StoredRows]) -> dict[StoredRows, FetchedRows]:
+    """Read `parts` of one store together, which takes few requests however short they are."""
+    if not parts:
+        return {}
+    store = _open_store(parts[0].url, parts[0].fingerprint)
+    wanted: dict[str, set[int]] = {}
+    for part in parts:
+        for array in list_copied_arrays(store, part.arrays):
+            wanted.setdefault(array, set()).update(part.indices)
+    chunks = store.read_chunks({array: sorted(indices) for array, indices in wanted.items()})
+
+    def copy_row(index: int, arrays: Sequence[str]) -> Row:
+        return {
+            array: Cell(chunk, int(store.source_crc32c[index, store.arrays.index(array)]))
+            for array in list_copied_arrays(store, arrays)
+            if (chunk := chunks.get((array, index))) is not None
+        }
+
+    return {p: FetchedRows([copy_row(index, p.arrays) for index in p.indices]) for p in parts}
+
+
+@lru_cache(maxsize=1)
+def _open_store(url: str, fingerprint: str) -> Store:
+    """Open a store. Raises DataError if it has another fingerprint."""
+    store = Store(url, allow_damage=True)  # a repair copies what is intact
+    if store.fingerprint != fingerprint:
+        raise DataError(f"{url}: another process has packed it meanwhile. Run again.")
+    return store
+
+
+def resize_frame(image: NDArray[Any], size: Size, is_discrete: bool = False) -> NDArray[Any]:
+    """Return an image, a map or flow (H, W, ...) at `size`; flow keeps its units."""
+    if image.shape[:2] == size:
+        return image
+    smaller = size[0] <= image.shape[0] and size[1] <= image.shape[1]
+    interpolation = cv2.INTER_AREA if smaller else cv2.INTER_LINEAR
+    if is_discrete:
+        interpolation = cv2.INTER_NEAREST_EXACT
+    return cv2.resize(image, size[::-1], interpolation=interpolation)
+
+
+def scale_flow(resized: Flow, native: Size) -> Flow:
+    """Return flow (H, W, 2) that is in pixels of the size `native` in pixels of its own size."""
+    scale = np.divide(resized.shape[:2], native, dtype=np.float64)[::-1].astype(np.float32)
+    # a row at a time: broadcasting over the last axis of two is several times slower
+    rows = resized.reshape(len(resized), -1) * np.tile(scale, resized.shape[1])
+    return rows.reshape(resized.shape)

@@ -1,0 +1,78 @@
+"""What a worker needs to write a shard, and no more: a long video has thousands of tasks."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+from vsodpipe.pack.source import PackSource, V
+from vsodpipe.pack.writer.encode import Segment
+from vsodpipe.pack.writer.layout import Shard, ShardLayout, Span
+from vsodpipe.pack.writer.rows import RowReader, StoredRows
+from vsodpipe.pack.writer.stored_state import StoredState
+from vsodpipe.store import schema
+
+T = TypeVar("T")
+
+MIN_TASKS = 256
+"""Tasks into which work is split before any task gets several videos or shards."""
+
+
+@dataclass(frozen=True, slots=True)
+class ShardTask:
+    """One shard of each array."""
+
+    group: schema.SizeGroup
+    number: int
+    key: str
+    is_staged: bool
+    """Whether it replaces a shard of the store, and so has to wait for the commit."""
+    segments: tuple[Segment, ...]
+
+
+class TaskPlanner(Generic[V]):
+    """Plans the tasks of `layout`. Arrays that the store has are copied, the others are read."""
+
+    def __init__(
+        self, source: PackSource[V], layout: ShardLayout[V], stored: StoredState[V]
+    ) -> None:
+        self._source = source
+        self._layout = layout
+        self._stored = stored
+        self._offsets = {
+            (array, content, video.size, video.count): offset
+            for video, offset in zip(stored.layout.videos, stored.layout.offsets, strict=False)
+            for array, content in video.hash_arrays(layout.settings).items()
+        }
+        """Where the store has an array of a video, whatever its name."""
+
+    def plan_task(self, shard: Shard) -> ShardTask:
+        """Return the task of a shard."""
+        segments = tuple(map(self._plan_segment, shard.spans))
+        is_staged = self._stored.is_occupied(shard)
+        return ShardTask(shard.group, shard.number, shard.key, is_staged, segments)
+
+    def _plan_segment(self, span: Span) -> Segment:
+        video = self._layout.videos[span.video]
+        by_offset: dict[int | None, list[str]] = {}
+        for array, content in video.hash_arrays(self._layout.settings).items():
+            offset = self._offsets.get((array, content, video.size, video.count))
+            if offset is not None:
+                indices = range(offset + span.start, offset + span.stop)
+                offset = None if self._stored.damage.has_frames(array, indices) else offset
+            by_offset.setdefault(offset, []).append(array)
+        stored = self._stored
+        readers: list[RowReader] = []
+        copies = []
+        for offset, arrays in by_offset.items():
+            if offset is None:
+                readers += self._source.plan_readers(video, span.start, span.stop, arrays)
+            else:
+                indices = range(offset + span.start, offset + span.stop)
+                copies.append(StoredRows(stored.url, stored.fingerprint, tuple(arrays), indices))
+        return Segment(video.name, video.size, readers, copies)
+
+
+def split_tasks(items: Sequence[T], most: int) -> list[Sequence[T]]:
+    """Split `items` into tasks of at most `most`, and into MIN_TASKS or more if possible."""
+    size = max(1, min(most, len(items) // MIN_TASKS))
+    return [items[start : start + size] for start in range(0, len(items), size)]

@@ -1,0 +1,355 @@
+"""Packing a store from any source: hold its place, plan, write the missing shards, commit."""
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any, Generic
+
+from vsodpipe.datasets.user_maps import MapName
+from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, few, shell
+from vsodpipe.io import derived
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.pack.features import feature_index
+from vsodpipe.pack.maintenance import damage, ledger
+from vsodpipe.pack.source import ListContext, Listing, PackSource, V
+from vsodpipe.pack.sources.added_maps import add_maps
+from vsodpipe.pack.transaction import claim, commit, destination
+from vsodpipe.pack.transaction import journal as journal_files
+from vsodpipe.pack.transaction.destination import Destination
+from vsodpipe.pack.transaction.journal import PackJournal
+from vsodpipe.pack.writer import overwrite_check, stored_state
+from vsodpipe.pack.writer.layout import ShardLayout
+from vsodpipe.pack.writer.shard_writer import ShardWriter
+from vsodpipe.pack.writer.stored_state import StoredState
+from vsodpipe.pack.writer.tasks import ShardTask, TaskPlanner, split_tasks
+from vsodpipe.provenance.records.decode_settings import check_settings
+from vsodpipe.runtime.cluster import Cluster
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.settings import check_frame_count, format_size
+from vsodpipe.store.zarr_format import COMMIT
+
+MAX_SHARDS_PER_TASK = 4
+"""Maximum shards that one task writes. A worker uploads one while it computes the next."""
+MAX_CLIENT_FRAMES = 2_500_000
+"""Frames up to which the client builds the tables of a store; for more, a worker does."""
+
+
+@dataclass(frozen=True)
+class PackRequest(Generic[V]):
+    """What to pack, and where."""
+
+    source: PackSource[V]
+    url: str
+    force: bool = False
+    remove: Sequence[str] = ()
+    """Names of videos to remove; see `losses.Removal`."""
+    root: Path | None = None
+    """The data root. A video that its dataset there still has is not lost when it is dropped."""
+    is_disposable: bool = False
+    """Whether the store only speeds up a training, so that it may lose what its source lacks."""
+    announce: Callable[[Sequence[ShardTask], ShardLayout[V]], None] | None = None
+    """Called with the tasks of the missing shards before they start."""
+    maps: Mapping[MapName, Path] = field(default_factory=dict)
+    """The folders of `--map`."""
+
+
+@dataclass(frozen=True)
+class PackResult:
+    """The store after a job."""
+
+    path: str
+    attributes: dict[str, Any]
+    layout: ShardLayout[Any]
+    listing: Listing[Any]
+    computed: int
+    """Videos that were not in the store before, or with other frames."""
+    removed: Sequence[str]
+    kept: bool
+    """Whether the store was up to date."""
+
+    @property
+    def frames(self) -> int:
+        """Number of frames."""
+        return self.layout.offsets[-1]
+
+    @property
+    def shards(self) -> int:
+        """Number of shards per array."""
+        return len(self.layout.shards)
+
+    @property
+    def bytes(self) -> int:
+        """Size of all shards, or of the HDF5 file."""
+        if self.layout.settings.container == "hdf5":
+            return os.path.getsize(self.path)
+        groups = self.attributes["groups"]
+        return sum(sum(sizes) for group in groups for sizes in group["bytes"].values())
+
+
+def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) -> PackResult:
+    """Give a store the videos of its source. Only what it lacks is read, and only once.
+
+    An interrupted job continues. Raises DataError for a bad video, for a store with other settings
+    unless `force`, for videos that would be lost, and for a place that holds something else.
+    """
+    container = request.source.context.settings.container
+    with destination.hold_destination(request.url.rstrip("/"), container, reporter.say) as place:
+        return _StoreUpdate(request, place, cluster, reporter).run()
+
+
+class _StoreUpdate(Generic[V]):
+    """One job on a place that it holds. It first finishes an interrupted commit."""
+
+    def __init__(
+        self, request: PackRequest[V], place: Destination, cluster: Cluster, reporter: Reporter
+    ) -> None:
+        self._request = request
+        self._settings = request.source.context.settings
+        self._place = place
+        self._cluster = cluster
+        self._reporter = reporter
+        self._journal = PackJournal(place.output)
+        self._files = self._journal.list_files()
+        if COMMIT in self._files:
+            commit.finish_commit(PackJournal(claim.claim_store(place.output)))
+            self._files = self._journal.list_files()
+        if request.is_disposable:  # for other stores, the plan has seen to that
+            damage.restore_metadata(place.output, reporter.say)
+        self._attributes = self._read_attributes()
+        self._source = add_maps(
+            request.source, request.maps, place.name, self._attributes, reporter
+        )
+        self._removal = overwrite_check.Removal(request.remove)
+
+    def run(self) -> PackResult:
+        previous, stored = self._load_stored()
+        names = overwrite_check.list_stored_names(self._attributes)
+        removed = [name for name in names if self._removal.is_removed(name)]
+        listing = self._list_videos(previous, is_rebuilt=not stored.layout.videos)
+        self._removal.check_used(self._place.name, names)
+        layout = self._lay_out(listing, stored)
+        removed += self._check_losses(sorted(set(names) - set(removed)), previous, stored, layout)
+        attributes = self._attributes
+        # Listing all shards takes many requests at a URL, which adding videos does without.
+        stored = self._find_damage(stored, listing.is_stored or self._place.output.is_local)
+        has_all_arrays = layout.arrays == stored.layout.arrays  # older stores lack object IDs
+        is_kept = listing.is_stored and has_all_arrays and not stored.damage.shards
+        if not is_kept:
+            ledger.check_unread(self._place.name)
+            if self._request.remove:
+                self._report_rewrite(removed, stored, layout)
+            attributes = self._write_store(listing, layout, stored)
+        elif any(map(journal_files.is_journal_file, self._files)):  # of an interrupted job
+            commit.abandon_work(self._claim_store(), attributes)
+        elif self._place.url == self._place.output.url and self._place.output.is_local:
+            with suppress(OSError):  # that job may have left empty folders
+                self._journal.discard()
+        before = {(v.name, v.hash_arrays(self._settings)["img"]) for v in stored.layout.videos}
+        after = {(v.name, v.hash_arrays(self._settings)["img"]) for v in layout.videos}
+        computed = len(after - before)
+        path = self._place.name
+        self._source.report_videos(layout.videos, self._reporter)
+        return PackResult(path, attributes, layout, listing, computed, removed, is_kept)
+
+    def _read_attributes(self) -> dict[str, Any]:
+        """Return the attributes of the store; empty if it is new, or has lost them."""
+        place = self._place
+        try:
+            return place.read_attributes(self._files)
+        except DataError:
+            if not place.has_lost_root():
+                raise
+        problem = f"{place.name}: its zarr.json is corrupt, so its videos and settings are unknown"
+        if not (self._request.force or self._request.is_disposable):
+            raise DataError(f"{problem}. Name all of them, and add --force to pack them again.")
+        self._reporter.warn(f"{problem}. It gets only those of this command.")
+        return {}
+
+    def _report_rewrite(
+        self, removed: Sequence[str], stored: StoredState[V], layout: ShardLayout[V]
+    ) -> None:
+        """Say how much `--remove` copies, if that is more than the rest of one shard."""
+        names = {video.name for video in stored.layout.videos}
+        shards = [shard for shard in layout.shards if shard.key not in stored.shards]
+        spans = (span for shard in shards for span in shard.spans)
+        frames = sum(s.stop - s.start for s in spans if layout.videos[s.video].name in names)
+        if removed and frames and len(shards) > 1:
+            self._reporter.say(
+                overwrite_check.describe_rewrite(
+                    self._place.name, self._attributes, removed, frames
+                )
+            )
+
+    def _load_stored(self) -> tuple[list[V], StoredState[V]]:
+        """Return the videos of the store as far as they are known, and what can be kept of it."""
+        name = self._place.name
+        url = self._place.url
+        attributes = self._attributes
+        nothing: StoredState[V] = stored_state.describe_stored(url, attributes, [], self._settings)
+        if not attributes:
+            return [], nothing
+        if not self._request.force:
+            check_settings(name, attributes, self._source.dataset, self._settings)
+        videos: list[V] = []
+        try:
+            videos = self._source.load_stored(url)
+            if not self._request.force:
+                return videos, stored_state.describe_stored(url, attributes, videos, self._settings)
+        except DataError:
+            if not self._request.force:
+                if not self._source.is_cheap:
+                    raise
+                self._reporter.say(f"{name}: recreating it, because it is damaged.")
+        return videos, nothing
+
+    def _find_damage(self, stored: StoredState[V], compare_sizes: bool) -> StoredState[V]:
+        """Return `stored` with its damage; see the module `damage`."""
+        if not stored.shards:
+            return stored
+        misfits = set()
+        if compare_sizes:
+            sizes = self._place.output.measure_files()
+            misfits = damage.find_misfits(self._attributes, stored.layout, sizes)
+        suspects = self._journal.load_damaged() if journal_files.DAMAGED in self._files else set()
+        faults = damage.verify_shards(stored.url, stored.layout, misfits, suspects)
+        if faults.shards:
+            sources = f" from the sources of {few(list(faults.videos))}" if faults.videos else ""
+            shards = counted(len(faults.shards), "damaged shard")
+            self._reporter.say(f"{self._place.name}: rebuilding {shards}{sources}.")
+        return replace(stored, damage=faults)
+
+    def _claim_store(self) -> PackJournal:
+        """Return the journal with a claim. Raises VsodpipeError if another job was faster."""
+        journal = PackJournal(claim.claim_store(self._place.output))
+        if "://" in self._place.url:  # without a lock since this job has read the store
+            commit.finish_commit(journal)
+            if (destination.read_attributes(self._place.url) or {}) != self._attributes:
+                raise VsodpipeError(
+                    f"{self._place.name}: another process has packed it meanwhile. Run again."
+                )
+        return journal
+
+    def _list_videos(self, previous: Sequence[V], is_rebuilt: bool) -> Listing[V]:
+        context = ListContext(
+            attributes=self._attributes,
+            stored=previous,
+            is_rebuilt=is_rebuilt,
+            is_removed=self._removal.is_removed,
+            journal=self._journal,
+            files=self._files,
+            cluster=self._cluster,
+            reporter=self._reporter,
+        )
+        return self._source.list_videos(context)
+
+    def _lay_out(self, listing: Listing[V], stored: StoredState[V]) -> ShardLayout[V]:
+        if not listing.videos:
+            name = self._place.name
+            if listing.skipped:
+                count = counted(len(listing.skipped), "video")
+                raise DataError(f"none of {count} can be packed: {listing.skipped[0].reason}")
+            raise UsageError(f"{name}: would have no videos left. Delete the store instead.")
+        layout = ShardLayout(listing.videos, self._settings, stored.layout.capacities)
+        check_frame_count(layout.offsets[-1])
+        return layout
+
+    def _check_losses(
+        self, names: list[str], previous: list[V], stored: StoredState[V], layout: ShardLayout[V]
+    ) -> list[str]:
+        """Return those `names` of stored videos that `layout` drops, if that loses nothing."""
+        request = self._request
+        dropped = overwrite_check.find_dropped(names, previous, layout)
+        if not request.is_disposable:
+            dataset = str(self._attributes.get("dataset"))
+            if dropped:
+                root = request.root if request.force or dataset == self._source.dataset else None
+                overwrite_check.check_recoverable(self._place.name, dropped, dataset, root)
+            if request.force:
+                self._check_rebuilt_arrays(previous, layout)
+            else:
+                overwrite_check.check_arrays(self._place.name, stored.layout, layout)
+        return dropped
+
+    def _check_rebuilt_arrays(self, previous: list[V], layout: ShardLayout[V]) -> None:
+        """Warn of what `--force` loses. Raises DataError if it was given for another reason."""
+        name = self._place.name
+        if lost := overwrite_check.find_lost_arrays(self._attributes, previous, layout):
+            what = f"all its {' and '.join(lost)}, whose files are gone"
+            with suppress(DataError):
+                check_settings(name, self._attributes, self._source.dataset, self._settings)
+                self._reporter.warn(f"{name}: loses {what}.")
+                return
+            settings = self._settings
+            options = ("--size", format_size(settings.size), "--compression", settings.compression)
+            copy = shell("vsodpipe", "pack", name, *options, "--out", "NEW.zarr")
+            raise DataError(
+                f"{name}: would lose {what}. Restore them, or give the new settings to a copy of "
+                f"the store: {copy}"
+            )
+
+    def _write_store(
+        self, listing: Listing[V], layout: ShardLayout[V], stored: StoredState[V]
+    ) -> dict[str, Any]:
+        """Write the missing shards and commit them; return the new attributes."""
+        output = self._place.output
+        provenance = self._source.describe(listing)
+        if "gt" in stored.layout.arrays and not self._attributes.get("keeps_soft_masks"):
+            provenance = replace(provenance, keeps_soft_masks=False)  # these masks are copied
+        if stored.layout.videos:
+            inputs = self._attributes["packed_from"]["inputs"]
+            if changed := derived.list_changed_keys(inputs, provenance.record.inputs):
+                self._reporter.say(
+                    f"{self._place.name}: updating it, because the input has changed: "
+                    f"{few(changed)}."
+                )
+        feature_arrays = feature_index.list_arrays(output)
+        is_resumed = any(map(journal_files.is_journal_file, self._files))
+        journal = self._claim_store()
+        try:
+            self._write_shards(journal, layout, stored)
+            self._source.check_unchanged(self._place.name)
+        except DataError:
+            if self._source.is_cheap:
+                with suppress(VsodpipeError, OSError):
+                    is_zarr = self._settings.container == "zarr"
+                    commit.abandon_work(journal, self._attributes if is_zarr else {})
+            raise
+        final = commit.Commit(journal, layout, provenance, stored, is_resumed)
+        if layout.offsets[-1] > MAX_CLIENT_FRAMES:
+            list(self._cluster.map_unordered(commit.commit_store, [final]))
+        else:
+            commit.commit_store(final)
+        feature_index.register_kept_arrays(output, feature_arrays)
+        store = OutputFolder(self._place.name)
+        feature_index.report_dropped_arrays(store, feature_arrays, self._reporter)
+        return destination.read_attributes(self._place.url) or {}
+
+    def _write_shards(
+        self, journal: PackJournal, layout: ShardLayout[V], stored: StoredState[V]
+    ) -> None:
+        """Write the shards that neither the store nor an interrupted job has."""
+        notes = {journal.name_note(s.key): s for s in layout.shards if s.key not in stored.shards}
+        finished = set(journal.output.list_files(journal_files.NOTES))
+        # those of an earlier plan, whose shards are about to be overwritten
+        if outdated := sorted(finished - notes.keys()):
+            journal.output.remove(outdated)
+        planner = TaskPlanner(self._source, layout, stored)
+        missing = [shard for note, shard in notes.items() if note not in finished]
+        tasks = [planner.plan_task(shard) for shard in missing]
+        if self._request.announce is not None:
+            self._request.announce(tasks, layout)
+        has_workers = self._cluster.has_workers
+        # Within a batch, a shard is encoded while the one before it is written and synced.
+        batches = split_tasks(tasks, MAX_SHARDS_PER_TASK) if has_workers else [tasks]
+        writer = ShardWriter(journal, self._source.context, layout.arrays, has_workers)
+        total = layout.offsets[-1]
+        finished_frames = total - sum(shard.frames for shard in missing)
+        title = f"pack {self._source.dataset}"
+        with self._reporter.task(title, total, "frame", finished_frames) as counter:
+            owner = f"{journal.output.url}/{claim.OWNER}"  # a local store has to be shared
+            for _ in self._cluster.map_unordered(
+                writer, batches, advance=counter.advance, list_files=lambda _: [owner]
+            ):
+                pass

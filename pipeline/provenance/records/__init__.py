@@ -1,0 +1,4 @@
+"""The records that a store keeps of its sources.
+
+Read `source_list` first.
+"""

@@ -1,0 +1,148 @@
+"""The settings of decoded videos, and reading those of any store."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Any, Literal
+
+from pydantic import TypeAdapter, ValidationError
+
+from vsodpipe.arrays import sort_names
+from vsodpipe.errors import DataError
+from vsodpipe.flows.output.formats import FLOW_FORMATS
+from vsodpipe.flows.records import record as flow_record
+from vsodpipe.io import derived
+from vsodpipe.store.settings import PackSettings
+
+COPY_OF = "copy_of"
+"""Key in the `made` of a store's record: the fingerprint of the store that it was packed from."""
+ORIGIN = "origin"
+"""Another such key: the path of the list, manifest or store that it was packed from."""
+MAX_SHARD_FRAMES = 256
+"""Maximum frames per shard of decoded videos, whose flow is computed at the native size."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class DecodeSettings(PackSettings):
+    """The settings of a store whose videos are decoded, and get their flow on the way."""
+
+    engine: Mapping[str, Any] | None = None
+    """Fingerprint of the flow engine; None for a store without flow."""
+    occlusion: bool = False
+    direction: Literal["both"] | None = None
+    """None for forward flow alone."""
+    stride: int | None = None
+    fps: float | None = None
+
+    @property
+    def flow_arrays(self) -> tuple[str, ...]:
+        """The arrays that hold the forward flow, if the store has any."""
+        vectors = ("flow",) if self.flow != "picture" else ()
+        images = ("flow_picture",) if self.flow != "raw" else ()
+        return (*vectors, *images)
+
+    @property
+    def computed_arrays(self) -> tuple[str, ...]:
+        """The arrays that come from decoding a video."""
+        if self.engine is None:
+            return ("img",)
+        backward = ("flow_backward",) if self.direction else ()
+        occlusion = ("occlusion",) if self.occlusion else ()
+        return sort_names(("img", *self.flow_arrays, *backward, *occlusion))
+
+    @property
+    def has_vectors(self) -> bool:
+        """Whether the store gets flow vectors."""
+        return "flow" in self.computed_arrays
+
+    def as_record(self) -> dict[str, Any]:
+        """Return the settings as the store's metadata has them."""
+        own = {key: getattr(self, key) for key in ("engine", "occlusion", "stride", "fps")}
+        return super().as_record() | own | ({"direction": self.direction} if self.direction else {})
+
+    def limit_shard(self, frames: int) -> int:
+        """Return the frames per shard, if this many would fit."""
+        return min(MAX_SHARD_FRAMES, frames)
+
+    def describe_flow(self, form: str) -> dict[str, Any] | None:
+        """Return the metadata that `vsodpipe flow --format FORM` gives the engine's flow."""
+        if self.engine is None:
+            return None
+        colors = {"colour": "frame"} if FLOW_FORMATS[form].is_flow_image else {}
+        pairs = {"direction": "forward", "gap": 1, "tail": "backward"}
+        settings = {"version": 1, "engine": dict(self.engine), **pairs, **colors}
+        return flow_record.add_fingerprint({**settings, "format": FLOW_FORMATS[form].words})
+
+
+@dataclass(frozen=True, kw_only=True)
+class MemorySettings(DecodeSettings):
+    """The settings of a store that `write_store` makes of Python arrays."""
+
+    has_given_flow: bool = False
+    """Whether the user passes the flow, in place of an engine."""
+
+    @property
+    def has_vectors(self) -> bool:
+        """Whether the store gets flow vectors."""
+        return "flow" in (self.flow_arrays if self.has_given_flow else self.computed_arrays)
+
+    def as_record(self) -> dict[str, Any]:
+        """Return the settings as the store's metadata has them."""
+        return super().as_record() | {"has_given_flow": self.has_given_flow}
+
+    def describe_flow(self, form: str) -> dict[str, Any] | None:
+        """Return the metadata of the flow in this format; given flow is that of another program."""
+        if not self.has_given_flow:
+            return super().describe_flow(form)
+        colors = {"colour": "frame"} if FLOW_FORMATS[form].is_flow_image else {}
+        settings = {"engine": {"engine": "unknown"}, "direction": "forward", "gap": 1, **colors}
+        return flow_record.add_fingerprint({**settings, "format": FLOW_FORMATS[form].words})
+
+
+_MEMORY_SETTINGS = TypeAdapter(MemorySettings)
+_FILE_SETTINGS = TypeAdapter(PackSettings)
+_DECODE_SETTINGS = TypeAdapter(DecodeSettings)
+_ORIGINS = {
+    PackSettings: "the files of a dataset",
+    DecodeSettings: "videos that were decoded for it",
+    MemorySettings: "the arrays of vsodpipe.write_store",
+}
+
+
+def parse_settings(attributes: Mapping[str, Any], url: str) -> PackSettings:
+    """Return the settings of the store at `url`, from its attributes. Raises DataError."""
+    try:
+        values = attributes["packed_from"]["settings"]
+        if "has_given_flow" in values:
+            return _MEMORY_SETTINGS.validate_python(values)
+        if "engine" in values:
+            return _DECODE_SETTINGS.validate_python(values)
+        return _FILE_SETTINGS.validate_python(values)
+    except (KeyError, TypeError, ValidationError) as error:
+        raise DataError(f"{url}: its settings are corrupt. Use --force to replace it.") from error
+
+
+def has_computed_flow(attributes: Mapping[str, Any]) -> bool:
+    """Return whether an engine has computed the flow for a store, so that it can do so again."""
+    with suppress(DataError):
+        settings = parse_settings(attributes, "")
+        return isinstance(settings, DecodeSettings) and settings.engine is not None
+    return False
+
+
+def check_settings(
+    name: str, attributes: Mapping[str, Any], dataset: str, settings: PackSettings
+) -> None:
+    """Raise DataError unless the store `name` was made of `dataset` with `settings`."""
+    stored = parse_settings(attributes, name)
+    if type(stored) is not type(settings):
+        raise DataError(
+            f"{name}: was made with other settings: from {_ORIGINS[type(stored)]}, not from "
+            f"{_ORIGINS[type(settings)]}. Use --force to replace it, or choose another with --out."
+        )
+    record = derived.parse_record(attributes["packed_from"], name, "Use --force to replace it.")
+    # a store of videos is named after its folder, which may have been renamed
+    own_name = record.settings.get("dataset") if isinstance(stored, DecodeSettings) else dataset
+    record = replace(record, inputs={})
+    wanted = replace(record, settings={"dataset": own_name, **settings.as_record()})
+    derived.can_reuse_record(name, record, wanted)

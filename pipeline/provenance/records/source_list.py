@@ -1,0 +1,93 @@
+"""The list of sources in a store of decoded videos: writing it, and reading all or a part of it."""
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+import numpy as np
+
+from vsodpipe.errors import DataError
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.pack.writer.stored_state import SOURCES
+from vsodpipe.provenance.records.scanned import VIDEOS, ScannedVideo
+from vsodpipe.store.reader import Store
+
+_STRING = rb'"[^"\\]*(?:\\.[^"\\]*)*"'
+# JSON escapes the quotes within a string, so no path or name can match these
+_HEAD = re.compile(rb'\{"url": (%b), "name": %b, "stamp": (%b)' % (_STRING, _STRING, _STRING))
+_SOME_FILES = re.compile(rb'"files": "[^"]')
+_RARE_KEYS = {"pattern", "object_ids", "is_filled", "has_overlap", "doubt"}
+"""Fields that are written only if they are set, since every check reads the whole list."""
+
+
+def encode_videos(videos: Sequence[ScannedVideo]) -> bytes:
+    """Return the content of the list."""
+    entries = VIDEOS.dump_python(list(videos))
+    for entry in entries:
+        for values in (entry, entry["labels"]):
+            for key in _RARE_KEYS & values.keys():
+                if not values[key]:
+                    del values[key]
+    attributes = {"videos": entries}
+    return json.dumps({"zarr_format": 3, "node_type": "group", "attributes": attributes}).encode()
+
+
+def load_videos(url: str) -> list[ScannedVideo]:
+    """Return the scanned videos of a finished store. Raises DataError if they are unreadable."""
+    with _report_damage(url):
+        data = OutputFolder(url).read(SOURCES) or b""
+        return VIDEOS.validate_python(json.loads(data)["attributes"]["videos"])
+
+
+class SourceList:
+    """The `urls` and `stamps` of a store's videos, in its order. The rest is parsed on demand.
+
+    Parsing 200,000 videos takes several seconds. Raises DataError if the list is unreadable.
+    """
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._data = OutputFolder(store.url).read(SOURCES) or b""
+        if not _HEAD.search(self._data) or not self._data.endswith(b"]}}"):
+            self._data = encode_videos(load_videos(store.url))  # another program has formatted it
+        self._starts: list[int] = []
+        urls, stamps = [], []
+        for head in _HEAD.finditer(self._data):
+            self._starts.append(head.start())
+            urls.append(head[1])
+            stamps.append(head[2])
+        self._starts.append(len(self._data) - len(b"]}}"))
+        with _report_damage(store.url):
+            self.urls: list[str] = json.loads(b"[%b]" % b",".join(urls))
+            self.stamps: list[str] = json.loads(b"[%b]" % b",".join(stamps))
+            if len(urls) != len(store.videos):
+                raise ValueError("it lists other videos than the store has")
+
+    def list_with_files(self) -> list[int]:
+        """Return the numbers of the videos that have image files: frames, masks or maps."""
+        places = [match.start() for match in _SOME_FILES.finditer(self._data)]
+        return [*dict.fromkeys((np.searchsorted(self._starts, places) - 1).tolist())]
+
+    def get_entry(self, number: int) -> bytes:
+        """Return the JSON of a video, which changes whenever `pack` reads other files for it."""
+        return self._data[self._starts[number] : self._starts[number + 1]].removesuffix(b", ")
+
+    def load_video(self, number: int) -> ScannedVideo:
+        """Return all that the list has of a video."""
+        with _report_damage(self._store.url):
+            (video,) = VIDEOS.validate_python([json.loads(self.get_entry(number))])
+            if video.name != self._store.videos[number]:
+                raise ValueError("it lists other videos than the store has")
+        return video
+
+
+@contextmanager
+def _report_damage(url: str) -> Iterator[None]:
+    try:
+        yield
+    except (ValueError, KeyError, TypeError) as error:
+        raise DataError(
+            f"{url}/{SOURCES}: missing or corrupt, so no videos can be added. Use --force to pack "
+            "all of them again."
+        ) from error

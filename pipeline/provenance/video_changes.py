@@ -1,0 +1,234 @@
+"""Finding the videos of a store whose local files have changed.
+
+A video file with the size and time that the store has recorded is unchanged. Other files are
+compared by content once. The user's cache then keeps a hash of their sizes and times, so that later
+checks take one `stat` for each file.
+
+Millions of masks take minutes even so. A check with a time limit therefore begins with the videos
+that are suspect or new, and goes on with the others where the last check has stopped.
+"""
+
+import hashlib
+import json
+import os
+import time
+from bisect import bisect_right
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from itertools import chain, islice
+from pathlib import Path
+from typing import NamedTuple
+
+from vsodpipe.errors import DataError, VsodpipeError
+from vsodpipe.io import fingerprints
+from vsodpipe.io.files import read_json, write_bytes
+from vsodpipe.pack.sources.decoded import label_exports
+from vsodpipe.pack.writer.stored_state import SOURCES
+from vsodpipe.provenance.records import source_arguments
+from vsodpipe.provenance.records.relocation import PROBED_VIDEOS, Relocator
+from vsodpipe.provenance.records.source_list import SourceList
+from vsodpipe.provenance.rediscovery import Rediscovery
+from vsodpipe.provenance.video_comparison import ChangedVideo, VideoSources
+from vsodpipe.runtime.time_limit import ITEMS_PER_STEP, TimeLimit
+from vsodpipe.store.reader import Store
+
+FILL_SHARE = 0.05
+"""Share of its own time that `pack` may spend on the first comparison."""
+STAMPS_PER_STEP = 10_000
+"""Video files that get their `stat` between two looks at the clock."""
+
+
+class VideoComparison(NamedTuple):
+    """What has become of the videos of a store."""
+
+    mask_roots: Sequence[str] = ()
+    """The folders that have a folder of masks for some of them."""
+    changed: Sequence[ChangedVideo] = ()
+    added: Sequence[str] = ()
+    """The video files that have appeared in the folders and globs that it was packed from."""
+    outdated_exports: Mapping[str | None, Sequence[str]] = {}
+    """See `ExportChanges.outdated`."""
+
+
+def compare_videos(store: Store, limit: TimeLimit) -> VideoComparison:
+    """Compare the videos of a local store with their sources. Raises DataError if it is corrupt.
+
+    Within the `limit`, each video file first gets a `stat`, and then masks are compared.
+    """
+    if not Path(store.url, SOURCES).is_file():
+        return VideoComparison()
+    return _Check(store, limit).run()
+
+
+def fill_cache(url: str, videos: int, started: float) -> None:
+    """Compare a store whose packing has `started` at that time, to spare the next command that."""
+    if videos > ITEMS_PER_STEP and "://" not in url:
+        with suppress(DataError):  # that command reports it
+            compare_videos(Store(url), TimeLimit(FILL_SHARE * (time.monotonic() - started)))
+
+
+class _Check:
+    """One comparison of a store. Videos are numbered as in the store."""
+
+    def __init__(self, store: Store, limit: TimeLimit) -> None:
+        self._store = store
+        self._limit = limit
+        self._settled_ns = time.time_ns() - fingerprints.SETTLE_SECONDS * 1e9
+        self._list = SourceList(store)
+        self._with_files = self._list.list_with_files()
+        self._relocator = Relocator(store.url)
+        probed = (
+            *islice(range(len(store.videos)), PROBED_VIDEOS),
+            *self._with_files[:PROBED_VIDEOS],
+        )
+        self._relocator.probe(map(self._list.load_video, dict.fromkeys(probed)))
+        self._urls = self._relocator.translate_paths(self._list.urls)
+        self._cache = _Cache(store)
+        self._changed: dict[int, ChangedVideo] = {}
+        self._compared = 0
+        self._with_masks: set[int] = set()
+        self._mask_roots: dict[str, None] = {}
+        self._exports = label_exports.ExportChanges()
+
+    def run(self) -> VideoComparison:
+        """Return the result."""
+        added = source_arguments.find_added_videos(
+            self._store.url, self._store.attributes, self._urls
+        )
+        touched = self._find_touched()
+        pending = self._list_pending(touched)
+        for number in chain.from_iterable(self._limit.split(pending, "of its videos")):
+            self._compare_video(number, touched.get(number, ""))
+        if self._compared == len(pending):
+            self._find_first_masks()
+        self._cache.save()
+        changed = [self._changed[number] for number in sorted(self._changed)]
+        if self._compared == len(pending):
+            rediscovery = Rediscovery(self._store, self._urls, self._load_video, self._limit)
+            changed += rediscovery.compare_patterns()
+            changed += rediscovery.compare_frames(added, self._choose_masks)
+            known = self._with_masks | self._changed.keys()
+            changed += rediscovery.find_nearby_masks(known, self._mask_roots)
+        return VideoComparison(list(self._mask_roots), changed, added, self._exports.outdated)
+
+    def _choose_masks(self, name: str) -> str | None:
+        """Return the value of `--masks` for a new video: where the others have their masks."""
+        roots = (root for root in self._mask_roots if os.path.isdir(os.path.join(root, name)))
+        return next(roots, None)
+
+    def _find_touched(self) -> dict[int, str]:
+        """Return the videos whose file has another stamp than the recorded one, with both."""
+        touched = {}
+        recorded = self._list.stamps
+        parts = self._limit.split(range(len(recorded)), "video files", STAMPS_PER_STEP)
+        for number in chain.from_iterable(parts):
+            stamp = fingerprints.read_time_stamp(self._urls[number])
+            if stamp is not None and stamp != recorded[number]:
+                touched[number] = f"{recorded[number]} {stamp}"
+        return touched
+
+    def _list_pending(self, touched: dict[int, str]) -> list[int]:
+        """Return the videos that need more than a `stat`, the most urgent first."""
+        names = self._store.videos
+        verified = self._cache.verified
+        suspects = {
+            number: None
+            for number, version in touched.items()
+            if not verified.get(names[number], "").startswith(f"{version}/")
+        }
+        start = bisect_right(self._with_files, self._cache.last)
+        new: list[int] = []
+        known: list[int] = []
+        for number in self._with_files[start:] + self._with_files[:start]:
+            if number not in suspects:
+                (known if names[number] in verified else new).append(number)
+        return [*suspects, *new, *known]
+
+    def _load_video(self, number: int) -> VideoSources:
+        (video,) = self._relocator.translate_videos([self._list.load_video(number)])
+        return VideoSources(video)
+
+    def _compare_video(self, number: int, version: str) -> None:
+        self._compared += 1
+        video = self._load_video(number)
+        if video.has_masks:
+            self._with_masks.add(number)
+        if video.mask_root is not None:
+            self._mask_roots[video.mask_root] = None
+        if video.converted is not None:
+            self._exports.add_video(video.converted)
+        paths = video.list_paths()
+        stamps = _read_stamps(paths)
+        state = self._list.get_entry(number) + json.dumps([paths, stamps]).encode()
+        entry = f"{version}/{hashlib.sha256(state).hexdigest()[:16]}"
+        name = self._store.videos[number]
+        is_known = self._cache.verified.pop(name, None) == entry
+        if is_known:
+            self._cache.last = number
+        if not is_known and (change := video.compare(self._store, number)):
+            self._changed[number] = change
+        elif max(stamps[1::2]) < self._settled_ns:  # else another change may keep these stamps
+            self._cache.verified[name] = entry
+
+    def _find_first_masks(self) -> None:
+        """Note the videos without masks that have got a folder of masks beside those of others."""
+        folders: dict[str, list[str]] = {}
+        for root in self._mask_roots:
+            with suppress(OSError):  # it is gone
+                for name in os.listdir(root):
+                    folders.setdefault(name, []).append(os.path.join(root, name))
+        names = self._store.videos
+        numbers = [
+            n for n, name in enumerate(names) if name in folders and n not in self._with_masks
+        ]
+        for number in chain.from_iterable(self._limit.split(numbers, "of its videos")):
+            video = self._load_video(number)
+            if added := video.find_added_masks(folders[names[number]]):
+                files = self._changed[number].files if number in self._changed else []
+                root = os.path.dirname(added[0])
+                self._changed[number] = ChangedVideo(
+                    names[number], video.argument, files + added, root
+                )
+
+
+class _Cache:
+    """The states in which the videos of a store were found unchanged."""
+
+    def __init__(self, store: Store) -> None:
+        place = hashlib.sha256(os.fsencode(os.path.abspath(store.url))).hexdigest()[:32]
+        self._file = fingerprints.locate_cache() / "sources" / f"{place}.json"
+        self._names = store.videos
+        self.verified: dict[str, str] = {}
+        """By the name of the video."""
+        self.last = -1
+        """The number of the video whose state was last confirmed."""
+        with suppress(DataError, KeyError, TypeError, ValueError):
+            content = read_json(self._file)
+            self.last = int(content["last"])
+            self.verified = dict(zip(content["names"], map(str, content["states"]), strict=True))
+        self._loaded = self.last, self.verified.copy()
+
+    def save(self) -> None:
+        """Write the states, if that is possible and needed."""
+        states = self.verified
+        if (self.last, states) == self._loaded:
+            return
+        if len(states) > len(self._names):  # videos were removed
+            states = {name: states[name] for name in self._names if name in states}
+        # two lists take a fraction of the time of one object
+        content = {"last": self.last, "names": [*states], "states": [*states.values()]}
+        with suppress(OSError, VsodpipeError):  # it is only a cache
+            self._file.parent.mkdir(parents=True, exist_ok=True)
+            write_bytes(self._file, json.dumps(content).encode())
+
+
+def _read_stamps(paths: Sequence[str]) -> list[int]:
+    """Return the size and the time of the last change of each path; zeros if it is not here."""
+    stamps = []
+    for path in paths:
+        try:
+            status = os.stat(path)
+            stamps += [status.st_size, max(status.st_mtime_ns, status.st_ctime_ns)]
+        except (OSError, ValueError):
+            stamps += [0, 0]
+    return stamps

@@ -1,0 +1,4 @@
+"""Assembling samples into batches, in threads or worker processes.
+
+Read `batch` first.
+"""

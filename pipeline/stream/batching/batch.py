@@ -1,0 +1,372 @@
+"""Building batches: read, augment, resize and normalise the chosen frames, reusing memory.
+
+Shapes: B samples of a batch, T frames of a sample, C channels, H W rows and columns.
+"""
+
+import math
+from collections.abc import Sequence
+from typing import Any, Literal, NamedTuple
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+
+from vsodpipe.models.recipe import FLOW_KEYS, Augment, Data
+from vsodpipe.stream.batching.buffers import Buffers, view_as_tensor
+from vsodpipe.stream.reading.clip_flow import FlowComposer
+from vsodpipe.stream.reading.readers import (
+    Allocator,
+    Clip,
+    Reader,
+    Sample,
+    describe_array,
+    find_sparse_maps,
+    is_zero_flow,
+    name_flag,
+    to_tensors,
+)
+from vsodpipe.stream.sampling.clip_frames import LazyGenerator
+from vsodpipe.stream.transforms import clip_tensors
+from vsodpipe.stream.transforms.augmentation import augment
+
+NO_AUGMENTATION = Augment()
+FlowSpan = Literal["stored", "step", "neighbour"]
+"""Where flow vectors lead: as stored, over the step of an evenly spaced clip, or to the neighbour
+in a clip of any frames. See `FlowComposer`."""
+
+
+class SampleFrames(NamedTuple):
+    """The frames of a sample."""
+
+    reader: int
+    """Index of its dataset."""
+    video: int
+    anchor: int
+    """The frame that names the sample. Frames are indices in the video."""
+    frames: tuple[int, ...]
+    valid: tuple[bool, ...]
+    """Whether each of `frames` counts in the loss."""
+    references: tuple[int, ...]
+    rng: LazyGenerator
+    """Random generator for the augmentation."""
+
+
+class _VideoInfo(NamedTuple):
+    """What a batch needs to know about a video, looked up once."""
+
+    dataset: str
+    number: int
+    name: str
+    frames: Sequence[str]
+    native: tuple[int, int]
+    stored: tuple[int, int]
+
+
+class _ClipPlan(NamedTuple):
+    """The frames of a sample and their augmentation."""
+
+    place: int
+    """Position in the batch."""
+    video: _VideoInfo
+    frames: tuple[int, ...]
+    changes: list[clip_tensors.Change]
+    """One for all frames, or one per frame."""
+    flow_span: FlowSpan
+
+    @property
+    def clip(self) -> Clip:
+        """The frames, as a reader takes them."""
+        return self.video.number, self.frames
+
+
+class BatchBuilder:
+    """Builds batches; thread-safe.
+
+    Args:
+        readers: The datasets.
+        data: The recipe's settings for inputs, size and normalisation.
+        augment: The recipe's augmentation.
+        record_flips: Add `flipped`, bool (B, T), to each batch, for labels that are refined later.
+        uint8: Whether images stay uint8, without normalisation.
+        flow_span: Where the flow vectors of a clip lead.
+        may_pin: False if the batches never go to a GPU.
+    """
+
+    def __init__(
+        self,
+        readers: Sequence[Reader],
+        data: Data,
+        augment: Augment = NO_AUGMENTATION,
+        *,
+        record_flips: bool = False,
+        uint8: bool = False,
+        flow_span: FlowSpan = "step",
+        may_pin: bool = True,
+    ) -> None:
+        self._readers = list(readers)
+        self._data = data
+        self._augment = augment
+        self._record_flips = record_flips
+        self._uint8 = uint8
+        self._flow_span: FlowSpan = flow_span if data.flow == "vectors" else "stored"
+        self._soft = data.masks == "soft"
+        self._is_augmented = clip_tensors.has_augmentation(augment)
+        self._maps = find_sparse_maps(readers, (*data.inputs, *data.aux_inputs), data.aux_inputs)
+        self._zero_keys = [find_zero_keys(reader, data) for reader in readers]
+        self._videos = [_describe_videos(reader) for reader in readers]
+        self._buffers = Buffers(may_pin)
+
+    def build(self, picks: list[SampleFrames], size: tuple[int, int] | None = None) -> Sample:
+        """Return the samples as one batch: tensors (B, ...), and lists of keys and sizes.
+
+        `size` (H, W) replaces that of the recipe. Images are channels-last in memory. Raises
+        DataError for a file that does not decode.
+        """
+        data = self._data
+        keys = self._list_keys()
+        size = size or (data.size[0], data.size[1])
+        plans = [self._plan_clip(place, pick) for place, pick in enumerate(picks)]
+        raw = self._read_arrays(picks, plans, keys, size)
+        raw |= {name_flag(key): self._flag_map(key, picks) for key in self._maps}
+        if data.references:
+            keys = tuple(k for k in keys if k in ("img", "flow"))
+            plans = [self._plan_references(place, pick) for place, pick in enumerate(picks)]
+            references = self._read_arrays(picks, plans, keys, size)
+            raw |= {f"ref_{key}": value for key, value in references.items()}
+        raw["valid"] = np.array([pick.valid for pick in picks], np.bool_)
+        batch: Sample = {key: self._to_tensor(key, array) for key, array in raw.items()}
+        if any(self._zero_keys):
+            self._fill_zeros(batch, picks)
+        videos = [self._videos[pick.reader][pick.video] for pick in picks]
+        batch["key"] = [
+            (video.dataset, video.name, video.frames[pick.anchor])
+            for video, pick in zip(videos, picks, strict=True)
+        ]
+        batch["size"] = [video.native for video in videos]
+        return batch
+
+    def name_frames(self, pick: SampleFrames) -> list[str]:
+        """Return the names of the frames of a sample."""
+        names = self._videos[pick.reader][pick.video].frames
+        return [names[frame] for frame in pick.frames]
+
+    def count_frame_bytes(self, size: tuple[int, int]) -> int:
+        """Return the memory that one frame of `size` takes in a batch, with all its keys."""
+        least_bytes = 1 if self._uint8 else 4
+        layouts = (describe_array(k, self._data.flow, size, self._maps) for k in self._list_keys())
+        return sum(math.prod(shape) * max(dtype.itemsize, least_bytes) for shape, dtype in layouts)
+
+    def _list_keys(self) -> tuple[str, ...]:
+        """Return the keys to read; always img, as it gives the size of empty masks."""
+        data = self._data
+        inputs = (key.removeprefix("ref_") for key in data.inputs)
+        gt = ("gt",) if data.labels else ()
+        return tuple(dict.fromkeys(("img", *inputs, *data.aux_inputs, *gt)))
+
+    def _flag_map(self, key: str, picks: list[SampleFrames]) -> NDArray[np.bool_]:
+        """Return which frames of the samples have a sparse map, (B, T)."""
+        flags = np.zeros((len(picks), len(picks[0].frames)), bool)
+        for pick, row in zip(picks, flags, strict=True):
+            if key not in self._zero_keys[pick.reader]:
+                row[:] = self._readers[pick.reader].flag_map((pick.video, pick.frames), key)
+        return flags
+
+    def _fill_zeros(self, batch: Sample, picks: list[SampleFrames]) -> None:
+        """Set the inputs to 0 that a sample's dataset does not have."""
+        for place, pick in enumerate(picks):
+            for key in batch:
+                if key.removeprefix("ref_") in self._zero_keys[pick.reader]:
+                    batch[key][place] = 0
+
+    def _read_arrays(
+        self,
+        picks: list[SampleFrames],
+        plans: list[_ClipPlan],
+        keys: tuple[str, ...],
+        size: tuple[int, int],
+    ) -> dict[str, NDArray[Any]]:
+        """Return the arrays of `keys`, augmented and resized.
+
+        uint8 is (B, T, H, W, C), all else (B, T, C, H, W).
+        """
+        clip_length = len(plans[0].frames)
+        arrays = {key: self._allocate_array(key, (len(picks), clip_length, *size)) for key in keys}
+        # clips of one dataset and stored size are read together
+        parts: dict[tuple[int, tuple[int, int]], list[_ClipPlan]] = {}
+        for pick, plan in zip(picks, plans, strict=True):
+            parts.setdefault((pick.reader, plan.video.stored), []).append(plan)
+        for (number, stored), part in parts.items():
+            reader = self._readers[number]
+            zero_keys = self._zero_keys[number]
+            out = {key: array for key, array in arrays.items() if key not in zero_keys}
+            for group in [part] if reader.reads_in_bulk else [[plan] for plan in part]:
+                self._read_clips(reader, stored == size, group, out)
+        if self._data.features:
+            arrays["features"] = self._read_features(picks, plans)
+        if "gt" in keys and self._record_flips:
+            flips = np.array([plan.changes[0].flip for plan in plans])
+            arrays["flipped"] = np.repeat(flips[:, None], clip_length, 1)
+        return arrays
+
+    def _read_features(
+        self, picks: list[SampleFrames], plans: list[_ClipPlan]
+    ) -> NDArray[np.float16]:
+        """Return the cached features (B, T, C, h, w) of the samples, flipped with their frames."""
+        clips = []
+        for pick, plan in zip(picks, plans, strict=True):
+            features = self._readers[pick.reader].read_features(plan.clip)
+            # references have a flip each, the frames of a clip share one
+            flips = np.broadcast_to([change.flip for change in plan.changes], len(features))
+            features[flips] = features[flips][..., ::-1]
+            clips.append(features)
+        return np.stack(clips)
+
+    def _plan_clip(self, place: int, pick: SampleFrames) -> _ClipPlan:
+        """Plan the clip of a sample, with one augmentation for all frames."""
+        video = self._videos[pick.reader][pick.video]
+        return _ClipPlan(place, video, pick.frames, self._sample_changes(pick, 1), self._flow_span)
+
+    def _plan_references(self, place: int, pick: SampleFrames) -> _ClipPlan:
+        """Plan the reference frames of a sample, with an augmentation for each."""
+        changes = self._sample_changes(pick, len(pick.references))
+        video = self._videos[pick.reader][pick.video]
+        return _ClipPlan(place, video, pick.references, changes, "stored")
+
+    def _sample_changes(self, pick: SampleFrames, count: int) -> list[clip_tensors.Change]:
+        if not self._is_augmented:
+            return [clip_tensors.NO_CHANGE]
+        return [clip_tensors.sample_change(self._augment, pick.rng()) for _ in range(count)]
+
+    def _read_clips(
+        self,
+        reader: Reader,
+        has_output_size: bool,
+        plans: list[_ClipPlan],
+        out: dict[str, NDArray[Any]],
+    ) -> None:
+        """Read samples of the same stored size at once, directly into the batch if possible.
+
+        `has_output_size` tells that they are stored at the (H, W) of the batch.
+        """
+        data = self._data
+        arrays = out
+        take: Allocator = self._buffers.take
+        if not has_output_size or len(plans) < len(out["img"]):
+            # shapes vary, so buffers are not reused
+            shape = (len(plans), len(plans[0].frames), *plans[0].video.stored)
+            take = np.empty
+            arrays = {
+                key: np.empty(*describe_array(key, data.flow, shape, self._maps)) for key in out
+            }
+        flat = {key: array.reshape(-1, *array.shape[2:]) for key, array in arrays.items()}
+        reader.read_clips(
+            [plan.clip for plan in plans], flat, data.flow, soft=self._soft, take=take
+        )
+        for key in arrays.keys() & FLOW_KEYS:
+            for plan, flow in zip(plans, arrays[key], strict=True):
+                _compose_flow(reader, plan, key, flow)
+        if arrays is out and not self._is_augmented:
+            return
+        for number, plan in enumerate(plans):
+            clip = {key: array[number] for key, array in arrays.items()}
+            if not (has_output_size and all(change.only_flips for change in plan.changes)):
+                self._augment_into_batch(plan, to_tensors(clip), out)
+                continue
+            _flip_frames(clip, plan.changes)
+            if arrays is not out:
+                for key, array in out.items():
+                    array[plan.place] = clip[key]
+
+    def _augment_into_batch(
+        self, plan: _ClipPlan, clip: clip_tensors.ClipTensors, out: dict[str, NDArray[Any]]
+    ) -> None:
+        """Augment and resize a clip, and write it to its place in the batch."""
+        rule = self._data.resize
+        soft = self._soft
+        size = out["img"].shape[2:4]
+        parts = [clip]
+        if len(plan.changes) > 1:  # each frame has its own augmentation
+            parts = [{k: v[t : t + 1] for k, v in clip.items()} for t in range(len(plan.frames))]
+        if rule == "bicubic":  # before flipping, as that shifts resized masks by a pixel
+            parts = [clip_tensors.resize(c, size, rule, soft=soft) for c in parts]
+        if any(change != clip_tensors.NO_CHANGE for change in plan.changes):
+            # a flip alone is resized exactly like a sample without augmentation
+            exact = rule != "bilinear" or all(change.only_flips for change in plan.changes)
+            enlarge_to = None if exact else (size[0], size[1])
+            parts = [
+                augment(part, change, plan.video.native, soft=soft, enlarge_to=enlarge_to)
+                for part, change in zip(parts, plan.changes, strict=True)
+            ]
+        parts = [clip_tensors.resize(c, size, rule, soft=soft) for c in parts]
+        for key, array in out.items():
+            value = torch.cat([part[key] for part in parts]) if len(parts) > 1 else parts[0][key]
+            is_image = value.dtype == torch.uint8
+            array[plan.place] = (value.permute(0, 2, 3, 1) if is_image else value).numpy()
+
+    def _to_tensor(self, key: str, array: NDArray[Any]) -> torch.Tensor:
+        """Return (B, T, C, H, W), without T for single frames, and without C, H and W for flags.
+
+        Images become float32 unless the builder keeps `uint8`.
+        """
+        data = self._data
+        if data.sample == "frame" and not key.startswith("ref_"):
+            array = array[:, 0]
+        tensor = view_as_tensor(array)
+        if array.dtype != np.uint8:
+            is_mask = key in self._maps and array.dtype == bool
+            return tensor.float() if is_mask and not self._uint8 else tensor
+        if not self._uint8:
+            floats = view_as_tensor(self._buffers.take_output(array.shape, np.float32))
+            # frame by frame, to stay in the CPU cache
+            for image, out in zip(tensor.flatten(0, -4), floats.flatten(0, -4), strict=True):
+                clip_tensors.write_floats(key, image, out, data)
+            tensor = floats
+        return tensor.movedim(-1, -3)
+
+    def _allocate_array(self, key: str, frames: tuple[int, ...]) -> NDArray[Any]:
+        data = self._data
+        shape, dtype = describe_array(key, data.flow, frames, self._maps)
+        # uint8 images that will be converted to float are not output
+        is_output = self._uint8 or dtype != np.uint8
+        return (self._buffers.take_output if is_output else self._buffers.take)(shape, dtype)
+
+
+def _compose_flow(reader: Reader, plan: _ClipPlan, key: str, flow: NDArray[Any]) -> None:
+    """Give the stored `flow` of a clip the span that its `plan` asks for, in place."""
+    frames = plan.frames
+    step = frames[1] - frames[0] if len(frames) > 1 else 1
+    if plan.flow_span == "neighbour":
+        FlowComposer(reader, plan.video.number).compose_to_neighbours(key, frames, flow)
+    elif plan.flow_span == "step" and step > 1:
+        FlowComposer(reader, plan.video.number).compose_over_step(key, frames, step, flow)
+
+
+def _flip_frames(clip: dict[str, NDArray[Any]], changes: list[clip_tensors.Change]) -> None:
+    """Flip the arrays of a clip in place; `changes` has one entry for all frames, or one each."""
+    for frame, change in enumerate(changes):
+        if change.flip:
+            for array in clip.values():
+                clip_tensors.flip_in_place(array[frame : frame + 1] if len(changes) > 1 else array)
+
+
+def find_zero_keys(reader: Reader, data: Data) -> set[str]:
+    """Return the inputs that are not read but 0: flow of still images, and missing auxiliaries."""
+    return {
+        key
+        for key in (*data.aux_inputs, *FLOW_KEYS)
+        if is_zero_flow(key, reader, data) or (key in data.aux_inputs and not reader.provides(key))
+    }
+
+
+def _describe_videos(reader: Reader) -> list[_VideoInfo]:
+    return [
+        _VideoInfo(
+            dataset=reader.dataset,
+            number=number,
+            name=name,
+            frames=reader.frames(number),
+            native=reader.size(number),
+            stored=reader.stored_size(number),
+        )
+        for number, name in enumerate(reader.videos)
+    ]

@@ -1,0 +1,95 @@
+"""A loader's batch in two steps, reading and finishing, through the methods of any subclass."""
+
+from collections.abc import Callable, Iterable, Sequence
+from contextvars import ContextVar
+from functools import partial
+from typing import Any, Protocol, Self
+
+import torch
+
+from vsodpipe.stream.batching.collate import Batch, Fields, TupleSample, collate_samples
+from vsodpipe.stream.sampling.anchor_table import Visit
+from vsodpipe.stream.transforms.random_state import keep_random_state, seed_generators
+
+current_epoch: ContextVar[int] = ContextVar("loader_epoch", default=0)
+"""The epoch of the batch that a subclass is making, which may ask for samples by plain indices."""
+
+
+class SampleIndex(int):
+    """An index from a VideoLoader. Being an int, it passes through a subclass's `__getitem__`."""
+
+    visit: Visit
+    read_ahead: list[Batch] | None = None
+    """The sample, if a thread has read it already."""
+
+    @classmethod
+    def of(cls, visit: Visit) -> Self:
+        """Return the index of a visit."""
+        index = cls(visit.dataset_index)
+        index.visit = visit
+        return index
+
+
+class TwoStepDataset(Protocol):
+    """The methods of `VideoDataset` that make a batch; that class explains them."""
+
+    def __getitems__(self, indices: Sequence[int]) -> list[Any]: ...
+
+    def overrides(self, method: str) -> bool: ...
+
+    def read(self, indices: Sequence[int], /) -> list[Batch]: ...
+
+    def finish(
+        self, batches: Sequence[Batch], seeds: Iterable[Sequence[int]] | None = None
+    ) -> list[Any]: ...
+
+
+def begin_batch(dataset: TwoStepDataset, visits: Sequence[Visit]) -> Callable[[], Any]:
+    """Read the samples of `visits`; return a function that transforms them into their batch.
+
+    Reading is thread-safe. The function is not, as it seeds the global random generators.
+    """
+    indices = [*map(SampleIndex.of, visits)]
+    if dataset.overrides("__len__"):  # the subclass knows what its indices mean
+        load = partial(_call_subclass, dataset, [visit.dataset_index for visit in visits])
+    elif dataset.overrides("__getitems__"):
+        load = partial(_call_subclass, dataset, indices)
+    elif dataset.overrides("__getitem__"):
+        for index in indices:
+            index.read_ahead = dataset.read([index])
+        load = partial(_call_subclass, dataset, indices)
+    else:
+        load = partial(dataset.finish, dataset.read(indices))
+
+    def finish_batch() -> Any:
+        token = current_epoch.set(visits[0].epoch)
+        try:
+            return _collate_visits(load([visit.seed for visit in visits]), visits)
+        finally:
+            current_epoch.reset(token)
+
+    return finish_batch
+
+
+def _call_subclass(
+    dataset: TwoStepDataset, indices: Sequence[int], seeds: Sequence[Sequence[int]]
+) -> list[Any]:
+    """Return the samples from the methods of a subclass, with seeded global generators."""
+    with keep_random_state():
+        if dataset.overrides("__getitems__"):
+            seed_generators(seeds[0])
+            return dataset.__getitems__(indices)
+        samples = []
+        for index, seed in zip(indices, seeds, strict=True):
+            seed_generators(seed)
+            samples += dataset.__getitems__([index])
+        return samples
+
+
+def _collate_visits(samples: list[Any], visits: Sequence[Visit]) -> Any:
+    """Return the samples as a batch; those that only pad it are marked as not valid."""
+    for visit, sample in zip(visits, samples, strict=False):
+        fields = sample.fields if isinstance(sample, TupleSample) else sample
+        if visit.is_padding and isinstance(fields, Fields) and "valid" in fields:
+            fields["valid"] = torch.zeros_like(fields["valid"])
+    return collate_samples(samples)

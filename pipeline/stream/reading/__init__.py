@@ -1,0 +1,4 @@
+"""Reading the frames of samples from image files and stores.
+
+Read `readers` first.
+"""

@@ -1,0 +1,98 @@
+"""Composing stored flow vectors, so that they lead from each frame of a clip to its neighbour.
+
+Shapes: T frames of a clip, H W rows and columns.
+"""
+
+from collections.abc import Sequence
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.errors import UsageError
+from vsodpipe.stream.reading.readers import Reader
+from vsodpipe.stream.sampling.clip_frames import find_shot
+from vsodpipe.stream.transforms.flow_changes import compose_vectors
+
+Vectors = NDArray[np.float32]
+
+
+class FlowComposer:
+    """Composes the flow vectors of one video in a store.
+
+    Its methods change `flow` (T, 2, H, W) in place, which holds the stored `key` of the `frames`.
+    """
+
+    def __init__(self, reader: Reader, video: int) -> None:
+        self._reader = reader
+        self._video = video
+        packing = reader.packing
+        assert packing is not None, "only stores have flow vectors"
+        record = packing.flow_records["vectors"] or {}
+        self._gap: int = record.get("gap", 1)
+        self._strides = {"flow": -self._gap if record.get("direction") == "backward" else self._gap}
+        """For each key of the store, the signed number of frames that its vectors span."""
+        if reader.holds("flow_backward"):
+            self._strides["flow_backward"] = -self._gap
+
+    def compose_over_step(self, key: str, frames: Sequence[int], step: int, flow: Vectors) -> None:
+        """Make the flow of every frame span `step` frames.
+
+        If the shot ends earlier, or `step` is not a multiple of the flow's gap, the motion is
+        extrapolated linearly.
+        """
+        stride = self._strides[key]
+        shot = self._find_shot(frames[0])
+        for frame, field in zip(frames, flow, strict=True):
+            later_frames = [frame + stride * number for number in range(1, -(-step // self._gap))]
+            later_frames = [later for later in later_frames if later + stride in shot]
+            fields = np.concatenate([field[None], self._read_fields(key, later_frames)])
+            field[...] = compose_vectors(fields) * np.float32(step / (len(fields) * self._gap))
+
+    def compose_to_neighbours(self, key: str, frames: Sequence[int], flow: Vectors) -> None:
+        """Make forward flow lead to the next of `frames`, and backward flow to the previous one.
+
+        The frame without such a neighbour keeps its stored flow. Raises UsageError if the stored
+        flow does not connect two neighbours.
+        """
+        stride = self._strides[key]
+        for position, frame in enumerate(frames):
+            neighbour = position + 1 if stride > 0 else position - 1
+            if not 0 <= neighbour < len(frames):
+                continue
+            target = frames[neighbour]
+            if target == frame:
+                flow[position] = 0
+                continue
+            stored_key = self._choose_key(frame, target)
+            if target - frame != stride:
+                path = range(frame, target, self._strides[stored_key])
+                flow[position] = compose_vectors(self._read_fields(stored_key, path))
+
+    def _choose_key(self, frame: int, target: int) -> str:
+        """Return the key of the stored flow that leads from `frame` to `target` in some steps."""
+        distance = target - frame
+        keys = [key for key, stride in self._strides.items() if stride * distance > 0]
+        if target not in self._find_shot(frame):
+            problem = "a cut lies between them. Keep the frames within one shot"
+        elif distance % self._gap:
+            problem = f"the stored flow spans {self._gap} frames. Use multiples of that as gaps"
+        elif not keys:
+            direction = "forward" if distance > 0 else "backward"
+            problem = f"the store has no {direction} flow. Pack it with --direction both"
+        else:
+            return keys[0]
+        video = f"{self._reader.dataset}/{self._reader.videos[self._video]}"
+        raise UsageError(
+            f"compose_flow: no flow leads from frame {frame} to frame {target} of {video}, as "
+            f"{problem}, or remove compose_flow for the stored flow."
+        )
+
+    def _find_shot(self, frame: int) -> range:
+        frame_count = len(self._reader.frames(self._video))
+        return find_shot(self._reader.cuts(self._video), frame, frame_count)
+
+    def _read_fields(self, key: str, frames: Sequence[int]) -> Vectors:
+        fields = np.empty((len(frames), 2, *self._reader.stored_size(self._video)), np.float32)
+        if frames:
+            self._reader.read_clips([(self._video, frames)], {key: fields}, "vectors")
+        return fields

@@ -1,0 +1,440 @@
+"""What loading asks of a dataset, and the reader of image files; `store_reader` has the other.
+
+Shapes: n frames of several clips, T frames of a clip, C channels, H W rows and columns.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+from functools import cached_property
+from itertools import chain
+from typing import Any, NamedTuple, Protocol
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+
+from vsodpipe import arrays
+from vsodpipe.arrays import Array
+from vsodpipe.datasets.masks import mask_decoding
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.flows.records.record import FlowAtCuts
+from vsodpipe.io import images
+from vsodpipe.manifest import current, maps, mask_reading
+from vsodpipe.manifest.schema import Source, Split, require_flow
+from vsodpipe.models.recipe import FLOW_KEYS, Data
+from vsodpipe.provenance import flow_at_cuts, remedies
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.stats import readers as stats_readers
+from vsodpipe.store import filesystem
+from vsodpipe.stream.transforms import clip_tensors
+
+Sample = dict[str, Any]
+
+Allocator = Callable[[tuple[int, ...], Any], NDArray[Any]]
+"""Returns memory of a shape and dtype."""
+
+Clip = tuple[int, Sequence[int]]
+"""A video, and some of its frames."""
+Rows = NDArray[np.int64]
+
+
+class Packing(NamedTuple):
+    """What a run says and records about the store behind a reader."""
+
+    url: str
+    pixels: str
+    """The stored sizes, and a compression as JPEG."""
+    features: dict[str, Any] | None
+    """The provenance of its cached features, if they are in use."""
+    flow_records: dict[str, dict[str, Any] | None]
+    """How its flow was computed, for the forms "picture" and "vectors"."""
+
+
+class ClipReader(Protocol):
+    """Videos that can be read clip by clip, which is all that inference needs.
+
+    `video` is an index into `videos`, and frames count within a video. `flow` is "picture" or
+    "vectors". Reading raises DataError for missing or damaged data.
+    """
+
+    @property
+    def dataset(self) -> str:
+        """Name of the dataset, such as DAVIS_train."""
+
+    @property
+    def videos(self) -> list[str]:
+        """Names of the videos, in order."""
+
+    @property
+    def is_still(self) -> bool:
+        """Whether these are still images."""
+
+    def holds(self, key: str) -> bool:
+        """Return whether the dataset has `flow`, or a map such as `depth`."""
+
+    def frames(self, video: int) -> Sequence[str]:
+        """Return the names of a video's frames."""
+
+    def size(self, video: int) -> tuple[int, int]:
+        """Return the original (height, width) of a video."""
+
+    def load_clip(
+        self, video: int, frames: Sequence[int], keys: Sequence[str], flow: str = "picture"
+    ) -> clip_tensors.ClipTensors:
+        """Return the frames of a clip as tensors (T, C, H, W)."""
+
+
+class Reader(ClipReader, Protocol):
+    """A dataset to train on. The defaults are those of images that are decoded one by one."""
+
+    reads_in_bulk: bool = False
+    """Whether it is faster to read many clips at once."""
+    has_vectors: bool = False
+    """Whether it is of a kind that can give flow vectors."""
+    is_remote: bool = False
+    """Whether it has shards at a URL."""
+    is_cached: bool = False
+    """Whether these shards are downloaded whole, into a cache."""
+
+    @property
+    def weight(self) -> float:
+        """The weight of the dataset in its manifest; validation and test data have 1."""
+        return 1.0
+
+    @property
+    def packing(self) -> Packing | None:
+        """How the frames were packed; None if they are the originals."""
+        return None
+
+    @property
+    def maps(self) -> Mapping[str, Array]:
+        """The maps that some of its frames have, by key."""
+
+    @property
+    def has_binary_masks(self) -> bool:
+        """Whether the dataset has masks, and their files do not tell objects apart."""
+        return False
+
+    def derives_from_masks(self, key: str) -> bool:
+        """Return whether `key` is `object_ids`, and the foreground of each mask gives the ID 1."""
+        return key == "object_ids" and not self.holds(key) and self.has_binary_masks
+
+    def provides(self, key: str) -> bool:
+        """Return whether the dataset `holds` a key, or derives it from its masks."""
+        return self.holds(key) or self.derives_from_masks(key)
+
+    def get_map(self, key: str) -> Array:
+        """Return the description of a map that the dataset `provides`."""
+        return self.maps.get(key) or arrays.TABLE[key]
+
+    def flag_map(self, clip: Clip, key: str) -> list[bool]:
+        """Return whether each frame of a clip has a sparse map."""
+
+    def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
+        """Return a sparse map as (H, W) or (H, W, 3); None if the frame does not have it."""
+
+    def annotated(self, video: int) -> list[bool]:
+        """Return whether each frame of a video has ground truth."""
+
+    def has_mask(self, video: int, frame: int) -> bool:
+        """Return whether a frame has ground truth."""
+        return self.annotated(video)[frame]
+
+    def flag_annotated(self) -> tuple[Rows, NDArray[np.bool_]]:
+        """Return where each video starts and the last one ends, and `annotated` of all in a row."""
+        by_video = [self.annotated(video) for video in range(len(self.videos))]
+        return np.cumsum([0, *map(len, by_video)]), np.fromiter(chain.from_iterable(by_video), bool)
+
+    def cuts(self, video: int) -> Sequence[int]:
+        """Return the frames of a video that begin a new shot, as far as they are known."""
+        return ()
+
+    def read_flow_at_cuts(self) -> FlowAtCuts:
+        """Return whether its flow crosses cuts, and which videos have any."""
+        return FlowAtCuts()
+
+    def stored_size(self, video: int) -> tuple[int, int]:
+        """Return the (height, width) at which a video is read."""
+        return self.size(video)
+
+    def read(self, video: int, frame: int, key: str, *, soft: bool = False) -> NDArray[Any]:
+        """Return an image as uint8 (H, W, 3), or `gt` as (H, W) of 0 and 1; if `soft`, 0 to 255."""
+
+    def read_clips(
+        self,
+        clips: Sequence[Clip],
+        out: Mapping[str, NDArray[Any]],
+        flow: str = "picture",
+        *,
+        soft: bool = False,
+        take: Allocator = np.empty,
+    ) -> None:
+        """Read clips of one stored size into arrays (n, ...) of `describe_array`.
+
+        Frames without a mask or a sparse map get zeros. `take` allocates temporary memory.
+        """
+        if flow == "vectors" and "flow" in out:
+            remedy = remedies.propose_vectors(*self.describe_source())
+            raise DataError(f"{self.dataset}: flow vectors need a store. {remedy}")
+        places = [(video, frame) for video, frames in clips for frame in frames]
+        for key, array in out.items():
+            for (video, frame), image in zip(places, array, strict=True):
+                if key == "gt" and not self.has_mask(video, frame):
+                    image[...] = 0
+                elif arrays.is_sparse_key(key):
+                    values = self.read_map(video, frame, key)
+                    if values is not None and values.ndim == 3 and values.dtype != np.uint8:
+                        values = np.moveaxis(values, -1, 0)  # only uint8 has its channels last
+                    image[...] = 0 if values is None else values.reshape(image.shape)
+                else:
+                    image[...] = np.atleast_3d(self.read(video, frame, key, soft=soft))
+
+    def load_clip(
+        self,
+        video: int,
+        frames: Sequence[int],
+        keys: Sequence[str],
+        flow: str = "picture",
+        *,
+        soft: bool = False,
+    ) -> clip_tensors.ClipTensors:
+        shape = (len(frames), *self.stored_size(video))
+        sparse = find_sparse_maps([self], keys)
+        out = {key: np.empty(*describe_array(key, flow, shape, sparse)) for key in keys}
+        self.read_clips([(video, frames)], out, flow, soft=soft)
+        return to_tensors(out)
+
+    def read_features(self, clip: Clip) -> NDArray[np.float16]:
+        """Return the cached features of a clip, (T, C, h, w)."""
+        raise DataError(f"{self.dataset}: has no cached features. Use --set data.features=false.")
+
+    def number_shards(self, videos: Rows, frames: Rows) -> NDArray[np.integer[Any]]:
+        """Return the shard of each of these frames; without shards, its video."""
+        return videos
+
+    def download(self, video: int, frame: int, keys: Collection[str], flow: str) -> None:
+        """Download the shards of a frame to the cache, if any; errors wait until it is read."""
+        return None
+
+    def needs_shard_window(self, data: Data) -> bool:
+        """Return whether a stage shuffles only a few shards at a time, unless its recipe decides.
+
+        A remote store does, except where an exact store has to give the batches of its files.
+        """
+        return False
+
+    def warn_of_small_cache(self, window: int) -> None:
+        """Warn if shards will be downloaded several times with this shuffle `window`."""
+        return None
+
+    def check_current(self, *, with_flow: bool) -> None:
+        """Raise DataError if its manifest is outdated; the flow only matters `with_flow`."""
+        return None
+
+    def check_flow(self, flow: str) -> None:
+        """Raise an error unless all frames have flow of this form."""
+
+    def describe_source(self) -> tuple[Source, Split]:
+        """Return the root and the manifest entry of what is read."""
+
+    def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
+        """Report the masks of its manifest entry, as `mask_reading.report_masks` does."""
+
+    def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
+        """Return a reader that compares the frames of `split`, a part of this dataset."""
+
+
+class FileReader(Reader):
+    """The files of a dataset in a manifest, decoded on demand. `Reader` explains the methods."""
+
+    def __init__(self, source: Source, split: Split) -> None:
+        self.source = source.of(split)
+        self.split = split
+
+    @cached_property
+    def _reading(self) -> mask_decoding.MaskEncoding:
+        return mask_reading.get_mask_reading(self.split, self.source.root)
+
+    @property
+    def dataset(self) -> str:
+        return self.split.dataset
+
+    @property
+    def videos(self) -> list[str]:
+        return [video.name for video in self.split.videos]
+
+    @cached_property
+    def is_still(self) -> bool:
+        return self.split.is_still
+
+    def holds(self, key: str) -> bool:
+        if key == "flow":
+            return self.split.flow is not None
+        return key in self.maps if arrays.is_sparse_key(key) else self.split.has_any(key)
+
+    @cached_property
+    def maps(self) -> Mapping[str, Array]:
+        return maps.list_maps(self.split, self._reading)
+
+    @cached_property
+    def has_binary_masks(self) -> bool:
+        return self.split.has_any("gt") and self._reading.foreground is not None
+
+    def flag_map(self, clip: Clip, key: str) -> list[bool]:
+        array = self.get_map(key)
+        frames = self.split.videos[clip[0]].frames
+        return [maps.find_source(frames[frame], array) is not None for frame in clip[1]]
+
+    def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
+        entry = self.split.videos[video].frames[frame]
+        values = maps.read_map(entry, self.get_map(key), self.source.root, self._reading)
+        if values is not None:
+            path = self.source.path(str(maps.find_source(entry, self.get_map(key))))
+            self._check_size(path, values, video)
+        return values
+
+    def frames(self, video: int) -> list[str]:
+        return self.split.videos[video].list_names()
+
+    def annotated(self, video: int) -> list[bool]:
+        return self.split.videos[video].list_present("gt").tolist()
+
+    def has_mask(self, video: int, frame: int) -> bool:
+        return self.split.videos[video].frames[frame].gt is not None
+
+    def size(self, video: int) -> tuple[int, int]:
+        return self.split.videos[video].size
+
+    def read(self, video: int, frame: int, key: str, *, soft: bool = False) -> NDArray[np.uint8]:
+        """Return an image as uint8 RGB (H, W, 3), or `gt` as uint8 (H, W) of 0 and 1.
+
+        With `soft`, `gt` keeps its grey levels, 0 to 255. Raises DataError if the file is missing
+        or damaged, or its size differs from the manifest.
+        """
+        entry = self.split.videos[video].frames[frame]
+        relative = entry.get_file(key)
+        if relative is None:
+            place = f"{self.dataset}/{self.videos[video]}/{entry.name}"
+            raise DataError(f"{self.source.file}: {place} has no {key}.")
+        path = self.source.path(relative)
+        if key != "gt":
+            array = images.read_image(path)
+        else:
+            levels = mask_decoding.read_soft_mask(path, self._reading)
+            array = levels if soft else (levels > mask_decoding.THRESHOLD).view(np.uint8)
+        self._check_size(path, array, video)
+        return array
+
+    def _check_size(self, path: str, array: NDArray[Any], video: int) -> None:
+        if array.shape[:2] != self.size(video):
+            remedy = "Give all files of the video one size."
+            if self.source.local_file:
+                rewrite = current.format_remedy(self.source, self.split)
+                remedy += f" Then write the manifest again. {rewrite}"
+            like = f"as in {self.source.file}"
+            images.check_size(path, array.shape[:2], self.size(video), like, remedy)
+
+    def cuts(self, video: int) -> Sequence[int]:
+        return self.split.videos[video].cuts or ()
+
+    def read_flow_at_cuts(self) -> FlowAtCuts:
+        if self.source.store is None:
+            return flow_at_cuts.read_from_files(self.split, self.source.root, self.split.flow)
+        store = filesystem.open_store(*self.source.store)
+        return flow_at_cuts.read_from_store(store).select_videos(self.videos)
+
+    @property
+    def weight(self) -> float:
+        return get_weight(self.split)
+
+    def check_current(self, *, with_flow: bool) -> None:
+        if current.has_local_files(self.source, self.split):
+            split = self.split if with_flow else self.split.model_copy(update={"flow": None})
+            manifest = self.source.manifest.model_copy(update={"datasets": (split,)})
+            current.check_up_to_date(replace(self.source, manifest=manifest))
+
+    def check_flow(self, flow: str) -> None:
+        if flow == "vectors":
+            raise UsageError(
+                f"flow vectors are read from a store, and {self.dataset} has none with vectors. "
+                f"Use flow='images'. {remedies.propose_vectors(self.source, self.split)}"
+            )
+        require_flow(self.split, self.source.root, self.source.local_file)
+
+    def describe_source(self) -> tuple[Source, Split]:
+        return self.source, self.split
+
+    def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
+        mask_reading.report_masks(split, self.source.root, reporter, is_known=is_known)
+
+    def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
+        return stats_readers.open_reader(self.source, split, frames_only=True)
+
+
+def require_backward_flow(reader: Reader) -> None:
+    """Raise DataError unless a dataset has backward flow."""
+    if not reader.holds("flow_backward"):
+        raise DataError(remedies.explain_missing_backward_flow(*reader.describe_source()))
+
+
+def find_sparse_maps(
+    readers: Sequence[Reader], keys: Iterable[str], optional: Collection[str] = ()
+) -> dict[str, Array]:
+    """Return the sparse maps among `keys`.
+
+    Raises DataError if a dataset lacks one, or all lack an `optional` one, and if roles differ.
+    """
+    found: dict[str, Array] = {}
+    for key in filter(arrays.is_sparse_key, keys):
+        holders = [reader for reader in readers if reader.provides(key)]
+        if not holders or (len(holders) < len(readers) and key not in optional):
+            lacking = next(reader for reader in readers if reader not in holders)
+            raise DataError(f"{lacking.dataset}: has no {key}. {maps.propose_map(key)}")
+        found[key] = holders[0].get_map(key)
+        for other in (reader for reader in holders if reader.get_map(key) != found[key]):
+            role = found[key].role.name
+            raise DataError(
+                f"{key}: has the role {role} in {holders[0].dataset}, but "
+                f"{other.maps[key].role.name} in {other.dataset}. Add it to both with the same, as "
+                f"in --map {key}:{role}=FOLDER."
+            )
+    return found
+
+
+def name_flag(key: str) -> str:
+    """Return the key of a sample that says which of its frames have a sparse map."""
+    return f"has_{key}"
+
+
+def get_weight(split: Split) -> float:
+    """Return the weight of a dataset in a mixture; validation and test data have 1."""
+    return 1.0 if split.split in ("val", "test") else split.weight or 1.0
+
+
+def is_zero_flow(key: str, reader: ClipReader | Split, data: Data) -> bool:
+    """Return whether `key` is flow that the recipe replaces by 0, as for still images."""
+    return key in FLOW_KEYS and data.without_flow == "zero" and reader.is_still
+
+
+def describe_array(
+    key: str, flow: str, frames: tuple[int, ...], sparse: Mapping[str, Array]
+) -> tuple[tuple[int, ...], np.dtype[Any]]:
+    """Return the shape and dtype of a key for `frames`, (..., H, W); see `ClipTensors`.
+
+    uint8 has its channels last. `sparse` is the result of `find_sparse_maps`.
+    """
+    is_image = key in FLOW_KEYS and flow == "picture"
+    array = sparse.get(key) or arrays.TABLE["flow_picture" if is_image else key]
+    if array.role.dtype != "uint8":
+        dtype = np.dtype(array.role.tensor)
+    elif array.is_sparse and array.role.is_discrete:
+        dtype = np.dtype(bool)
+    else:
+        return (*frames, array.channels), np.dtype(np.uint8)
+    return (*frames[:-2], array.channels, *frames[-2:]), dtype
+
+
+def to_tensors(clip: Mapping[str, NDArray[Any]]) -> clip_tensors.ClipTensors:
+    """Return arrays of `describe_array` as tensors that share their memory."""
+    by_key = {key: torch.from_numpy(array) for key, array in clip.items()}
+    return {k: v.permute(0, 3, 1, 2) if v.dtype == torch.uint8 else v for k, v in by_key.items()}

@@ -1,0 +1,99 @@
+"""Opening the source of a VideoDataset: a manifest, store, folder, dataset name, or a list."""
+
+import logging
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.provenance import changes
+from vsodpipe.resolve import names, stores
+from vsodpipe.store.reader import Store
+from vsodpipe.stream.reading import sample_keys, store_choice
+from vsodpipe.stream.reading.readers import FileReader, Reader
+from vsodpipe.stream.reading.store_reader import StoreReader
+
+log = logging.getLogger(__name__)
+
+Place = str | os.PathLike[str]
+
+
+def open_readers(source: Place | Store | Sequence[Any], split: str | None = None) -> list[Reader]:
+    """Return a reader for each dataset of `source`.
+
+    See `VideoDataset` for `source` and `split`. Raises UsageError if the split is missing, or not
+    given although there are several, and DataError if the files of a store have changed.
+    """
+    if isinstance(source, (list, tuple)):
+        if not source:
+            raise UsageError("source: expected at least one dataset, got an empty list.")
+        return [reader for part in source for reader in open_readers(part, split)]
+    if not isinstance(source, (str, os.PathLike, Store)):
+        raise UsageError(
+            "source: expected a manifest, a store, a folder or the name of a dataset, got "
+            f"{type(source).__name__}."
+        )
+    if split is not None and not isinstance(split, str):
+        raise UsageError(f"split: expected a name, such as 'train', got {split!r}.")
+    readers = _open_splits(source)
+    title = source.url if isinstance(source, Store) else source
+    listed = ", ".join(f"{reader.dataset} (split {name})" for name, reader in readers)
+    if split is None and len({name for name, _ in readers}) > 1:
+        splits = [name for name, _ in readers if name]
+        first = "train" if "train" in splits else splits[0]
+        raise UsageError(f"{title}: holds {listed}. Choose one, such as split={first!r}.")
+    chosen = [reader for name, reader in readers if split in (None, name, reader.dataset)]
+    if not chosen:
+        raise UsageError(f"split={split!r}: {title} holds only {listed}.")
+    return chosen
+
+
+def open_with_keys(
+    source: Place | Store | Sequence[Any],
+    split: str | None,
+    keys: Sequence[str] | None,
+    flow: str,
+    with_backward: bool,
+    zero_flow: bool = False,
+) -> tuple[list[Reader], tuple[str, ...]]:
+    """Return readers that have `keys`, with flow in the form `flow`, and the keys to read.
+
+    Raises the errors of `open_readers`, `sample_keys.choose_keys` and `Reader.check_current`.
+    """
+    readers = open_readers(source, split)
+    if with_backward or sample_keys.may_read_vectors(keys, flow):
+        for reader in readers:
+            reader.check_current(with_flow=False)
+        readers = [store_choice.choose_vectors(reader) for reader in readers]
+    chosen_keys = sample_keys.choose_keys(readers, keys, flow, with_backward, zero_flow=zero_flow)
+    for reader in readers:
+        reader.check_current(with_flow="flow" in chosen_keys)
+    return readers, chosen_keys
+
+
+def _open_splits(source: Place | Store) -> list[tuple[str | None, Reader]]:
+    """Return the split and a reader of each dataset."""
+    store = source if isinstance(source, Store) else names.find_store(source)
+    if store is not None:
+        change = None
+        with suppress(DataError):  # its samples do not depend on the list of its sources
+            change = changes.compare_chain(store, log.warning)
+        if change is not None:
+            if change.is_wrong:
+                raise DataError(str(change))
+            log.warning(str(change))
+        return [(stores.find_split_name(store, catalogue.data_root(None)), StoreReader(store))]
+    assert not isinstance(source, Store)
+    opened = names.open_source(source)
+    changes.warn_of_changes(opened, None, log.warning)
+    return [
+        (split.split, wrap_store(stores.open_store(opened, split) or FileReader(opened, split)))
+        for split in opened.manifest.datasets
+    ]
+
+
+def wrap_store(opened: Reader | Store) -> Reader:
+    """Return a reader of an open store; a reader as it is."""
+    return StoreReader(opened) if isinstance(opened, Store) else opened

@@ -1,0 +1,261 @@
+"""Reading the frames of a dataset from a store."""
+
+import logging
+import math
+import os
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.arrays import SOFT_MASKS, Array, is_sparse_key
+from vsodpipe.datasets.masks import mask_survey
+from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
+from vsodpipe.errors import DataError, RemoteError, UsageError
+from vsodpipe.flows.files import STEPS
+from vsodpipe.flows.records.record import FlowAtCuts
+from vsodpipe.io import images
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.models.recipe import FLOW_KEYS, Data
+from vsodpipe.provenance import flow_at_cuts
+from vsodpipe.provenance.records import source_list
+from vsodpipe.redaction import redact
+from vsodpipe.resolve import stores
+from vsodpipe.resolve.choice import needs_exact_store
+from vsodpipe.resolve.store_inputs import MASK_READING
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.stats import readers as stats_readers
+from vsodpipe.store.reader import Store
+from vsodpipe.store.schema import WITH_VECTORS
+from vsodpipe.store.view import StoreView
+from vsodpipe.stream.reading.readers import Allocator, Clip, Packing, Reader, Rows, get_weight
+
+log = logging.getLogger(__name__)
+
+WHITE = np.uint8(255)
+"""Foreground in a soft mask."""
+
+
+class StoreReader(Reader):
+    """A store, or the part of one that a manifest lists. `Reader` explains the methods."""
+
+    reads_in_bulk = True
+    has_vectors = True
+
+    def __init__(self, store: Store) -> None:
+        self.store = store
+        self.is_remote = "://" in store.url
+        self.is_cached = bool(store.cache_bytes)
+        self._whole = store.whole if isinstance(store, StoreView) else store
+        self._split = store.split if isinstance(store, StoreView) else None
+
+    @property
+    def dataset(self) -> str:
+        return self.store.dataset
+
+    @property
+    def videos(self) -> list[str]:
+        return self.store.videos
+
+    @property
+    def is_still(self) -> bool:
+        return self.store.is_still
+
+    @property
+    def weight(self) -> float:
+        return 1.0 if self._split is None else get_weight(self._split)
+
+    @property
+    def packing(self) -> Packing:
+        store = self.store
+        sizes = ", ".join("x".join(map(str, group.size)) for group in store.groups)
+        compression = str(store.attributes["compression"])
+        pixels = f"{sizes} {compression}" if compression in ("jpeg", "small") else sizes
+        if ".exact." in os.path.basename(store.url) and store.is_exact:  # as `train` packs it
+            pixels = "original size"  # which is what a comparison of runs says of image files
+        features = None if store.features is None else dict(store.features.layout.provenance)
+        attributes = store.attributes
+        records = {"picture": attributes["flow"], "vectors": attributes["flow_vectors"]["record"]}
+        return Packing(store.url, pixels, features, records)
+
+    def holds(self, key: str) -> bool:
+        return self.store.holds(key)
+
+    @property
+    def maps(self) -> Mapping[str, Array]:
+        return self.store.maps
+
+    @cached_property
+    def has_binary_masks(self) -> bool:
+        # early versions stored no object IDs, even if the mask files had them
+        store = self._whole
+        encodings = {store.attributes.get("packed_from", {}).get("inputs", {}).get(MASK_READING)}
+        if not any(encodings):
+            with suppress(DataError):  # only a store that was packed from videos lists them
+                encodings = {video.labels.reading for video in source_list.load_videos(store.url)}
+        foregrounds = [MaskEncoding.parse(text).foreground for text in encodings if text]
+        return "gt" in store.arrays and None not in foregrounds
+
+    def flag_map(self, clip: Clip, key: str) -> list[bool]:
+        return self.store.has(self._name_array(key, "picture"))[self.store.rows(*clip)].tolist()
+
+    def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
+        has_map = self.flag_map((video, [frame]), key)[0]
+        return self.read(video, frame, key) if has_map else None
+
+    def frames(self, video: int) -> Sequence[str]:
+        return self.store.slice_names(video)
+
+    def annotated(self, video: int) -> list[bool]:
+        return self.store.annotated(video)
+
+    def flag_annotated(self) -> tuple[Rows, NDArray[np.bool_]]:
+        return self.store.offsets, self.store.has("gt")
+
+    def cuts(self, video: int) -> Sequence[int]:
+        return self.store.cuts(video)
+
+    def read_flow_at_cuts(self) -> FlowAtCuts:
+        return flow_at_cuts.read_from_store(self._whole).select_videos(self.videos)
+
+    def size(self, video: int) -> tuple[int, int]:
+        return self.store.size(video)
+
+    def stored_size(self, video: int) -> tuple[int, int]:
+        return self.store.stored_size(int(self.store.offsets[video]))
+
+    def read(self, video: int, frame: int, key: str, *, soft: bool = False) -> NDArray[Any]:
+        if soft and key == "gt" and self.store.has(SOFT_MASKS)[self.store.rows(video, [frame])[0]]:
+            return self.store.read(video, frame, SOFT_MASKS)
+        image = self.store.read(video, frame, self._name_array(key, "picture"))
+        return image * WHITE if soft and key == "gt" else image
+
+    def read_clips(
+        self,
+        clips: Sequence[Clip],
+        out: Mapping[str, NDArray[Any]],
+        flow: str = "picture",
+        *,
+        soft: bool = False,
+        take: Allocator = np.empty,
+    ) -> None:
+        store = self.store
+        if {"gt", "object_ids"} <= out.keys() and self.derives_from_masks("object_ids"):
+            out = dict(out)  # both keys come from one array, which a call reads only once
+            self.read_clips(clips, {"object_ids": out.pop("object_ids")}, take=take)
+        rows = np.concatenate([store.rows(video, frames) for video, frames in clips])
+        into = {}
+        for key, array in out.items():
+            name = self._name_array(key, flow)
+            if key == "gt" and name not in store.arrays:
+                array[...] = 0
+                continue
+            if key != "gt" and not is_sparse_key(key):
+                store.require(rows, name)
+            shape, dtype = store.frame_shape(name, int(rows[0]))
+            shape = (len(rows), *shape)
+            is_as_stored = array.dtype == dtype and array.size == math.prod(shape)
+            if key in self.maps and self.maps[key].role.name == "float3":
+                is_as_stored = False  # its channels have to move
+            into[name] = array.reshape(shape) if is_as_stored else take(shape, dtype)
+        is_soft = store.has(SOFT_MASKS)[rows]
+        if soft and "gt" in into and is_soft.any():
+            into[SOFT_MASKS] = np.empty_like(into["gt"])
+        store.read_arrays(rows, into)
+        for key, array in out.items():
+            stored = into.get(self._name_array(key, flow), array)
+            if key == "gt" and soft:
+                np.multiply(array, WHITE, out=array)
+                if SOFT_MASKS in into:
+                    array[is_soft] = into[SOFT_MASKS].reshape(array.shape)[is_soft]
+            elif stored.dtype == np.int16:
+                np.multiply(stored, np.float32(1 / STEPS), out=array)
+            elif stored.dtype == np.float32 and stored.ndim == 4:  # samples have channels first
+                array[...] = np.moveaxis(stored, -1, 1)
+            elif stored.size < array.size:  # one channel in the store
+                array[...] = stored[..., None]
+            elif stored.dtype != array.dtype:
+                array[...] = stored.reshape(array.shape)
+
+    def read_features(self, clip: Clip) -> NDArray[np.float16]:
+        cached = self.store.features
+        if cached is None:
+            return super().read_features(clip)
+        rows = self.store.rows(*clip).tolist()
+        features = np.empty((len(rows), *cached.layout.shape), np.float16)
+        cached.read_into(rows, features)
+        return features
+
+    def number_shards(self, videos: Rows, frames: Rows) -> NDArray[np.integer[Any]]:
+        return self.store.number_shards(self.store.offsets[videos] + frames)
+
+    def download(self, video: int, frame: int, keys: Collection[str], flow: str) -> None:
+        store = self.store
+        arrays = {store.name_source(self._name_array(key, flow)) for key in keys}
+        if "gt" in keys:
+            arrays.add(SOFT_MASKS)
+        arrays &= set(store.arrays)
+        with suppress(DataError, RemoteError):
+            store.prefetch([int(store.offsets[video]) + frame], sorted(arrays))
+
+    def needs_shard_window(self, data: Data) -> bool:
+        store = self.store
+        if not self.is_remote:
+            return False
+        fits_cache = store.cache_bytes is None or store.nbytes <= store.cache_bytes
+        # runs on the stores of earlier versions have begun with a window
+        replaces_files = needs_exact_store(data) and store.attributes["keeps_soft_masks"]
+        return not (replaces_files and fits_cache and store.is_exact)
+
+    def warn_of_small_cache(self, window: int) -> None:
+        store = self.store
+        if store.cache_bytes is None:
+            return
+        count = sum(group.shards for group in store.groups)
+        shards = 3 * window  # two windows are in use, and one is downloaded ahead
+        needed = store.nbytes * min(shards, count) // count / 2**30
+        limit = store.cache_bytes / 2**30
+        if limit < needed:
+            log.warning(
+                f"{redact(store.url)}: the cache of {limit:.1f} GB is smaller than three "
+                f"windows of shards ({needed:.1f} GB), which will be downloaded several times. "
+                f"Use --cache-size {needed + 0.1:.1f} or more."
+            )
+
+    def check_flow(self, flow: str) -> None:
+        store = self.store
+        if store.name_source(self._name_array("flow", flow)) not in store.arrays:
+            missing, stored = ("vectors", "images") if flow == "vectors" else ("images", "vectors")
+            remedy = f"Use flow={stored!r}, or pack it again with --flow both."
+            remedy = store.choose_remedy(remedy, WITH_VECTORS)
+            raise UsageError(f"{store.url} has no flow {missing}, only {stored}. {remedy}")
+
+    def describe_source(self) -> tuple[Source, Split]:
+        source = stores.describe_store(self._whole)
+        return source, self._split or source.manifest.datasets[0]
+
+    def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
+        store = self.store
+        annotated = np.flatnonzero(store.has("gt"))
+        chosen = annotated[images.spaced(range(len(annotated)), mask_survey.SAMPLE_SIZE)]
+        videos = np.searchsorted(store.offsets, chosen, "right") - 1
+        places = zip(videos.tolist(), (chosen - store.offsets[videos]).tolist(), strict=True)
+        shares = [float(np.mean(store.read(*place, "gt"))) for place in places]
+        reading = split.stated_encoding
+        exact = len(chosen) == len(annotated)
+        survey = mask_survey.Survey(reading, float(np.mean(shares)), len(chosen), exact)
+        mask_survey.report_surveys(split.dataset, [survey], reporter, is_known=is_known)
+
+    def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
+        return stats_readers.read_from_store(self.store, split)
+
+    def _name_array(self, key: str, flow: str) -> str:
+        """Return the name of a sample key in the store; `flow` is "picture" or "vectors"."""
+        if key in self.maps:
+            return self.maps[key].name
+        if self.derives_from_masks(key):
+            return "gt"
+        return f"{key}_picture" if key in FLOW_KEYS and flow == "picture" else key

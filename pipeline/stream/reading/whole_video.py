@@ -1,0 +1,97 @@
+"""Reading a whole video, or any of its frames, as one clip: the work of `VideoDataset.read`."""
+
+from collections.abc import Iterable
+from typing import SupportsIndex
+
+from torch import Tensor
+
+from vsodpipe.errors import UsageError, counted
+from vsodpipe.runtime.cores import measure_free_memory
+from vsodpipe.stream.batching.collate import Batch
+from vsodpipe.stream.reading.visit_reader import VisitReader
+from vsodpipe.stream.sampling.anchor_table import AnchorTable
+from vsodpipe.stream.sampling.clip_samplers import parse_frames
+
+FrameChoice = Iterable[SupportsIndex] | slice | None
+
+CHUNK_FRAMES = 16
+"""Frames that are read at a time. Only so many are in memory at their size before resizing."""
+TRANSFORM_COPIES = 3
+"""Float copies of a clip that a transform is assumed to hold at a time, including its result."""
+
+
+def choose_frames(frames: FrameChoice, video: str, frame_count: int) -> tuple[int, ...]:
+    """Return the indices that the argument `frames` selects. Raises UsageError for invalid ones."""
+    if frames is None:
+        return tuple(range(frame_count))
+    if not isinstance(frames, slice):
+        return parse_frames(frames, video, frame_count, "frames")
+    try:
+        indices = tuple(range(frame_count)[frames])
+    except (TypeError, ValueError):
+        indices = ()
+    if not indices:
+        raise UsageError(
+            f"frames: {frames} selects no frame of {video}. Use a part of slice(0, {frame_count})."
+        )
+    return indices
+
+
+def read_video(
+    table: AnchorTable,
+    reader: VisitReader,
+    name: str,
+    frames: FrameChoice,
+    *,
+    uint8: bool,
+    has_transform: bool,
+) -> Batch:
+    """Return `frames` of the video `name` as a batch of one clip, before any transform.
+
+    Raises UsageError for an unknown video or frame, and if the clip would not fit into memory.
+    """
+    dataset, video = table.find_video(name)
+    indices = choose_frames(frames, name, table.count_frames(dataset, video))
+    frame_bytes = reader.count_frame_bytes(dataset, video, uint8=uint8)
+    if has_transform:
+        frame_bytes += TRANSFORM_COPIES * reader.count_frame_bytes(dataset, video, uint8=False)
+    _check_memory(name, len(indices), frame_bytes)
+    margin = int(reader.composes_chosen_flow)  # such flow depends on the neighbours in the clip
+    clip: Batch = {}
+    for start in range(0, len(indices), CHUNK_FRAMES):
+        stop = start + CHUNK_FRAMES
+        first = max(0, start - margin)
+        pick = table.pick_chosen_frames(dataset, video, indices[first : stop + margin])
+        chunk = reader.read_plain_clip(pick, uint8=uint8)
+        clip = clip or _allocate_clip(chunk, len(indices))
+        without_margin = slice(start - first, stop - first)
+        clip["frame_names"][0] += chunk["frame_names"][0][without_margin]
+        for key, value in chunk.items():
+            if isinstance(value, Tensor):
+                clip[key][0, start:stop] = value[0, without_margin]
+    return clip
+
+
+def _check_memory(name: str, frame_count: int, frame_bytes: int) -> None:
+    needed_bytes = frame_count * frame_bytes
+    free_bytes = measure_free_memory()
+    if needed_bytes > free_bytes:
+        # a third, as a loop still holds one part while it reads the next
+        fitting = max(1, free_bytes // frame_bytes // 3)
+        raise UsageError(
+            f"{name}: {counted(frame_count, 'frame')} would take {needed_bytes / 2**30:.1f} GB of "
+            f"memory, but {free_bytes / 2**30:.1f} GB are free. Give the dataset a smaller size, "
+            f"or read the video in parts: read({name!r}, slice(0, {fitting}))"
+        )
+
+
+def _allocate_clip(chunk: Batch, frame_count: int) -> Batch:
+    """Return a batch like `chunk` with room for `frame_count` frames; images are channels-last."""
+    clip = {**chunk, "frame_names": [[]]}
+    for key, value in chunk.items():
+        if isinstance(value, Tensor) and value.ndim == 5:
+            channels, height, width = value.shape[2:]
+            clip[key] = value.new_empty(1, frame_count, height, width, channels).movedim(-1, 2)
+        elif isinstance(value, Tensor):
+            clip[key] = value.new_empty(1, frame_count)
+    return clip

@@ -1,0 +1,317 @@
+"""Which samples a dataset has, and which frames each of them takes."""
+
+import hashlib
+import logging
+from collections.abc import Iterator, Sequence
+from functools import cached_property, partial
+from itertools import pairwise
+from typing import NamedTuple, cast
+
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.errors import DataError, UsageError, counted, few, similar
+from vsodpipe.stream.batching.batch import SampleFrames
+from vsodpipe.stream.reading.readers import Reader
+from vsodpipe.stream.sampling import clip_frames, clip_samplers
+from vsodpipe.stream.sampling.clip_samplers import Anchor
+from vsodpipe.stream.spec import DatasetSpec
+
+log = logging.getLogger(__name__)
+
+_READ_WITHOUT_MASKS = (
+    'To read frames without masks, pass keys without gt, such as keys=("img", "flow").'
+)
+
+
+class Visit(NamedTuple):
+    """One use of a sample in an epoch."""
+
+    anchor: int
+    """Row of `AnchorTable.anchors`."""
+    seed: tuple[int, ...]
+    """Seed of its random numbers: (seed, epoch, position in the epoch)."""
+    dataset_index: int = 0
+    """The index that the `__getitem__` of a subclass gets."""
+    is_padding: bool = False
+    """Whether it only fills the last batch of a rank."""
+    epoch: int = 0
+
+
+class DistinctClips(NamedTuple):
+    """The samples without those that repeat the last clip of a shot, by video."""
+
+    anchors: NDArray[np.int64]
+    """Rows of `AnchorTable.anchors`."""
+    lengths: NDArray[np.int64]
+    """Their number in each video that has any."""
+    readers: NDArray[np.int64]
+    """The dataset of each of these videos."""
+
+
+class _MaskFlags:
+    """Which frames of a dataset have a mask."""
+
+    def __init__(self, reader: Reader) -> None:
+        self._offsets, is_annotated = reader.flag_annotated()
+        self.flags = np.array(is_annotated)
+        """One for each frame of all videos."""
+        self._annotated_by_shot: dict[tuple[int, int], Sequence[int]] = {}
+
+    def select(self, video: int) -> Sequence[bool]:
+        """Return the flags of a video, without copying them."""
+        flags = self.flags.data[self._offsets[video] : self._offsets[video + 1]]
+        return cast(Sequence[bool], flags)
+
+    def list_annotated(self, video: int, shot: range) -> Sequence[int]:
+        """Return the frames of a shot that have a mask; each shot is searched once."""
+        if (video, shot.start) not in self._annotated_by_shot:
+            frames = shot.start + np.flatnonzero(self.select(video)[shot.start : shot.stop])
+            annotated = shot if len(frames) == len(shot) else tuple(frames.tolist())
+            self._annotated_by_shot[video, shot.start] = annotated
+        return self._annotated_by_shot[video, shot.start]
+
+
+class AnchorTable:
+    """The samples of the datasets in `spec`. Each is identified by one frame, its anchor.
+
+    Raises DataError if there is no sample.
+    """
+
+    def __init__(self, spec: DatasetSpec) -> None:
+        readers = spec.readers
+        held_out = spec.held_out
+        self.frame_steps = spec.frame_steps
+        self._readers = readers
+        self._data = spec.stage.data
+        self._held_out = held_out
+        self._has_own_sampler = spec.clip_sampler is not None
+        self._clip_length = spec.clip_length
+        self._samplers = [
+            self._choose_sampler(reader) if spec.clip_sampler is None else spec.clip_sampler
+            for reader in readers
+        ]
+        self._masks = [_MaskFlags(reader) for reader in readers]
+        self._video_names = [reader.videos for reader in readers]
+        self._cuts = [[*map(r.cuts, range(len(r.videos)))] for r in readers]
+        self.videos = [
+            f"{reader.dataset}/{video}"
+            for reader in readers
+            for video in reader.videos
+            if (reader.dataset, video) not in held_out
+        ]
+        """Names of the videos, as DATASET/VIDEO."""
+        starts = [self._find_anchors(number) for number in range(len(readers))]
+        self.counts = [sum(map(len, by_video.values())) for by_video in starts]
+        """Number of samples of each dataset."""
+        self.anchors = _join_anchors(starts, sum(self.counts))
+        """(reader, video, frame) of each sample."""
+        counts = (len(frames) for by_video in starts for frames in by_video.values())
+        self._unused = [video for video, n in zip(self.videos, counts, strict=True) if not n]
+        if not len(self.anchors):
+            raise self._explain_no_samples()
+
+    def _list_steps(self, reader: Reader) -> tuple[int, ...]:
+        """Return the distances between frames from which a built-in sampler draws one."""
+        if self._data.sample == "group":
+            return (1,)
+        return self.frame_steps or self._data.frame_steps.get(reader.dataset, (1,))
+
+    def _choose_sampler(self, reader: Reader) -> clip_samplers.ClipSampler | None:
+        """Return the built-in sampler of a dataset; None if a sample is only its anchor frame."""
+        data = self._data
+        steps = self._list_steps(reader)
+        if data.clip == 1 and len(steps) == 1:
+            return None
+        if self.frame_steps is None and data.sample != "group" and data.labels:
+            return partial(clip_samplers.sample_training_clip, length=data.clip, steps=steps)
+        return partial(clip_samplers.sample_even_clip, length=data.clip, steps=steps)
+
+    def describe_anchor(self, row: int, epoch: int) -> Anchor:
+        """Return a `row` of `anchors` as a clip sampler gets it."""
+        number, video, frame = self.anchors[row].tolist()
+        shot = self._find_shot(number, video, frame)
+        name = f"{self._readers[number].dataset}/{self._video_names[number][video]}"
+        return Anchor(name, frame, shot, self._masks[number].list_annotated(video, shot), epoch)
+
+    def find_central_anchor(self) -> int:
+        """Return the row of an anchor in the middle of a long video, where clips can vary most."""
+        latest = self.anchors[self.anchors[:, 2].argmax()]
+        rows = np.flatnonzero((self.anchors[:, :2] == latest[:2]).all(1))
+        return int(rows[len(rows) // 2])
+
+    def pick_frames(self, visit: Visit) -> SampleFrames:
+        """Return the clip of a sample, and its reference frames from the anchor's shot.
+
+        Raises UsageError if the clip sampler returns invalid frames.
+        """
+        rng = clip_frames.LazyGenerator(*visit.seed)
+        number, video, frame = self.anchors[visit.anchor].tolist()
+        frames: tuple[int, ...] = (frame,)
+        if (sampler := self._samplers[number]) is not None:
+            anchor = self.describe_anchor(visit.anchor, visit.epoch)
+            frames = self._parse_clip(sampler(anchor, rng()), anchor, number, video)
+        valid = self._flag_valid(number, video, frames)
+        if not self._has_own_sampler:  # built-in samplers repeat a frame only to pad a short shot
+            distinct = len(set(frames))
+            valid = valid[:distinct] + (False,) * (len(frames) - distinct)
+        references: tuple[int, ...] = ()
+        if self._data.references:
+            shot = self._find_shot(number, video, frame)
+            # a separate generator, so that references do not affect the augmentation
+            generator = np.random.default_rng([*visit.seed, 1])
+            positions = clip_frames.sample_references(len(shot), self._data.references, generator)
+            references = tuple(shot[position] for position in positions)
+        return SampleFrames(
+            reader=number,
+            video=video,
+            anchor=frame if self.frame_steps is None else frames[0],
+            frames=frames,
+            valid=valid,
+            references=references,
+            rng=rng,
+        )
+
+    def pick_chosen_frames(self, number: int, video: int, frames: tuple[int, ...]) -> SampleFrames:
+        """Return a sample of exactly these `frames`, in a `video` of the dataset `number`."""
+        valid = self._flag_valid(number, video, frames)
+        rng = clip_frames.LazyGenerator(0)
+        return SampleFrames(number, video, frames[0], frames, valid, references=(), rng=rng)
+
+    def _parse_clip(self, clip: object, anchor: Anchor, number: int, video: int) -> tuple[int, ...]:
+        frame_count = self.count_frames(number, video)
+        frames = clip_samplers.parse_frames(clip, anchor.video, frame_count, "clip_sampler")
+        if self._clip_length not in (None, len(frames)):
+            raise UsageError(
+                f"clip_sampler: returns {counted(len(frames), 'frame')} for frame {anchor.frame} "
+                f"of {anchor.video}, but frames_per_clip is {self._clip_length}. Return so many; "
+                "frames may repeat."
+            )
+        return frames
+
+    def _flag_valid(self, number: int, video: int, frames: Sequence[int]) -> tuple[bool, ...]:
+        """Return which `frames` have a mask; if no ground truth is read, all are valid."""
+        has_mask = self._masks[number].select(video)
+        return tuple(has_mask[frame] or not self._data.labels for frame in frames)
+
+    def _find_shot(self, number: int, video: int, frame: int) -> range:
+        cuts = self._cuts[number][video]
+        return clip_frames.find_shot(cuts, frame, self.count_frames(number, video))
+
+    def count_frames(self, number: int, video: int) -> int:
+        """Return the length of a `video` of the dataset `number`."""
+        return len(self._masks[number].select(video))
+
+    def find_video(self, name: str) -> tuple[int, int]:
+        """Return the numbers of the dataset and the video for DATASET/VIDEO, or for VIDEO alone.
+
+        Raises UsageError unless exactly one of `videos` has that name.
+        """
+        matches = self._videos_by_name.get(name, [])
+        if not matches:
+            suggestion = similar(name, list(self._videos_by_name))
+            raise UsageError(f"unknown video {name!r}.{suggestion} Known: {few(self.videos)}.")
+        if len(matches) > 1:
+            datasets = [self._readers[number].dataset for number, _ in matches]
+            remedy = f"Name one, such as '{datasets[0]}/{name}'."
+            if len(set(datasets)) == 1:
+                remedy = "Read it from a VideoDataset with only one of these sources."
+            raise UsageError(f"video {name!r}: is in {few(datasets)}. {remedy}")
+        return matches[0]
+
+    @cached_property
+    def _videos_by_name(self) -> dict[str, list[tuple[int, int]]]:
+        """The numbers of the dataset and the video, under the full and the short name."""
+        by_name: dict[str, list[tuple[int, int]]] = {}
+        for number, reader in enumerate(self._readers):
+            for video, name in enumerate(self._video_names[number]):
+                if (reader.dataset, name) not in self._held_out:
+                    by_name.setdefault(f"{reader.dataset}/{name}", []).append((number, video))
+                    by_name.setdefault(name, []).append((number, video))
+        return by_name
+
+    def hash_anchors(self, description: object) -> str:
+        """Return a hash of `description` and of all anchors."""
+        digest = hashlib.sha256(repr(description).encode())
+        digest.update(self.anchors.data)
+        return digest.hexdigest()[:16]
+
+    @cached_property
+    def distinct_clips(self) -> DistinctClips:
+        """The samples that differ; the last anchors of a shot are all shifted back to one clip."""
+        starts = np.flatnonzero(np.diff(self.anchors[:, :2], axis=0, prepend=-1).any(1))
+        is_distinct = np.ones(len(self.anchors), bool)
+        for start, end in pairwise([*starts, len(self.anchors)]):
+            number, video, _ = self.anchors[start].tolist()
+            for frames in self._list_last_anchors(number, video):
+                first, stop = np.searchsorted(self.anchors[start:end, 2], frames)
+                is_distinct[start + first + 1 : start + stop] = False
+        lengths = np.add.reduceat(is_distinct, starts, dtype=np.int64)
+        return DistinctClips(np.flatnonzero(is_distinct), lengths, self.anchors[starts, 0])
+
+    def _list_last_anchors(self, number: int, video: int) -> Iterator[tuple[int, int]]:
+        """Yield start and end of the frames that all give the last clip of a shot."""
+        data = self._data
+        if data.sample != "clip" or self._has_own_sampler:
+            return
+        has_mask = self._masks[number].select(video)
+        step = min(self._list_steps(self._readers[number]))
+        for start, end in pairwise((0, *self._cuts[number][video], len(has_mask))):
+            # in a recipe, clips lie at random around sparse masks
+            if self.frame_steps or not data.labels or all(has_mask[start:end]):
+                yield clip_frames.select_clip(range(start, end), end, data.clip, step)[0], end
+
+    def count_draws(self, clips_per_video: int) -> NDArray[np.int64]:
+        """Return the samples per epoch of each video of `distinct_clips`; 1 of a still image."""
+        draws = [1 if reader.is_still else clips_per_video for reader in self._readers]
+        return np.array(draws, np.int64)[self.distinct_clips.readers]
+
+    def warn_of_unused_videos(self) -> None:
+        """Warn if videos give no samples because they have no masks."""
+        if unused := self._unused:
+            remedy = "" if self.frame_steps is None else f" {_READ_WITHOUT_MASKS}"
+            videos = f"{counted(len(unused), 'video')} without masks"
+            log.warning(f"no samples from {videos}: {few(unused)}.{remedy}")
+
+    def _find_anchors(self, number: int) -> dict[int, NDArray[np.int32]]:
+        """Return the anchors in each video of a dataset that is not held out."""
+        data = self._data
+        reader = self._readers[number]
+        masks = self._masks[number]
+        needs_mask = data.labels or (self._has_own_sampler and "object_ids" in data.inputs)
+        if self.frame_steps is not None and not masks.flags.any():  # unlabelled data
+            needs_mask = False
+        stride = data.anchor_stride.get(reader.dataset, 1)
+        anchors = {}
+        for video, name in enumerate(reader.videos):
+            if (reader.dataset, name) in self._held_out:
+                continue
+            has_mask = masks.select(video)
+            frames = has_mask if needs_mask else [True] * len(has_mask)
+            if data.sample == "group":
+                cuts = self._cuts[number][video]
+                starts = np.array(clip_frames.find_group_starts(frames, data.clip, cuts))
+            else:
+                starts = np.flatnonzero(frames)
+            anchors[video] = starts[::stride].astype(np.int32)
+        return anchors
+
+    def _explain_no_samples(self) -> DataError:
+        if self.frame_steps is None:
+            names = ", ".join(reader.dataset for reader in self._readers)
+            return DataError(f"{names}: no frame has ground truth to train on.")
+        return DataError(f"{few(self.videos)}: no frame has a mask. {_READ_WITHOUT_MASKS}")
+
+
+def _join_anchors(starts: Sequence[dict[int, NDArray[np.int32]]], count: int) -> NDArray[np.int64]:
+    """Return (reader, video, frame) of the `count` anchors in the videos of all readers."""
+    anchors = np.empty((count, 3), np.int64)
+    row = 0
+    for number, by_video in enumerate(starts):
+        for video, frames in by_video.items():
+            part = anchors[row : row + len(frames)]
+            part[:, 0] = number
+            part[:, 1] = video
+            part[:, 2] = frames
+            row += len(frames)
+    return anchors

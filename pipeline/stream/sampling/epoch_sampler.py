@@ -1,0 +1,287 @@
+"""The sampler of `train` and of `VideoLoader`: from seed, epoch, step and rank to visits.
+
+A visit names a sample and the seed of its random numbers. So batches are the same whatever makes
+them, and the state is only a position.
+"""
+
+from collections.abc import Callable, Generator, Iterable, Mapping
+from contextlib import closing
+from dataclasses import dataclass
+from typing import Any
+
+from vsodpipe.errors import DataError, UsageError, check_whole
+from vsodpipe.stream.dataset import VideoDataset
+from vsodpipe.stream.sampling import order
+from vsodpipe.stream.sampling.anchor_table import Visit
+from vsodpipe.stream.sampling.ranks import Ranks
+
+Load = Callable[[Iterable[list[Visit]]], Iterable[Any]]
+"""Turns the visits of each step into its batch, in order; it may work ahead."""
+
+
+@dataclass
+class _Loop:
+    """A loop over an epoch. Several can be open, as when one fetches a batch for its log."""
+
+    epoch: int
+    step: int
+    """Batches of the epoch that it has yielded."""
+    inner_loops: int = 0
+    """Loops that have started during this one; each takes another epoch."""
+
+
+class EpochSampler:
+    """Divides the epochs of a dataset into the steps of a rank, and keeps the position.
+
+    An epoch has at most `max_steps` steps, and the epochs come again after `repeat_after` of them;
+    0 means no limit and never. See `VideoLoader` for the other arguments.
+    """
+
+    def __init__(
+        self,
+        dataset: VideoDataset,
+        batch_size: int,
+        ranks: Ranks,
+        *,
+        shuffle: bool,
+        seed: int,
+        drop_last: bool,
+        clips_per_video: int = 0,
+        max_steps: int = 0,
+        repeat_after: int = 0,
+    ) -> None:
+        self.dataset = dataset
+        self.batch_size = batch_size
+        self.ranks = ranks
+        self.shuffle = shuffle
+        self.seed = seed
+        self.drop_last = drop_last
+        self.clips_per_video = clips_per_video
+        self.has_lanes = True
+        """False for a run or state that began without lanes, whose order is kept; see `lanes`."""
+        self._max_steps = max_steps
+        self._repeat_after = repeat_after
+        self._epoch = 0
+        self._step = 0
+        """Batches of the epoch that were yielded."""
+        self._has_started = False
+        """Whether a loop over this epoch has started."""
+        self._is_restored = False
+        """Whether the position comes from a state, and no loop has started since."""
+        self._is_epoch_set = False
+        """Whether `set_epoch` has named the epoch of the next loop."""
+        self._loop: _Loop | None = None
+        """The open loop that the position belongs to."""
+        self._looked_at: tuple[int, int] | None = None
+        """The restored epoch and step, if the first loop since then took only that one batch."""
+
+    def __len__(self) -> int:
+        """Return the number of batches per epoch, which is the same on every rank."""
+        full, rest = divmod(self.dataset.count_samples(self.clips_per_video), self.batch_size)
+        steps = full if self.drop_last or not rest else full + 1
+        return min(steps, self._max_steps or steps)
+
+    @property
+    def _lane_batch(self) -> int:
+        return self.batch_size if self.shuffle and self.has_lanes else 0
+
+    def plan_epoch(self, epoch: int) -> order.EpochPlan:
+        """Return the samples of `epoch` in order, over all ranks."""
+        if self.dataset.overrides("__len__"):  # the subclass knows what its indices mean
+            return order.plan_epoch(
+                [len(self.dataset)], [1], self.seed, epoch, shuffle=self.shuffle
+            )
+        # a subclass may override it with the arguments of earlier versions
+        draw = {"clips_per_video": self.clips_per_video} if self.clips_per_video else {}
+        return self.dataset.plan_epoch(
+            self.seed, epoch, shuffle=self.shuffle, batch=self._lane_batch, **draw
+        )
+
+    def list_visits(self, epoch: int, start: int) -> Generator[list[Visit], None, None]:
+        """Yield the visits of this rank for each step of `epoch`, from step `start` on.
+
+        Meanwhile, the remote shards that come next are downloaded to the cache.
+        """
+        if self._repeat_after:
+            epoch %= self._repeat_after
+        plan = self.plan_epoch(epoch)
+        count = len(plan.samples)
+        batch = self.batch_size
+        ranks = self.ranks
+
+        def make_visit(position: int) -> Visit:
+            return Visit(
+                anchor=int(plan.samples[position % count]),
+                seed=(self.seed, epoch, position),
+                dataset_index=int(plan.indices[position % count]),
+                is_padding=position >= count,
+                epoch=epoch,
+            )
+
+        steps = range(start, len(self))
+        visits = ([*map(make_visit, ranks.find_positions(step, batch, count))] for step in steps)
+        window = self.dataset.shard_window
+        if window is None or self.dataset.overrides("__len__"):
+            yield from visits
+            return
+        remaining = plan.samples[steps.start * batch : steps.stop * batch]
+        share = order.select_share(remaining, batch, ranks.rank, ranks.world_size)
+        yield from window.download_ahead(visits, share, self._lane_batch, ranks.world_size)
+
+    def set_epoch(self, epoch: int) -> None:
+        """Make the next loop that of `epoch`, counted from 0.
+
+        This is optional, as the loader counts epochs itself. After `load_state_dict`, the epoch in
+        which the state was saved keeps its position, so no batch comes twice.
+
+        Args:
+            epoch: The number of the epoch, which selects its order and its random numbers.
+
+        Raises:
+            UsageError: If `epoch` is not a whole number of at least 0.
+
+        Examples:
+            >>> import vsodpipe as vp
+            >>> loader = vp.VideoLoader(vp.VideoDataset("DEMO_train"), batch_size=8, shuffle=True)
+            >>> loader.set_epoch(3)
+            >>> loader.state_dict()["epoch"]
+            3
+        """
+        check_whole("epoch", epoch, 0)
+        self._undo_look()
+        if not (self._is_restored and epoch == self._epoch):
+            self._epoch = int(epoch)
+            self._step = 0
+            self._is_restored = False
+        self._has_started = False
+        self._is_epoch_set = True
+        self._loop = None
+
+    def run_epoch(self, load: Load) -> Generator[Any, None, None]:
+        """Yield what `load` makes of the next epoch's visits, and advance the position with it.
+
+        While another loop is open, the first batch is only a look, and leaves the position alone.
+        So is a single batch after `load_state_dict`: the next loop begins with that batch again.
+        """
+        self.ranks.check_batch(self.batch_size)
+        self.ranks.warn_of_assumptions(self.batch_size)
+        is_inner = self._loop is not None
+        is_first = self._is_restored and not is_inner
+        loop = self._start_loop()
+        start = loop.step
+        try:
+            with closing(self.list_visits(loop.epoch, loop.step)) as visits:
+                for batch in load(visits):
+                    loop.step += 1
+                    if not is_inner or loop.step > 1:
+                        self._move_to(loop)
+                    yield batch
+        finally:
+            if self._loop is loop:
+                self._loop = None
+                if is_first and loop.step == start + 1:
+                    self._looked_at = (loop.epoch, start)
+        self._looked_at = None
+        self._epoch = loop.epoch + 1
+        self._step = 0
+        self._has_started = False
+        self._loop = None
+
+    def _start_loop(self) -> _Loop:
+        """Return the next loop, which gets the position unless another one is open."""
+        if outer := self._loop:
+            outer.inner_loops += 1
+            return _Loop(outer.epoch + outer.inner_loops, 0)
+        self._undo_look()
+        is_over = self._has_started or (self._step >= len(self) > 0 and not self._is_epoch_set)
+        loop = _Loop(self._epoch + 1, 0) if is_over else _Loop(self._epoch, self._step)
+        self._move_to(loop)
+        return loop
+
+    def _undo_look(self) -> None:
+        """Go back to the restored position if only one batch was taken from there."""
+        if self._looked_at is not None:
+            self._epoch, self._step = self._looked_at
+            self._looked_at = None
+            self._has_started = False
+            self._is_restored = True
+
+    def _move_to(self, loop: _Loop) -> None:
+        """Make the position that of `loop`."""
+        self._loop = loop
+        self._epoch = loop.epoch
+        self._step = loop.step
+        self._has_started = True
+        self._is_restored = False
+        self._is_epoch_set = False
+
+    def state_dict(self) -> dict[str, Any]:
+        """Return the position of the next batch as plain values, the same on every rank.
+
+        At the last batch of an epoch, that is step 0 of the next epoch.
+
+        Returns:
+            A dict with `epoch`, `step`, and everything else that decides the order.
+
+        Examples:
+            >>> import vsodpipe as vp
+            >>> loader = vp.VideoLoader(vp.VideoDataset("DEMO_train"), batch_size=8, shuffle=True)
+            >>> for step, batch in zip(range(2), loader):
+            ...     state = loader.state_dict()  # save it with your weights
+            >>> state["epoch"], state["step"]
+            (0, 2)
+        """
+        at_end = self._step >= len(self) > 0
+        position = {"epoch": self._epoch + at_end, "step": 0 if at_end else self._step}
+        details = {"at_last_batch": at_end, "has_lanes": self.has_lanes}
+        return {**self.describe_order(), **position, **details}
+
+    def load_state_dict(self, state: Mapping[str, Any]) -> None:
+        """Continue at the position in `state`, with any number of ranks.
+
+        Args:
+            state: What `state_dict` has returned.
+
+        Raises:
+            DataError: If the data, seed, batch size, shuffling or clips per video differ.
+
+        Examples:
+            >>> import vsodpipe as vp
+            >>> loader = vp.VideoLoader(vp.VideoDataset("DEMO_train"), batch_size=8, shuffle=True)
+            >>> loader.load_state_dict(loader.state_dict() | {"step": 2})
+            >>> len(loader) - sum(1 for batch in loader)
+            2
+        """
+        if not isinstance(state, Mapping):
+            raise UsageError(f"state: expected what state_dict() returned, got {state!r}.")
+        own = self.describe_order()
+        if changed := [name for name, value in own.items() if state.get(name) != value]:
+            name = changed[0]
+            raise DataError(
+                f"state: {name} is {state.get(name)!r} in the state, but {own[name]!r} here. "
+                "Create the dataset and the loader with the same arguments."
+            )
+        for name in ("epoch", "step"):
+            check_whole(f"state[{name!r}]", state.get(name), 0)
+        self.has_lanes = bool(state.get("has_lanes"))
+        self._epoch = int(state["epoch"])
+        self._step = int(state["step"])
+        if state.get("at_last_batch") and self._epoch and not self._step:
+            # the caller's loop may still be in the epoch before, and name it with `set_epoch`
+            self._epoch -= 1
+            self._step = len(self)
+        self._has_started = False
+        self._is_restored = True
+        self._looked_at = None
+        self._loop = None
+        self._is_epoch_set = False
+
+    def describe_order(self) -> dict[str, Any]:
+        """Return everything except the epoch that decides the order."""
+        return {
+            "seed": int(self.seed),
+            "batch_size": int(self.batch_size),
+            "shuffle": bool(self.shuffle),
+            "clips_per_video": int(self.clips_per_video) or None,
+            "data": self.dataset.digest(),
+        }

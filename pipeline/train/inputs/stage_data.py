@@ -1,0 +1,304 @@
+"""The data of a stage: select datasets from a manifest, open them, move batches to the device."""
+
+from collections.abc import Container, Sequence
+from dataclasses import replace
+from functools import partial
+from itertools import groupby
+
+import torch
+
+from vsodpipe import models
+from vsodpipe.arrays import is_sparse_key
+from vsodpipe.errors import DataError, counted, shell
+from vsodpipe.flows.records import record as flow_record
+from vsodpipe.io.files import shorten_location
+from vsodpipe.manifest import current, mask_reading
+from vsodpipe.manifest.schema import Source, Split, require_flow
+from vsodpipe.models import choose, data_hooks, frozen, layout
+from vsodpipe.models.recipe import Data, Stage
+from vsodpipe.resolve.choice import open_dataset
+from vsodpipe.resolve.differences import Kind, Need
+from vsodpipe.runtime.devices import copy_to_device
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store import view
+from vsodpipe.stream import loader, transforms
+from vsodpipe.stream.loader import Clips
+from vsodpipe.stream.reading.readers import FileReader, Reader, Sample, find_sparse_maps
+from vsodpipe.stream.reading.store_reader import StoreReader
+from vsodpipe.train.inputs import stores
+from vsodpipe.train.inputs.splits import (
+    StageData,
+    format_datasets_option,
+    lacks_zero_flow,
+    split_off_validation,
+)
+from vsodpipe.train.outputs.run_folder import Job
+from vsodpipe.train.parallel.distributed import Distributed
+
+FEW_VIDEOS = 500
+"""Videos or still images below which a recipe that lacks some of its datasets gets a warning."""
+
+
+def apply_training_inputs(model: str, stage: Stage) -> Stage:
+    """Return `stage` with the inputs that training reads: `TRAINS_ON` of the model, if any."""
+    trains_on = getattr(models.load(model), "TRAINS_ON", stage.data.inputs)
+    inputs = trains_on(stage) if callable(trains_on) else trains_on
+    return replace(stage, data=replace(stage.data, inputs=inputs))
+
+
+def add_ignored_pixels(model: str, stage: Stage, source: Source) -> Stage:
+    """Return `stage` with `ignore` for the default loss, if its training data has void labels."""
+    data = stage.data
+    is_read = "ignore" in (*data.inputs, *data.aux_inputs)
+    if is_read or not getattr(models.load(model), "has_default_loss", False):
+        return stage
+    named = data.datasets or _find_train_splits(stage, source)
+    splits = (split for split in source.manifest.datasets if split.dataset in named)
+    if not any(FileReader(source, split).holds("ignore") for split in splits):
+        return stage
+    return replace(stage, data=replace(data, aux_inputs=(*data.aux_inputs, "ignore")))
+
+
+def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageData:
+    """Return the data of `stage` in a manifest.
+
+    Raises DataError if the manifest has none of the recipe's datasets, or with `strict` not all of
+    them, and if flow is missing.
+    """
+    named = stage.data.datasets or _find_train_splits(stage, source)
+    datasets = tuple(name for name in named if name in source.names())
+    lacking = tuple(name for name in named if name not in source.names())
+    if not datasets or (strict and lacking):
+        needs = f"all of {', '.join(lacking)}" if datasets else f"one of {', '.join(lacking)}"
+        raise DataError(
+            f"{source.file}: stage {stage.name} needs {needs}; the manifest has "
+            f"{', '.join(source.names())}. To train on these: {_propose_datasets(stage, source)}"
+        )
+    training, validation = split_off_validation(stage, source, datasets)
+    splits = [source.split(name) for name in datasets]
+    aux_inputs = stage.data.aux_inputs
+    find_sparse_maps([FileReader(source, split) for split in splits], aux_inputs, aux_inputs)
+    find_sparse_maps([FileReader(source, s) for s in (*splits, *validation)], stage.data.inputs)
+    aux_splits = {
+        key: [split for split in splits if FileReader(source, split).provides(key)]
+        for key in stage.data.aux_inputs
+    }
+    if aux_splits and not any(aux_splits.values()):
+        raise DataError(
+            f"{source.file}: stage {stage.name} needs {', '.join(aux_splits)} for its loss, but "
+            f"{', '.join(datasets)} has none. To train without: --set data.aux_inputs=[]."
+        )
+    for split in (*splits, *validation):
+        if loader.needs_flow(stage, split) or split in aux_splits.get("flow", ()):
+            _require_flow(source.of(split), split)
+    used = {*datasets, *(split.dataset for split in validation)}
+    left_out = tuple(
+        split.dataset
+        for split in source.manifest.datasets
+        if split.split in ("train", None) and split.dataset not in used
+    )
+    held_out = frozenset(
+        (split.dataset, video.name)
+        for split in (validation if stage.validate.split == "train" else ())
+        for video in split.videos
+    )
+    return StageData(datasets, lacking, source, training, validation, left_out, held_out)
+
+
+def _require_flow(source: Source, split: Split) -> None:
+    """Raise DataError if a dataset lacks flow; if its store has some, the error names that."""
+    need = Need(["flow_picture"], accepts=frozenset(Kind) - {Kind.LACKS, Kind.UNREADABLE})
+    if split.flow is None and (found := open_dataset(source, split, need).store) is not None:
+        store = shorten_location(found.url)
+        remedy = flow_record.format_remedy(split.original_name, source.root, "", source.local_file)
+        raise DataError(
+            f"{split.dataset} has no flow files, but {store} has flow. Train on that store with "
+            f"{shell('--manifest', store)}, name it in vsodpipe manifest, or compute the files. "
+            f"{remedy}"
+        )
+    require_flow(split, source.root, source.local_file)
+
+
+def _find_train_splits(stage: Stage, source: Source) -> tuple[str, ...]:
+    """Return the default training data: the train splits, or else data without splits."""
+    splits = source.manifest.datasets
+    for kind in ("train", None):
+        chosen = [split for split in splits if split.split == kind]
+        # still images have no flow, so a stage that needs it takes the videos among them
+        with_flow = [s for s in chosen if not lacks_zero_flow(stage, s)]
+        if chosen:
+            return tuple(split.dataset for split in with_flow or chosen)
+    raise DataError(
+        f"{source.file}: has no train split, only {', '.join(source.names())}. Choose the "
+        f"training data: {_propose_datasets(stage, source)}"
+    )
+
+
+def _propose_datasets(stage: Stage, source: Source) -> str:
+    """Return the command-line option that selects the usable data of a manifest."""
+    splits = source.manifest.datasets
+    usable = [split for split in splits if _is_usable(stage, split)] or splits
+    training = [split for split in usable if split.split == "train"] or usable
+    return format_datasets_option(split.dataset for split in training)
+
+
+def _is_usable(stage: Stage, split: Split) -> bool:
+    """Return whether a dataset has the flow and masks that `stage` needs."""
+    if stage.data.labels and not split.has_any("gt"):
+        return False
+    return split.flow is not None or not loader.needs_flow(stage, split)
+
+
+def check_current(source: Source, stages: Sequence[StageData]) -> None:
+    """Raise DataError if the manifest is outdated for the data in use."""
+    names = {name for data in stages for name in data.datasets}
+    names |= {split.dataset for data in stages for split in data.validation}
+    local = [name for name in sorted(names) if current.has_local_files(source, source.split(name))]
+    current.check_up_to_date(source, local)
+
+
+def report_choice(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
+    """Say if built-in stages lack datasets of their recipe; warn if little data is left."""
+    built_in = models.stages(job.model)
+    named = dict.fromkeys(
+        name
+        for stage in job.stages
+        if stage.name in built_in
+        and stage.data.datasets in ((), built_in[stage.name].data.datasets)
+        for name in built_in[stage.name].data.datasets
+    )
+    used = dict.fromkeys(name for own in data for name in own.datasets)
+    lacking = ", ".join(name for name in named if name not in used)
+    if not lacking:
+        return
+    if named.keys().isdisjoint(job.source.names()):
+        reporter.say(
+            f"note: the manifest has none of the recipe's datasets ({lacking}), so {job.model} "
+            f"trains on {', '.join(used)}"
+        )
+    videos = sum(len(job.source.split(name).videos) for name in used)
+    on_cpu = choose.name_cpu_stages(job.model)
+    if on_cpu and videos < FEW_VIDEOS and job.stages[0].name in models.load(job.model).CHAIN:
+        epochs = counted(sum(stage.epochs for stage in job.stages), "epoch")
+        flags = [word for name in on_cpu for word in ("--stage", name)]
+        command = shell("vsodpipe", "train", job.model, *flags, "--manifest", job.source.file)
+        reporter.warn(
+            f"the recipe of {job.model} is meant for more data: without {lacking}, it runs "
+            f"{epochs} on {counted(videos, 'video')}, and may overfit. For few videos, the "
+            f"measured choice is its small variant, on a GPU too: {command}"
+        )
+
+
+def describe_data(stage: Stage, data: StageData, stores: Sequence[str] = ()) -> list[str]:
+    """Describe the data of a stage in one line, and each doubtful setting in a further one.
+
+    `stores` are the names of those that it streams from.
+    """
+    lacking = f" (not in the manifest: {', '.join(data.lacking)})" if data.lacking else ""
+    facts = [f"trains on {', '.join(data.datasets)}{lacking}"]
+    if stores:
+        facts.append(f"streams from {', '.join(stores)}")
+    for key in stage.data.aux_inputs:
+        splits = [data.training.split(name) for name in data.datasets]
+        having = [s.dataset for s in splits if FileReader(data.training, s).provides(key)]
+        facts.append(f"{key} for the loss: {', '.join(having) or 'none'}")
+    notes = []
+    drops = stage.optim.step_epochs if stage.optim.schedule == "step" else ()
+    if max(drops, default=0) >= stage.epochs:
+        notes.append(
+            f"optim.step_epochs={list(drops)} is after its {stage.epochs} epochs, so the learning "
+            "rate will not drop there"
+        )
+    names = ", ".join(split.dataset for split in data.validation)
+    if data.validation:
+        use = f"{stage.name}-best.pt is chosen on {names}"
+        if stage.validate.split == "train":
+            count = sum(len(split.videos) for split in data.validation)
+            use = f"{count} videos of {names} are held out for validation"
+        mean = ", with equal weight per dataset" if len(data.validation) > 1 else ""
+        is_test = stage.validate.split != "train" and "test" in (s.split for s in data.validation)
+        bias = " (this is test data, so its test scores will be biased)" if is_test else ""
+        facts.append(f"{use}{mean}{bias}")
+    elif stage.validate.split == "val":
+        facts.append("no validation data, so no best.pt (--set validate.split=train adds it)")
+    return [f"stage {stage.name}: {note}" for note in ("; ".join(facts), *notes)]
+
+
+def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter) -> None:
+    """Warn of unusual masks, and say how masks are read if no earlier command has."""
+    for reader in clips.readers if stage.data.labels else ():
+        split = data.training.split(reader.dataset)
+        is_known = mask_reading.is_encoding_known(data.training, split)
+        reader.report_masks(split, reporter, is_known=is_known)
+
+
+def open_clips(
+    stage: Stage,
+    data: StageData,
+    job: Job,
+    ranks: Distributed,
+    reporter: Reporter,
+    *,
+    encoder: torch.nn.Module | None = None,
+    from_files: Container[str] = (),
+    has_lanes: bool = True,
+) -> Clips:
+    """Return the training clips of this rank.
+
+    `stores.open_stores` and `Clips` explain the keyword arguments.
+    For a GPU they stay uint8 until they are on the device, which saves three quarters of the copy.
+    """
+    hooks = data_hooks.get_data_hooks(job.model, stage)
+    if job.device != "cpu" and stage.data.without_flow != "zero":
+        stage = replace(stage, data=replace(stage.data, uint8=True))
+    open_stores = partial(
+        stores.open_stores,
+        job,
+        stage,
+        reporter=reporter,
+        encoder=encoder,
+        from_files=from_files,
+    )
+    splits = [data.source.split(name) for name in data.datasets]
+    readers: list[Reader] = []
+    for _, group in groupby(splits, lambda split: data.source.of(split).root):
+        neighbours = list(group)
+        names = tuple(split.dataset for split in neighbours)
+        if opened := open_stores(data.source.of(neighbours[0]), names):
+            readers += map(StoreReader, map(view.select_frames, opened, neighbours))
+        else:  # files are listed without the held-out videos; a store has them all
+            readers += [FileReader(data.training, data.training.split(name)) for name in names]
+    for reader, split in zip(readers, splits, strict=True):
+        for key in filter(is_sparse_key, (*stage.data.inputs, *stage.data.aux_inputs)):
+            if FileReader(data.source, split).holds(key) and not reader.holds(key):
+                command = shell("vsodpipe", "pack", data.source.file)
+                raise DataError(f"the store of {split.dataset} has no {key} yet. Run: {command}")
+    weights = [data.training.split(name).weight or 1.0 for name in data.datasets]
+    return Clips(
+        readers,
+        stage,
+        weights,
+        rank=ranks.rank,
+        world=ranks.world,
+        held_out=data.held_out,
+        has_lanes=has_lanes,
+        may_pin=torch.device(job.device).type == "cuda",
+        hooks=hooks,
+    )
+
+
+def move_to_device(batch: Sample, device: torch.device, model: str, data: Data) -> Sample:
+    """Move the batch to `device`, with float images, as network `model` expects it.
+
+    `annotated` holds the numbers of the frames with a mask. They are counted here, on the host,
+    because counting them on a GPU would make the host wait. `flipped` stays on the host.
+    """
+    sent = {
+        k: copy_to_device(v, device)
+        for k, v in batch.items()
+        if torch.is_tensor(v) and k != "flipped"
+    }
+    sent |= {key: value.float() for key, value in frozen.select_features(sent).items()}
+    inputs = layout.lay_out_inputs(model, transforms.to_float(sent, data))
+    sample = loader.fed(model, {**batch, **inputs})
+    return {**sample, "annotated": copy_to_device(batch["valid"].flatten().nonzero()[:, 0], device)}

@@ -1,0 +1,4 @@
+"""One optimisation step, and the state that it updates.
+
+Read `step` first.
+"""

@@ -1,0 +1,56 @@
+"""Batch norm in frozen modules: its running statistics change unless the recipe freezes them."""
+
+from torch import nn
+
+from vsodpipe.errors import few
+from vsodpipe.models.recipe import Optim
+from vsodpipe.train.optimisation.optimisers import find_group, find_group_module
+
+
+def freeze_statistics(network: nn.Module, options: Optim) -> None:
+    """Put the batch norm layers of the groups with `frozen_batch_norm` into eval mode."""
+    for name, layer in _find_updating_layers(network).items():
+        if find_group(name, options).frozen_batch_norm:
+            layer.eval()
+
+
+def describe_changing_statistics(network: nn.Module, options: Optim) -> str | None:
+    """Return a note if frozen layers still update their statistics, with the keys that stop it."""
+    modules = []
+    for name, layer in _find_updating_layers(network).items():
+        if find_group(name, options).frozen or _is_frozen(layer):
+            modules.append(_find_frozen_parent(network, name, options))
+    modules = list(dict.fromkeys(modules))
+    if not modules:
+        return None
+    settings = " ".join(f"--set optim.groups.{name}.frozen_batch_norm=true" for name in modules)
+    return (
+        f"the batch norm of {few(modules)} is frozen, but its running statistics still change. To "
+        f"keep them: {settings}"
+    )
+
+
+def _find_updating_layers(network: nn.Module) -> dict[str, nn.Module]:
+    """Return the normalisation layers that update running statistics, by their names."""
+    return {
+        name: layer
+        for name, layer in network.named_modules()
+        if layer.training and getattr(layer, "track_running_stats", False)
+    }
+
+
+def _is_frozen(module: nn.Module) -> bool:
+    return {weight.requires_grad for weight in module.parameters()} == {False}
+
+
+def _find_frozen_parent(network: nn.Module, layer_name: str, options: Optim) -> str:
+    """Return the outermost module around a layer, within its group, whose batch norm is frozen."""
+    group_module = find_group_module(layer_name, options)
+    if find_group(layer_name, options).frozen:
+        return group_module
+    parts = layer_name.split(".")
+    for depth in range(1 + group_module.count("."), len(parts)):
+        name = ".".join(parts[:depth])
+        if all(map(_is_frozen, _find_updating_layers(network.get_submodule(name)).values())):
+            return name
+    return layer_name

@@ -1,0 +1,133 @@
+"""Fitting a step into memory: first with gradient checkpointing, then in smaller micro-batches.
+
+The batch size and the loss stay the same.
+"""
+
+import math
+from collections.abc import Callable
+from typing import TypeVar
+
+from torch import nn
+
+from vsodpipe import models
+from vsodpipe.errors import VsodpipeError, counted
+from vsodpipe.models.recipe import Stage
+from vsodpipe.runtime import devices
+from vsodpipe.stream.reading.readers import Sample
+from vsodpipe.stream.sampling.order import REMOTE_WINDOW
+from vsodpipe.train.optimisation.state import TrainState
+from vsodpipe.train.stage_run import StageRun
+
+T = TypeVar("T")
+
+_BATCH_NORMS = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d, nn.SyncBatchNorm)
+_SINGLE_VALUE_ERROR = "more than 1 value per channel"
+"""Part of the error of a batch norm that gets a single pooled sample."""
+
+
+def _compute_micro_batch_size(samples: int, accumulate: int) -> int:
+    """Return the size of a micro-batch if `samples` are split into `accumulate` parts."""
+    return -(-samples // accumulate)
+
+
+def split_batch(batch: Sample, count: int) -> list[Sample]:
+    """Split `batch` into up to `count` micro-batches."""
+    total = len(batch["key"])
+    size = _compute_micro_batch_size(total, min(count, total))
+    return [
+        {key: value[first : first + size] for key, value in batch.items()}
+        for first in range(0, total, size)
+    ]
+
+
+def count_loss_terms(model: str, stage: Stage, batch: Sample) -> int:
+    """Return how many annotated frames, or else samples, the loss of `batch` is the mean of."""
+    module = models.load(model)
+    if count := getattr(module, "count_loss_terms", None):
+        return int(count(batch))
+    if stage.data.labels and not hasattr(module, "objective"):
+        return int(batch["valid"].sum())
+    return len(batch["key"])
+
+
+def retry_until_it_fits(
+    state: TrainState, samples: int, attempt: Callable[[], T], undo: Callable[[], None]
+) -> T:
+    """Return `attempt()`, and let `state` save more memory as long as that runs out.
+
+    `samples` is the batch size of this rank. `undo` is called after each failure. Raises
+    VsodpipeError if a single sample does not fit.
+    """
+    while True:
+        try:
+            return attempt()
+        except (RuntimeError, MemoryError) as error:
+            if not devices.is_out_of_memory(error):
+                raise
+            if state.accumulate >= samples and not state.can_start_checkpointing:
+                reason = f"even with one sample at a time{devices.quote_ambiguous_error(error)}"
+                raise _explain_too_large(state, reason) from error
+        except ValueError as error:
+            if state.accumulate == state.stage.accumulate or _SINGLE_VALUE_ERROR not in str(error):
+                raise
+            reason = "with two samples at a time, and its batch norm cannot train on one"
+            raise _explain_too_large(state, reason) from error
+        # only here are the activations free, which the error's traceback held
+        undo()
+        devices.free_cache(str(state.device))
+        if state.can_start_checkpointing:
+            state.is_checkpointing = True
+        else:
+            state.accumulate = min(2 * state.accumulate, samples)
+
+
+def _explain_too_large(state: TrainState, reason: str) -> VsodpipeError:
+    """Return the error for a step that smaller micro-batches do not make fit."""
+    data = state.stage.data
+    # two thirds, as a multiple of 32
+    height, width = (max(32, side * 2 // 3 // 32 * 32) for side in data.size)
+    shorter = ", shorter clips (data.clip)" if data.clip > 1 else ""
+    return VsodpipeError(
+        f"stage {state.stage.name}: out of memory on {state.device} {reason}, so a higher "
+        f"accumulate does not help. Use smaller frames (--set 'data.size=[{height},{width}]')"
+        f"{shorter}, or a device with more free memory."
+    )
+
+
+def describe_checkpointing(state: TrainState) -> str:
+    """Return a note that a stage has turned gradient checkpointing on."""
+    return (
+        f"stage {state.stage.name}: memory is short on {state.device}; continuing with gradient "
+        "checkpointing, which is slower and does not change the result."
+    )
+
+
+def describe_fallback(state: TrainState, samples: int) -> str:
+    """Return a warning on how the steps of a stage run after it ran out of memory."""
+    size = _compute_micro_batch_size(samples, state.accumulate)
+    has_norm = any(
+        isinstance(module, _BATCH_NORMS) and module.training for module in state.network.modules()
+    )
+    return (
+        f"stage {state.stage.name}: out of memory on {state.device}; continuing with micro-batches "
+        f"of {counted(size, 'sample')} (accumulate={state.accumulate}). The batch size stays "
+        f"{state.stage.batch}{'; batch norm sees one micro-batch at a time' if has_norm else ''}."
+    )
+
+
+def warn_of_narrow_batch_norm(run: StageRun, network: nn.Module) -> None:
+    """Warn if batch norm sees few videos, because a micro-batch spans few lanes; see `lanes`."""
+    window = run.clips.shard_window
+    kinds = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d)
+    has_batch_norm = any(isinstance(part, kinds) and part.training for part in network.modules())
+    if window is None or not run.provenance.get("has_lanes") or not has_batch_norm:
+        return
+    parts = run.job.ranks.world * run.stage.accumulate
+    shards = max(2, 2 * window.size // parts)
+    enough = min(REMOTE_WINDOW, run.stage.batch // parts)
+    if parts > 1 and shards < enough:
+        run.reporter.warn(
+            f"stage {run.stage.name}: batch norm sees few videos, as each micro-batch comes from "
+            f"{shards} shards. For {enough}, start a run with "
+            f"--set data.window={math.ceil(enough * parts / 2)}."
+        )

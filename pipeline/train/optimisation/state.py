@@ -1,0 +1,220 @@
+"""Training state: network, optimiser, mixed precision, exponential moving average (EMA)."""
+
+from contextlib import AbstractContextManager, nullcontext
+from copy import deepcopy
+from dataclasses import dataclass
+from typing import Any, cast
+
+import torch
+from torch import nn
+from torch.nn.parallel import DistributedDataParallel
+
+from vsodpipe.errors import UsageError
+from vsodpipe.models import frozen
+from vsodpipe.models.networks._strided_convolutions import protect_layers
+from vsodpipe.models.recipe import Stage
+from vsodpipe.runtime.devices import has_tf32
+from vsodpipe.train.a2s.relabel import RefinedLabels
+from vsodpipe.train.optimisation import batch_norm, optimisers
+from vsodpipe.train.optimisation.gradient_checkpointing import CheckpointedBlocks
+from vsodpipe.train.parallel.distributed import Distributed
+
+
+@dataclass
+class TrainState:
+    """The training state of one stage, from `create_state`."""
+
+    network: nn.Module
+    """The network being trained."""
+    forward: nn.Module
+    """The same network, possibly compiled and wrapped in DDP."""
+    optimiser: torch.optim.Optimizer
+    scaler: torch.amp.GradScaler
+    autocast: AbstractContextManager[Any]
+    device: torch.device
+    average: nn.Module | None
+    """The network with the EMA of the weights, if the recipe uses one."""
+    stage: Stage
+    blocks: CheckpointedBlocks
+    """What gradient checkpointing computes twice."""
+    labels: RefinedLabels | None = None
+    """Refined labels, if the recipe uses them."""
+    best: float | None = None
+    """Best validation metric so far."""
+    ema_updates: int = 0
+    """Number of updates of the EMA."""
+    probabilities: bool = False
+    """Whether the user's own network returns probabilities instead of logits."""
+    accumulate: int = 1
+    """Micro-batches per step: those of the recipe, or more after running out of memory."""
+    is_checkpointing: bool = False
+    """Whether gradient checkpointing is on: by the recipe, or after running out of memory."""
+    steps_since_start: int = 0
+    """Steps of this stage since this process started or resumed it."""
+
+    @property
+    def eval_network(self) -> nn.Module:
+        """The network to validate and save: the EMA if there is one."""
+        return self.network if self.average is None else self.average
+
+    @property
+    def is_mixed_precision(self) -> bool:
+        """Whether the network runs in bf16 or fp16."""
+        return not isinstance(self.autocast, nullcontext)
+
+    @property
+    def allows_tf32(self) -> bool:
+        """Whether convolutions in float32 may use TF32; the precision `fp32` is exact."""
+        return self.is_mixed_precision or self.stage.precision == "tf32"
+
+    @property
+    def can_start_checkpointing(self) -> bool:
+        """Whether gradient checkpointing is off, and network and recipe allow it."""
+        is_automatic = self.stage.gradient_checkpointing is None
+        return is_automatic and bool(self.blocks) and not self.is_checkpointing
+
+    def optimizer_step(self) -> None:
+        """Clip the gradients, update the weights and their EMA."""
+        optim = self.stage.optim
+        self.scaler.unscale_(self.optimiser)
+        if optim.clip_value:
+            nn.utils.clip_grad_value_(self.network.parameters(), optim.clip_value)
+        if optim.clip_norm:
+            nn.utils.clip_grad_norm_(self.network.parameters(), optim.clip_norm)
+        self.scaler.step(self.optimiser)
+        self.scaler.update()
+        if self.average is not None:
+            self.ema_updates += 1
+            if self.stage.ema_from_start:
+                _update_ema(self.average, self.network, self.stage.ema, self.stage.ema)
+            else:  # forget the initial weights
+                decay = min(self.stage.ema, (1 + self.ema_updates) / (10 + self.ema_updates))
+                _update_ema(self.average, self.network, decay, 0)
+
+    def no_sync_unless_last(self, *, is_last: bool) -> AbstractContextManager[Any]:
+        """Return a context in which DDP synchronises gradients only for the last micro-batch."""
+        if is_last or not isinstance(self.forward, DistributedDataParallel):
+            return nullcontext()
+        return self.forward.no_sync()
+
+    def state_dict(self) -> dict[str, Any]:
+        """Return the state for a checkpoint, without the weights of `eval_network`."""
+        return {
+            "optimiser": self.optimiser.state_dict(),
+            "scaler": self.scaler.state_dict(),
+            "raw": None if self.average is None else self.network.state_dict(),
+            "labels": None if self.labels is None else self.labels.state_dict(),
+            "best": self.best,
+            "moves": self.ema_updates,
+            "accumulate": self.accumulate,
+            "gradient_checkpointing": self.is_checkpointing,
+        }
+
+    def load_state_dict(self, state: dict[str, Any]) -> None:
+        """Load a `state_dict`; the network already has the weights of `eval_network`."""
+        groups = [
+            # decided by the device of this run
+            {**saved, "fused": own.get("fused")}
+            for saved, own in zip(
+                state["optimiser"]["param_groups"], self.optimiser.param_groups, strict=True
+            )
+        ]
+        self.optimiser.load_state_dict({**state["optimiser"], "param_groups": groups})
+        if state["scaler"]:  # empty unless the run used fp16 so far
+            self.scaler.load_state_dict(state["scaler"])
+        self.best = state["best"]
+        self.ema_updates = state["moves"]
+        self.accumulate = state.get("accumulate", self.accumulate)
+        self.is_checkpointing = state.get("gradient_checkpointing", self.is_checkpointing)
+        if state["raw"] is not None:
+            self.network.load_state_dict(state["raw"])
+        if self.labels is not None:
+            self.labels.load_state_dict(state["labels"])
+
+
+def create_state(
+    network: nn.Module, stage: Stage, device: str, ranks: Distributed, *, compiled: bool = False
+) -> TrainState:
+    """Return the initial training state of a stage.
+
+    Raises UsageError if the device does not support the precision or synchronised batch norm, or
+    the network gradient checkpointing.
+    """
+    target = torch.device(device)
+    autocast, scaler = _set_up_precision(stage, target)
+    if stage.sync_bn and ranks.world > 1:
+        if target.type != "cuda":
+            raise UsageError("recipe key sync_bn: needs CUDA. Use --set sync_bn=false.")
+        network = nn.SyncBatchNorm.convert_sync_batchnorm(network)
+    network.to(target).train()
+    frozen.freeze_encoder(network)
+    batch_norm.freeze_statistics(network, stage.optim)
+    protect_layers(network)
+    blocks = CheckpointedBlocks(network)
+    if stage.gradient_checkpointing and not blocks:
+        raise UsageError(
+            f"recipe key gradient_checkpointing: {type(network).__name__} names none of its "
+            "submodules for it. Remove the key, or name them in its class, as in "
+            'checkpoint_blocks = ("encoder.*",).'
+        )
+    optimiser = optimisers.build_optimiser(network, stage.optim, scaled=scaler.is_enabled())
+    average = deepcopy(network).eval().requires_grad_(False) if stage.ema else None
+    forward = cast(nn.Module, torch.compile(network)) if compiled else network
+    if ranks.world > 1:
+        forward = DistributedDataParallel(
+            forward,
+            device_ids=[target] if target.type == "cuda" else None,
+            find_unused_parameters=stage.find_unused_parameters,
+        )
+    labels = None if stage.relabel_from is None else RefinedLabels(stage.relabel_from)
+    return TrainState(
+        network=network,
+        forward=forward,
+        optimiser=optimiser,
+        scaler=scaler,
+        autocast=autocast,
+        device=target,
+        average=average,
+        stage=stage,
+        blocks=blocks,
+        labels=labels,
+        is_checkpointing=bool(stage.gradient_checkpointing),
+        accumulate=stage.accumulate,
+    )
+
+
+@torch.no_grad()
+def _update_ema(average: nn.Module, network: nn.Module, decay: float, buffer_decay: float) -> None:
+    """Move `average` towards `network`; batch norm statistics use `buffer_decay`."""
+    trained = dict(network.named_parameters())
+    for name, value in average.named_parameters():
+        value.lerp_(trained[name].detach(), 1 - decay)
+    measured = dict(network.named_buffers())
+    for name, statistic in average.named_buffers():
+        if statistic.is_floating_point():
+            statistic.lerp_(measured[name], 1 - buffer_decay)
+        else:
+            statistic.copy_(measured[name])
+
+
+def _set_up_precision(
+    stage: Stage, device: torch.device
+) -> tuple[AbstractContextManager[Any], torch.amp.GradScaler]:
+    """Return the autocast context and the gradient scaler for the recipe key `precision`."""
+    kind = stage.precision
+    if kind == "auto":
+        kind = "fp32"
+        if device.type == "cuda":
+            # older GPUs emulate bf16, slowly
+            kind = "bf16" if torch.cuda.is_bf16_supported(including_emulation=False) else "fp16"
+    if kind == "fp16" and device.type != "cuda":
+        raise UsageError("precision fp16 needs CUDA. Use --set precision=bf16 or fp32.")
+    if kind == "tf32" and not has_tf32(device):
+        raise UsageError(
+            f"precision tf32 needs an NVIDIA GPU since Ampere, got {device}. "
+            "Use --set precision=fp32."
+        )
+    dtype = {"bf16": torch.bfloat16, "fp16": torch.float16}.get(kind)
+    # With its cache, torch 2.9 gives no gradient to a weight that was first used under no_grad.
+    autocast = torch.autocast(device.type, dtype, cache_enabled=False) if dtype else nullcontext()
+    return autocast, torch.amp.GradScaler(device.type, enabled=kind == "fp16")

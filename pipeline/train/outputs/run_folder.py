@@ -1,0 +1,394 @@
+"""The run folder of a training.
+
+recipe.toml      the effective recipe of every stage
+run.json         model, stages, videos, samples, fingerprints of manifest, flow and initial weights
+events.jsonl     one row per step and validation
+checkpoints/     last.pt; STAGE.pt after each stage; STAGE-best.pt by the recipe's metric;
+                 best.pt is that of the latest stage
+bad_batch.json   the samples of a batch with a NaN or infinite loss
+"""
+
+import hashlib
+import json
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import torch
+
+from vsodpipe import __version__, models
+from vsodpipe.errors import DataError, UsageError, few, shell, use_slashes
+from vsodpipe.io import derived, sync
+from vsodpipe.io.files import is_leftover, read_json, remove, write_bytes
+from vsodpipe.io.text import read_toml
+from vsodpipe.manifest import current
+from vsodpipe.manifest.schema import Source
+from vsodpipe.models import checkpoint, recipe, trained
+from vsodpipe.pack.features.add_features import Compute
+from vsodpipe.predict.flow import settings as flow_settings
+from vsodpipe.redaction import redact
+from vsodpipe.runtime import locks
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.reader import CACHE_BYTES, Store
+from vsodpipe.stream.loader import Clips
+from vsodpipe.train.inputs import accounting, data_hashes
+from vsodpipe.train.inputs.splits import StageData
+from vsodpipe.train.parallel.distributed import Distributed
+
+
+class OtherDataError(DataError):
+    """A run was started with other training or validation data."""
+
+
+@dataclass(frozen=True, order=True)
+class Position:
+    """The next step of a run."""
+
+    stage: int = 0
+    epoch: int = 0
+    step: int = 0
+
+
+@dataclass(frozen=True)
+class Job:
+    """Settings of one training run."""
+
+    model: str
+    source: Source
+    stages: tuple[recipe.Stage, ...]
+    run: Path
+    device: str
+    workers: int
+    init: tuple[Path, ...] = ()
+    """Runs or checkpoints with the initial weights of the first stage."""
+    ranks: Distributed = Distributed()
+    """The world size and the rank of this process."""
+    logs: tuple[str, ...] = ()
+    """Loggers besides `events.jsonl`."""
+    strict_data: bool = False
+    """Fail if the manifest lacks a dataset of the recipe."""
+    compiled: bool = False
+    """Use torch.compile."""
+    cache: Path | None = None
+    """Local cache for remote stores."""
+    cache_bytes: int = CACHE_BYTES
+    compute: Compute = Compute()
+    """Where stores are packed and features computed."""
+    claims: ExitStack = field(default_factory=ExitStack, compare=False, repr=False)
+    """Its claims on stores, which `loop.train` gives up when it ends."""
+
+    @property
+    def result(self) -> Path:
+        """The checkpoint that a finished run has."""
+        return self.run / "checkpoints" / f"{self.stages[-1].name}.pt"
+
+    @property
+    def last(self) -> Path:
+        """The checkpoint to resume from."""
+        return self.run / "checkpoints" / "last.pt"
+
+    @property
+    def events(self) -> Path:
+        """The event log; only rank 0 writes it."""
+        return self.run / "events.jsonl" if self.ranks.is_main else Path(os.devnull)
+
+    def open_store(self, url: str) -> Store:
+        """Open a store; a remote one is read through the cache of the run."""
+        return Store(url, self.cache, self.cache_bytes)
+
+
+def check_new(run: Path) -> None:
+    """Raise UsageError if `run` exists and has contents.
+
+    Leftovers of a run that was killed before it started are ignored.
+    """
+    if run.exists() and (not run.is_dir() or _has_contents(run)):
+        remedy = "Choose another folder with --run."
+        if (run / "run.json").is_file():
+            remedy += f" Continue it with --resume {shell(run)}."
+        raise UsageError(f"{run}: already exists. {remedy}")
+
+
+_NEW_RUN_REMEDY = "For a new run, choose another folder with --run."
+_FIRST_FILES = ("checkpoints", "checkpoints/last.pt", "recipe.toml")
+"""Files that `train` writes before run.json."""
+
+
+def _has_contents(run: Path) -> bool:
+    """Return whether a folder has more than leftovers of a killed run."""
+    below = [path for path in run.rglob("*") if not is_leftover(path.name)]
+    names = {path.relative_to(run).as_posix() for path in below}
+    return bool(names) and ("checkpoints" not in names or not names.issubset(_FIRST_FILES))
+
+
+def locate_initial_weights(job: Job) -> list[Path]:
+    """Return the checkpoints of `--init` for the first stage.
+
+    A stage with `init_from` needs one for each, in that order, or a single one of the stage itself.
+    Raises UsageError for any other number, and WeightsError for a missing file.
+    """
+    init_stages = job.stages[0].init_from
+    paths = job.init
+    if len(paths) == 1 and paths[0].is_dir():
+        paths *= max(1, len(init_stages))
+    if len(paths) > 1 and len(paths) != len(init_stages):
+        needs = f"needs {', '.join(init_stages)}" if init_stages else "takes one"
+        raise UsageError(f"--init: got {len(paths)}, but stage {job.stages[0].name} {needs}.")
+    if len(paths) == 1:
+        return [checkpoint.locate(paths[0])]
+    named = zip(paths, init_stages, strict=True)
+    files = [p / "checkpoints" / f"{name}.pt" if p.is_dir() else p for p, name in named]
+    return [checkpoint.locate(file) for file in files]
+
+
+def build_provenance(
+    job: Job, selections: Sequence[StageData], clips: Sequence[Clips]
+) -> dict[str, Any]:
+    """Return the provenance of a run: manifest, flow, videos, initial weights.
+
+    The zero flow of still images is left out.
+    """
+    names = dict.fromkeys(name for data in selections for name in data.datasets)
+    splits = {name: job.source.split(name) for name in names}
+    flows = {name: split.flow for name, split in splits.items() if not split.is_still}
+    at_cuts = []
+    for stage, part in zip(job.stages, clips, strict=True):
+        for reader in part.readers:
+            if reader.dataset in flows:
+                at_cuts.append(reader.read_flow_at_cuts())
+                # a manifest only knows of flow images
+                if stage.data.needs_vectors and (packing := reader.packing):
+                    flows[reader.dataset] = packing.flow_records[stage.data.flow]
+    init: Any = recipe.to_dict(job.stages[0].network).get("backbone_weights") or "random"
+    trained_on = {}
+    if job.init:
+        paths = locate_initial_weights(job)
+        files = [{"file": use_slashes(str(path)), "sha256": hash_file(path)} for path in paths]
+        init = files[0] if len(files) == 1 else files
+        trained_on[trained.INITIAL_WEIGHTS] = trained.read_training_videos(paths)
+    elif (file := checkpoint.locate_pretrained(job.stages[0])) is not None:
+        init = {"pretrained": job.stages[0].pretrained, "sha256": hash_file(file)}
+    for stage, data in zip(job.stages, selections, strict=True):
+        own_splits = [data.training.split(name) for name in data.datasets]
+        trained_on[stage.name] = {
+            s.dataset: current.fingerprint_frames(job.source, s) for s in own_splits
+        }
+    own = models.code(job.model)
+    return {
+        **({"network": own} if own else {}),
+        "manifest": redact(use_slashes(str(job.source.file))),
+        **data_hashes.record_hashes(job.source, job.stages),
+        "flow": {name: record["fingerprint"] for name, record in flows.items() if record},
+        "flow_records": {name: record for name, record in flows.items() if record},
+        "frame_rates": {name: flow_settings.name_frame_rate(splits[name]) for name in flows},
+        "flow_stops_at_cuts": bool(at_cuts) and all(flow.stops for flow in at_cuts),
+        "flow_crosses_cuts": any(flow.crossed_videos for flow in at_cuts),
+        "initial_weights": init,
+        "trained_on": trained_on,
+        "training_sets": {
+            stage.name: accounting.account_for_datasets(stage, data, stage_clips)
+            for stage, data, stage_clips in zip(job.stages, selections, clips, strict=True)
+        },
+        "frames_and_masks": _hash_frames_and_masks(job.source, selections),
+        "stores": describe_stores(clips),
+        "has_lanes": True,
+        "stages_from_files": [
+            stage.name
+            for stage, part in zip(job.stages, clips, strict=True)
+            if not any(reader.packing for reader in part.readers)
+        ],
+        "features": {
+            reader.dataset: reader.packing.features
+            for part in clips
+            for reader in part.readers
+            if reader.packing and reader.packing.features is not None
+        },
+        "recipe_also_names": {
+            stage.name: list(data.lacking)
+            for stage, data in zip(job.stages, selections, strict=True)
+        },
+        "validated_on": {
+            stage.name: {
+                s.dataset: current.fingerprint_frames(job.source, s) for s in data.validation
+            }
+            for stage, data in zip(job.stages, selections, strict=True)
+        },
+        "best_chosen_on": {
+            stage.name: {
+                split.dataset: [video.name for video in split.videos] for split in data.validation
+            }
+            for stage, data in zip(job.stages, selections, strict=True)
+        },
+    }
+
+
+def identify_data(job: Job, selections: Sequence[StageData]) -> dict[str, Any]:
+    """Return the names and hashes of the data of a run, which do not depend on where it lies."""
+    names = {name for data in selections for name in data.datasets}
+    files = _hash_frames_and_masks(job.source, selections)
+    return {
+        "datasets": ", ".join(sorted(names)),
+        **data_hashes.hash_data(job.source, job.stages),
+        **{f"frames and masks of {name}": digest for name, digest in files.items()},
+    }
+
+
+def _hash_frames_and_masks(source: Source, selections: Sequence[StageData]) -> dict[str, str]:
+    """Return dataset -> hash of its frames and masks, for local files."""
+    names = dict.fromkeys(name for data in selections for name in data.datasets)
+    hashes = {name: data_hashes.hash_contents(source, source.split(name)) for name in names}
+    return {name: digest for name, digest in hashes.items() if digest is not None}
+
+
+def describe_stores(clips: Sequence[Clips]) -> dict[str, str]:
+    """Return dataset -> image size and lossy compression, if any, of its training store."""
+    readers = (reader for stage_clips in clips for reader in stage_clips.readers)
+    return {reader.dataset: reader.packing.pixels for reader in readers if reader.packing}
+
+
+def find_changed_data(
+    job: Job, selections: Sequence[StageData], origin: Mapping[str, Any]
+) -> list[str]:
+    """Return the datasets whose frames or masks have changed since the run started."""
+    old = origin.get("frames_and_masks", {})
+    new = _hash_frames_and_masks(job.source, selections)
+    return [name for name, digest in new.items() if old.get(name, digest) != digest]
+
+
+def check_unchanged(
+    job: Job, selections: Sequence[StageData], clips: Sequence[Clips], origin: Mapping[str, Any]
+) -> None:
+    """Raise DataError if frames, masks or stores have changed since the run started."""
+    if changed := find_changed_data(job, selections, origin):
+        raise DataError(
+            f"{job.run}: frames or masks of {few(changed)} have changed since the run started. "
+            f"Start a new run; to keep the weights, add --init {shell(job.run)}."
+        )
+    stores = describe_stores(clips)
+    old = origin.get("stores", stores)
+    if repacked := derived.list_changed_keys(old, stores):
+        changes = few([derived.describe_change(name, old, stores) for name in repacked])
+        raise DataError(
+            f"{job.run}: the stores were packed in another way when this run began: {changes}. "
+            f"Pack them as before, or start a new run; --init {shell(job.run)} takes over its "
+            "weights."
+        )
+
+
+def check_recipe(job: Job, saved: checkpoint.Checkpoint, reporter: Reporter) -> None:
+    """Raise UsageError if recipe.toml has changed since the stage in last.pt was trained.
+
+    If the code of the user's own network has changed, a warning is enough.
+    """
+    if changed_code := models.describe_code_change(job.model, saved.provenance.get("network")):
+        is_finished = saved.training["position"]["stage"] >= len(job.stages)
+        effect = "its weights come from the old code" if is_finished else "using the new version"
+        reporter.warn(f"{changed_code} has changed since this run began; {effect}.")
+    old = recipe.to_dict(saved.stage)
+    new = next(recipe.to_dict(stage) for stage in job.stages if stage.name == saved.stage.name)
+    if changed := derived.list_changed_keys(old, new):
+        changes = few([derived.describe_change(key, old, new) for key in changed])
+        raise UsageError(
+            f"{job.run}: recipe.toml has changed since this run was trained: {changes}. "
+            "Restore it, or start a new run: "
+            f"{shell('--recipe', job.run / 'recipe.toml', '--init', job.run)}"
+        )
+
+
+def write_metadata(job: Job, origin: dict[str, Any]) -> None:
+    """Write `recipe.toml` and `run.json`."""
+    text = {stage.name: recipe.to_dict(stage) for stage in job.stages}
+    write_bytes(job.run / "recipe.toml", recipe.to_toml(text).encode())
+    note = {
+        "model": job.model,
+        "stages": [stage.name for stage in job.stages],
+        "device": job.device,
+        "processes": job.ranks.world,
+        "vsodpipe": __version__,
+        "torch": str(torch.__version__),
+        **origin,
+    }
+    write_bytes(job.run / "run.json", json.dumps(note, indent=1).encode() + b"\n")
+
+
+def record_accumulate(job: Job, stage: recipe.Stage, accumulate: int) -> None:
+    """Record in `run.json` that a stage ran out of memory and now has more micro-batches."""
+    if job.ranks.is_main:
+        note = read_json(job.run / "run.json")
+        note.setdefault("accumulate_after_out_of_memory", {})[stage.name] = accumulate
+        write_bytes(job.run / "run.json", json.dumps(note, indent=1).encode() + b"\n")
+
+
+def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Stage, ...]:
+    """Return the saved stages of a run folder.
+
+    Raises DataError if `run` is not a valid run folder, or has another model or other
+    training data. Test data may change, and validation data once the run has finished.
+    """
+    note = run / "run.json"
+    file = run / "recipe.toml"
+    if not note.is_file() or not file.is_file():
+        raise DataError(f"{run} is not a run folder (no run.json). Start one with vsodpipe train.")
+    started = read_json(note)
+    recipes = read_toml(file)
+    try:
+        trained_model = started["model"]
+        chosen = [recipes[name] for name in started["stages"]]
+    except (TypeError, KeyError) as error:
+        raise DataError(f"{run}: run.json or recipe.toml is corrupt. Start a new run.") from error
+    if trained_model != model:
+        raise DataError(f"{run} is a run of {trained_model}, not {model}. {_NEW_RUN_REMEDY}")
+    stages = tuple(recipe.stage_from_dict(s, models.load(model).Options) for s in chosen)
+    is_finished = bool(stages) and (run / "checkpoints" / f"{stages[-1].name}.pt").is_file()
+    if not data_hashes.has_same_data(started, source, stages, is_finished):
+        raise OtherDataError(
+            f"{source.file} is not the manifest that {run} was started with. {_NEW_RUN_REMEDY}"
+        )
+    return stages
+
+
+@contextmanager
+def lock_run_folder(job: Job) -> Iterator[None]:
+    """Create the run folder and lock it during the block.
+
+    The lock ends with the process. Raises UsageError if another process trains in the folder.
+    """
+    sync.make_folders(job.run)
+
+    def explain_busy(holder: object) -> UsageError:
+        return UsageError(f"{job.run}: {holder} is training in it. Wait for it, or stop it.")
+
+    with locks.hold_lock_or_raise(job.run, explain_busy):
+        yield
+
+
+def remove_unless_started(run: Path) -> None:
+    """Remove the folder of a failed run, unless it has logged a step or a bad batch."""
+    events = run / "events.jsonl"
+    has_steps = events.is_file() and events.stat().st_size > 0
+    if not has_steps and not (run / "bad_batch.json").is_file():
+        remove(run)
+
+
+def truncate_events(run: Path, stages: list[str], position: Position) -> None:
+    """Remove rows of `events.jsonl` that a resumed run will repeat."""
+    file = run / "events.jsonl"
+    rows = []
+    text = file.read_text(encoding="utf-8", errors="replace") if file.is_file() else ""
+    for line in text.splitlines():
+        try:
+            row = json.loads(line)
+            at = Position(stages.index(row["stage"]), row["epoch"], row["step"])
+        except (ValueError, KeyError, TypeError, RecursionError):  # an incomplete row, after a kill
+            continue
+        if at < position:
+            rows.append(line + "\n")
+    write_bytes(file, "".join(rows).encode())
+
+
+def hash_file(file: Path) -> str:
+    """Return the SHA-256 of the contents of `file`."""
+    return hashlib.sha256(file.read_bytes()).hexdigest()

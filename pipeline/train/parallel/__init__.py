@@ -1,0 +1,4 @@
+"""Training on several GPUs and nodes with torchrun.
+
+Read `distributed` first.
+"""

@@ -1,0 +1,98 @@
+"""Training on nodes that share no disk: what rank 0 sends, and what all ranks must agree on.
+
+Recipes are sent as dicts, because the module of a user's network may have another name on each
+node.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+from vsodpipe import __version__, models
+from vsodpipe.errors import UsageError, few
+from vsodpipe.io import derived
+from vsodpipe.manifest.schema import Source
+from vsodpipe.models import recipe
+from vsodpipe.models.checkpoint import Checkpoint
+from vsodpipe.stream.loader import Clips
+from vsodpipe.train.inputs.splits import StageData
+from vsodpipe.train.outputs import run_folder
+from vsodpipe.train.outputs.run_folder import Job, Position
+from vsodpipe.train.parallel.distributed import Distributed
+
+
+def share_saved_stages(
+    ranks: Distributed, run: Path, model: str, source: Source
+) -> tuple[recipe.Stage, ...]:
+    """Return the stages in the run folder of rank 0; see `run_folder.read_saved_stages`."""
+    sent = ranks.run_on_main(
+        lambda: [recipe.to_dict(s) for s in run_folder.read_saved_stages(run, model, source)]
+    )
+    return tuple(_parse_stage(model, values) for values in sent)
+
+
+def share_checkpoints(
+    ranks: Distributed, read: Callable[[], Sequence[Checkpoint]]
+) -> list[Checkpoint]:
+    """Return the checkpoints that `read` returns on rank 0."""
+    if ranks.world == 1:
+        return list(read())
+    sent = ranks.run_on_main(
+        lambda: [{**vars(saved), "stage": recipe.to_dict(saved.stage)} for saved in read()]
+    )
+    for values in sent:
+        values["stage"] = _parse_stage(values["model"], values["stage"])
+    return [Checkpoint(**values) for values in sent]
+
+
+def _parse_stage(model: str, values: Mapping[str, Any]) -> recipe.Stage:
+    return recipe.stage_from_dict(values, models.load(model).Options)
+
+
+def check_same_recipe(job: Job) -> None:
+    """Raise UsageError on all ranks unless they have the same program, network and stages."""
+    if job.ranks.world == 1:
+        return
+    program = {
+        "vsodpipe": __version__,
+        "network": job.model,
+        "SHA-256 of its file": models.code(job.model).get("sha256"),
+        "SHA-256 of its modules": models.code(job.model).get("modules_sha256"),
+        "stages": ", ".join(stage.name for stage in job.stages),
+    }
+    remedy = "Start every node with the same command, version and files."
+    _check_agreement(job.ranks, "recipe", program, remedy)
+    for stage in job.stages:
+        values = recipe.to_dict(stage)
+        values["network"].pop("backbone_weights", None)  # each node may keep them elsewhere
+        _check_agreement(job.ranks, f"recipe of stage {stage.name}", values, remedy)
+
+
+def check_same_data(job: Job, data: Sequence[StageData]) -> None:
+    """Raise UsageError on all ranks unless their datasets have the same content."""
+    if job.ranks.world == 1:
+        return
+    values = job.ranks.run_on_each(lambda: run_folder.identify_data(job, data))
+    _check_agreement(job.ranks, "data", values, _SAME_DATA)
+
+
+def check_same_position(job: Job, clips: Sequence[Clips], position: Position) -> None:
+    """Raise UsageError on all ranks unless the same samples come next, from the same stores."""
+    if job.ranks.world == 1:
+        return
+    values: dict[str, Any] = {**asdict(position), **run_folder.describe_stores(clips)}
+    for stage, part in zip(job.stages, clips, strict=True):
+        values[f"samples of stage {stage.name}"] = part.state(0, 0).order
+    _check_agreement(job.ranks, "position in the data", values, _SAME_DATA)
+
+
+_SAME_DATA = "Give every node the same manifest, files and stores, or name one store by its URL."
+
+
+def _check_agreement(ranks: Distributed, what: str, own: dict[str, Any], remedy: str) -> None:
+    first, *others = ranks.gather(own)
+    for rank, values in enumerate(others, 1):
+        if changed := derived.list_changed_keys(values, first):
+            changes = few([derived.describe_change(key, values, first) for key in changed])
+            raise UsageError(f"rank {rank} differs from rank 0 in the {what}: {changes}. {remedy}")
