@@ -2,8 +2,13 @@
 
 import ctypes
 import logging
+import secrets
+import tempfile
 from multiprocessing import context, sharedctypes
+from pathlib import Path
 from typing import Any
+
+from vsodpipe.runtime import locks
 
 log = logging.getLogger(__name__)
 
@@ -13,6 +18,7 @@ class Once:
 
     def __init__(self, has_happened: bool = False) -> None:
         self._has_happened = sharedctypes.RawValue(ctypes.c_bool, has_happened)
+        self._lock_name = f"vsodpipe-{secrets.token_hex(8)}{locks.SUFFIX}"
 
     def __reduce_ex__(self, protocol: Any) -> Any:
         if context.get_spawning_popen() is None:  # shared memory only goes to a new process
@@ -21,8 +27,13 @@ class Once:
 
     def claim(self) -> bool:
         """Return True to the first caller in any process."""
-        is_first = not self._has_happened.value
-        self._has_happened.value = True
+        if self._has_happened.value:
+            return False
+        # Workers reach their first batch together. A file lock, unlike a lock of multiprocessing,
+        # works with every start method, and is released if its worker is killed.
+        with locks.hold_lock(Path(tempfile.gettempdir(), self._lock_name)):
+            is_first = not self._has_happened.value
+            self._has_happened.value = True
         return is_first
 
 
