@@ -27,10 +27,10 @@ from timing import measure_variants
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.io import fingerprints
-from vsodpipe.pack.writer.stored_state import SOURCES
 from vsodpipe.provenance import changes
 from vsodpipe.provenance.changes import Change, Warn
 from vsodpipe.provenance.records.scanned import compress
+from vsodpipe.provenance.records.source_list import SOURCES
 from vsodpipe.store.reader import Store
 
 LENGTH = 64

@@ -17,7 +17,7 @@ import numpy as np
 
 import vsodpipe as vp
 from vsodpipe.pack.writer import metadata
-from vsodpipe.pack.writer.stored_state import SOURCES
+from vsodpipe.provenance.records.source_list import SOURCES
 from vsodpipe.store import schema, zarr_format
 from vsodpipe.store.fetch import Files
 

@@ -11,7 +11,7 @@ from vsodpipe.cli import functions
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.flows.engine_options import EngineOptions
 from vsodpipe.pack import job
-from vsodpipe.pack.options import PackOptions
+from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import hdf5_format
 

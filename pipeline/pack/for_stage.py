@@ -5,7 +5,7 @@ from pathlib import Path
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
-from vsodpipe.provenance.records.decode_settings import parse_settings
+from vsodpipe.provenance.records.store_record import parse_settings
 from vsodpipe.resolve import store_names
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings

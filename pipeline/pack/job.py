@@ -19,7 +19,6 @@ from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import summary
 from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.pack.maintenance import ledger
-from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner import workload
 from vsodpipe.pack.planner.choose import plan_packs
@@ -35,6 +34,7 @@ from vsodpipe.pack.writer.layout import ShardLayout
 from vsodpipe.pack.writer.tasks import ShardTask
 from vsodpipe.pack.writer.write import PackRequest, PackResult, pack_store
 from vsodpipe.provenance import video_changes
+from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.runtime.cluster import Cluster, check_cluster, parse_local_workers
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter

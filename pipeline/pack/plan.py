@@ -5,8 +5,8 @@ from dataclasses import dataclass, fields
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.source import PackSource
+from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.store.settings import FLOW_WORDS, PackSettings, format_size, parse_size
 
 DEFAULT = "default"

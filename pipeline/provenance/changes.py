@@ -19,12 +19,10 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Source, Split
-from vsodpipe.pack.options import PackOptions
-from vsodpipe.pack.sources import added_maps
-from vsodpipe.pack.sources.decoded import listing
-from vsodpipe.provenance import dataset_changes, video_changes
+from vsodpipe.provenance import dataset_changes, origin_changes, video_changes, video_search
 from vsodpipe.provenance.dataset_changes import format_commands
-from vsodpipe.provenance.records import mask_choices, origin, source_arguments
+from vsodpipe.provenance.pack_options import PackOptions
+from vsodpipe.provenance.records import mask_choices, source_arguments, stored_maps
 from vsodpipe.provenance.records.mask_choices import contains
 from vsodpipe.provenance.video_changes import VideoComparison
 from vsodpipe.resolve import source_files
@@ -133,7 +131,7 @@ def compare_lists(source: Source) -> Change | None:
         file = Path(listed.file)
         for split in (s for s in source.manifest.datasets if s.original_name in listed.names()):
             if not _is_selected_from(source, split, listed):
-                flow = origin.propose_flow(file) if split.flow else []
+                flow = origin_changes.propose_flow(file) if split.flow else []
                 rewrite = manifest_commands.list_commands(Path(source.file))
                 return Change(str(source.file), f"{file} has changed since", flow + rewrite)
     return None
@@ -167,7 +165,7 @@ def compare_chain(
     """
     if (place := os.path.realpath(store.url)) in copies:
         return None
-    if packed := origin.compare_with_origin(store):
+    if packed := origin_changes.compare_with_origin(store):
         datasets = [store.attributes["dataset"]]
         earlier = find_changes(packed.source, datasets, on_timeout, [*copies, place])
         if change := next(earlier, None):
@@ -182,12 +180,12 @@ def compare_chain(
 
 def compare_store(store: Store) -> Change | None:
     """Return how the sources of a store have changed since it was packed, if at all."""
-    if packed := origin.compare_with_origin(store):
+    if packed := origin_changes.compare_with_origin(store):
         return _describe_origin(store, packed) or _compare_sources(store, None)
     return _compare_sources(store, dataset_changes.compare_with_folder(store))
 
 
-def _describe_origin(store: Store, packed: origin.Comparison) -> Change | None:
+def _describe_origin(store: Store, packed: origin_changes.Comparison) -> Change | None:
     if not packed.differences:
         return None
     name = shorten_location(str(packed.source.file))
@@ -252,12 +250,12 @@ def _limit_time(place: str, on_timeout: Warn | None) -> Iterator[TimeLimit]:
 
 def _find_changed_maps(store: Store, limit: TimeLimit) -> list[str]:
     """Return the folders of `--map` that have changed; they can only be compared as a whole."""
-    arrays = added_maps.read_stored_maps(store.attributes)
+    arrays = stored_maps.read_stored_maps(store.attributes)
     files = sum(int(store.has(array).sum()) for array in arrays)
     if limit.is_set and files > MAX_MAP_FILES:
         limit.left_out["files of --map"] = files
         return []
-    return added_maps.find_changed_folders(store)
+    return stored_maps.find_changed_folders(store)
 
 
 def _propose_videos(store: Store, videos: VideoComparison) -> list[str]:
@@ -317,7 +315,7 @@ def _format_pack(store: Store, arguments: Sequence[str], masks: str | None) -> s
         video
         for argument in arguments
         if (urls := set(left_out.get(argument, ())))
-        for video in listing.rediscover(argument)
+        for video in video_search.rediscover(argument)
         if video.url in urls and video.name not in store.videos
     ]
     bad = {entry["video"] for entry in store.attributes.get("skipped") or ()}

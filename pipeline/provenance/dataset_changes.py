@@ -11,8 +11,8 @@ from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Split, Video
-from vsodpipe.pack.sources.copied import is_copy
 from vsodpipe.provenance import remedies
+from vsodpipe.provenance.records.store_record import is_copy
 from vsodpipe.resolve import source_files
 from vsodpipe.resolve.differences import Difference, Inputs, Kind, compare_inputs, is_decoded
 from vsodpipe.resolve.store_inputs import list_removed_videos

@@ -13,7 +13,7 @@ from vsodpipe.flows.records.record import CUTS, FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Split, Video
-from vsodpipe.provenance.records.decode_settings import COPY_OF, has_computed_flow
+from vsodpipe.provenance.records.store_record import COPY_OF, has_computed_flow
 from vsodpipe.store.reader import Store
 
 

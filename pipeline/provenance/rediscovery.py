@@ -19,9 +19,9 @@ from vsodpipe.datasets.importing.annotations import annotation_masks
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
-from vsodpipe.pack.sources.decoded import listing
-from vsodpipe.pack.writer.stored_state import SOURCES
+from vsodpipe.provenance import video_search
 from vsodpipe.provenance.records import mask_choices, source_arguments
+from vsodpipe.provenance.records.source_list import SOURCES
 from vsodpipe.provenance.video_comparison import ChangedVideo, VideoSources
 from vsodpipe.runtime.time_limit import TimeLimit
 from vsodpipe.store.reader import Store
@@ -47,7 +47,7 @@ class Rediscovery:
         self._limit = limit
         self._places = source_arguments.read_places(store.url, store.attributes)
         self._choices = mask_choices.read_choices(store.url, store.attributes)
-        self._discover = cache(listing.rediscover)
+        self._discover = cache(video_search.rediscover)
 
     @cached_property
     def _numbers(self) -> dict[str, int]:
@@ -120,7 +120,9 @@ class Rediscovery:
         everything = os.path.join(glob.escape(source), "*") if os.path.isdir(source) else source
         paths = glob.glob(everything, recursive=True)
         others = [path for path in paths if not _is_video_file(path)]
-        if not others or (everything == source and listing.is_archive(source)):  # unpacks nothing
+        if not others or (
+            everything == source and video_search.is_archive(source)
+        ):  # unpacks nothing
             return False
         listed = {os.path.dirname(url) for url in self._urls if _is_video_file(url)}
         return any(
@@ -146,7 +148,7 @@ class Rediscovery:
         roots = set(map(Path, mask_roots))
         if sources <= roots or not roots <= expected:  # `video_changes` searches the roots itself
             return
-        for source in (source for source in self._places if not listing.is_archive(source)):
+        for source in (source for source in self._places if not video_search.is_archive(source)):
             for video in _find_masks(self._discover(source)):
                 number = self._numbers.get(video.url)
                 if number is None or number in with_masks or not video.masks or video.has_masks:
@@ -172,6 +174,6 @@ def _find_masks(videos: Sequence[FoundVideo]) -> list[FoundVideo]:
     with tempfile.TemporaryDirectory(prefix="vsodpipe-labels-") as folder, suppress(DataError):
         work = Path(folder, annotation_masks.FOLDER)
         request = MaskRequest(None, work, lambda file: Path(folder, *file.parts[1:]))
-        discovery = search.Discovery(Dataset("", work, ()), listing.SilentReporter(), videos)
+        discovery = search.Discovery(Dataset("", work, ()), video_search.SilentReporter(), videos)
         return discovery.find_masks(request)
     return []

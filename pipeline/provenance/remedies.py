@@ -11,9 +11,8 @@ from vsodpipe.errors import DataError, shell, use_slashes
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Source, Split
-from vsodpipe.pack.options import PackOptions
-from vsodpipe.pack.transaction.destination import read_attributes
-from vsodpipe.provenance.records.decode_settings import has_computed_flow
+from vsodpipe.provenance.pack_options import PackOptions
+from vsodpipe.provenance.records.store_record import has_computed_flow, read_attributes
 from vsodpipe.resolve import store_names
 from vsodpipe.resolve.choice import Candidate, Choice
 from vsodpipe.resolve.differences import Difference, Kind, is_decoded

@@ -22,11 +22,9 @@ from typing import NamedTuple
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import fingerprints
 from vsodpipe.io.files import read_json, write_bytes
-from vsodpipe.pack.sources.decoded import label_exports
-from vsodpipe.pack.writer.stored_state import SOURCES
-from vsodpipe.provenance.records import source_arguments
+from vsodpipe.provenance.records import converted_labels, source_arguments
 from vsodpipe.provenance.records.relocation import PROBED_VIDEOS, Relocator
-from vsodpipe.provenance.records.source_list import SourceList
+from vsodpipe.provenance.records.source_list import SOURCES, SourceList
 from vsodpipe.provenance.rediscovery import Rediscovery
 from vsodpipe.provenance.video_comparison import ChangedVideo, VideoSources
 from vsodpipe.runtime.time_limit import ITEMS_PER_STEP, TimeLimit
@@ -88,7 +86,7 @@ class _Check:
         self._compared = 0
         self._with_masks: set[int] = set()
         self._mask_roots: dict[str, None] = {}
-        self._exports = label_exports.ExportChanges()
+        self._exports = converted_labels.ExportChanges()
 
     def run(self) -> VideoComparison:
         """Return the result."""

@@ -8,8 +8,8 @@ from typing import NamedTuple
 from vsodpipe.datasets.discovery import locations, mask_folders
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.io import fingerprints
-from vsodpipe.pack.sources.dataset import file_rows
-from vsodpipe.pack.sources.decoded import label_exports, listing, scan
+from vsodpipe.provenance import source_checksums, video_search
+from vsodpipe.provenance.records import converted_labels
 from vsodpipe.provenance.records.scanned import ScannedVideo, decompress
 from vsodpipe.store.reader import Store
 
@@ -32,7 +32,7 @@ class VideoSources:
     def __init__(self, video: ScannedVideo) -> None:
         self.video = video
         self.url = video.url
-        self.argument = listing.locate_argument(video.url, video.pattern)
+        self.argument = video_search.locate_argument(video.url, video.pattern)
         frames = decompress(video.frames.files) if video.frames.files else ()
         self._frames = [file for _, file in frames]
         self._labels = {
@@ -41,7 +41,7 @@ class VideoSources:
         self._masks = [file for own in self._labels.get("gt", ()) for file in own]
         self._mask_folders = list(dict.fromkeys(map(os.path.dirname, self._masks)))
         self.has_masks = bool(self._masks)
-        self.converted = label_exports.find_converted(self._masks[0]) if self._masks else None
+        self.converted = converted_labels.find_converted(self._masks[0]) if self._masks else None
         """The folder with the origin of its masks, if they were converted from an export."""
         is_in_layout = "gt" in dict(video.labels.fingerprints)
         self._has_named_masks = (
@@ -107,7 +107,7 @@ class VideoSources:
             is_touched = (
                 os.path.isfile(self.url) and locations.read_stamp(self.url) != self.video.stamp
             )
-            return is_touched and scan.hash_file(self.url) != frames.content
+            return is_touched and source_checksums.hash_file(self.url) != frames.content
         present = list(map(os.path.isfile, self._frames))
         if not all(present):
             return any(present)
@@ -126,13 +126,13 @@ class VideoSources:
         return len(set(masks) - set(self._masks)) > (labels.left_out_files or labels.left_out)
 
     def _find_changed_labels(self, store: Store, number: int) -> Iterator[str]:
-        no_vectors = file_rows.VectorFiles(())
+        no_vectors = source_checksums.VectorFiles(())
         for kind in (kind for kind in self._labels if kind in store.arrays):
             checksums = store.source_crc32c[store.offsets[number] :, store.arrays.index(kind)]
             for files, checksum in zip(self._labels[kind], checksums, strict=False):
                 if files and all(map(os.path.isfile, files)):
                     own = files[0] if len(files) == 1 else dict.fromkeys(files, 0)
-                    if file_rows.compute_source_crc(kind, own, "", no_vectors) != checksum:
+                    if source_checksums.compute_source_crc(kind, own, "", no_vectors) != checksum:
                         yield files[0]
 
     def find_added_masks(self, folders: Sequence[str]) -> list[str]:

@@ -13,7 +13,7 @@ from vsodpipe.errors import VsodpipeError, few, shell
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.pack import plan
-from vsodpipe.provenance.records.decode_settings import parse_settings
+from vsodpipe.provenance.records.store_record import parse_settings
 from vsodpipe.report.runs import find_training_manifest, locate_manifest, read_run_record
 from vsodpipe.resolve import stores
 from vsodpipe.resolve.names import open_source

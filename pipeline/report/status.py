@@ -16,8 +16,7 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import current, schema
 from vsodpipe.pack.maintenance import ledger
-from vsodpipe.provenance import changes, dataset_changes
-from vsodpipe.provenance.records import origin
+from vsodpipe.provenance import changes, dataset_changes, origin_changes
 from vsodpipe.report.runs import compare_run_data, read_run_record
 from vsodpipe.report.trace import Step
 from vsodpipe.resolve import compact, source_files, store_names, stores
@@ -103,7 +102,7 @@ def _sort_by_sources(paths: Iterable[Path], manifests: Mapping[Path, list[Path]]
 
 def _list_origin(store: Path) -> list[Path]:
     with suppress(VsodpipeError):  # its own line says what is wrong
-        if path := origin.locate_origin(Store(str(store))):
+        if path := origin_changes.locate_origin(Store(str(store))):
             return [path]
     return []
 
@@ -191,7 +190,7 @@ def _add_store(status: Status, path: Path) -> None:
         differences = [Difference(Kind.MORE_FRAMES, tuple(sorted(removed)))] if removed else []
         if differences or not commands:
             commands = dataset_changes.propose_update(store, differences, found.folder.parent)
-    if status.outdated and (packed := origin.compare_with_origin(store)):
+    if status.outdated and (packed := origin_changes.compare_with_origin(store)):
         fault = fault or status.describe_dependence([packed.source.file])
         commands = commands or packed.update
     if ledger.is_made_by_train(store.url) or (store_names.is_sized(store.url) and not commands):
@@ -222,7 +221,7 @@ def _add_manifest(status: Status, file: Path) -> None:
         if fault and any(current.find_flow_fault(s, source.of(s).root, source) for s in with_files):
             # the flow of a list has no line of its own, unlike that of a dataset folder
             for listed in source_files.open_lists(source):
-                flow += origin.propose_flow(Path(listed.file))
+                flow += origin_changes.propose_flow(Path(listed.file))
     except VsodpipeError as error:
         fault = str(error)
     fault = fault or status.describe_dependence(sources)

@@ -26,7 +26,7 @@ from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
 from vsodpipe.manifest import current, mask_reading
 from vsodpipe.manifest.schema import REWRITE, Manifest, Source, Split, Video, full_path
-from vsodpipe.pack.sources.dataset.file_rows import VectorFiles
+from vsodpipe.provenance.source_checksums import VectorFiles
 from vsodpipe.resolve.store_inputs import find_vectors, list_folder_files
 from vsodpipe.store import filesystem
 from vsodpipe.store.read_ahead import ReadAhead

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 ROOT = "zarr.json"
 """The file with the attributes of a store."""
 COMMIT = ".pack/commit.json"
-"""Exists while the last step of an update moves files into place; see `pack.transaction.journal`."""
+"""Exists while an update moves its files into place; see `pack.transaction.journal`."""
 _COMMIT_START = b'{"keep":'
 STAGED = ".pack/staged"
 """The folder of the files that this step has yet to move. The root is the last of them."""

@@ -7,14 +7,16 @@ from collections import deque
 from collections.abc import Collection, Iterable
 from pathlib import Path
 
+import numpy as np
 import pytest
 
+import vsodpipe as vp
 from helpers.package import nodes, sources
 
 WINGS = (
     *("environment", "redaction", "errors", "arrays", "synthetic", "runtime", "io", "datasets"),
-    *("flows", "manifest", "models", "store", "resolve", "provenance", "pack", "stats", "curate"),
-    *("score", "stream", "predict", "train", "report", "run", "demo", "doctor", "cli", "commands"),
+    *("flows", "manifest", "models", "store", "resolve", "provenance", "stats", "curate", "score"),
+    *("stream", "predict", "pack", "train", "report", "run", "demo", "doctor", "cli", "commands"),
     *("service", "__main__"),
 )
 """Sub-packages in order of the data flow; each only imports from those before it."""
@@ -147,8 +149,8 @@ def test_plug_ins_only_import_shared_modules(package: str) -> None:
 @pytest.mark.checkout
 def test_only_the_planner_knows_the_kinds_of_sources() -> None:
     modules = sources()
-    inside = ("vsodpipe.pack.planner", "vsodpipe.pack.sources")
-    own = [node for name in modules if name.startswith(inside[1]) for node in nodes(modules[name])]
+    inside = ("vsodpipe.pack.planner", "vsodpipe.pack.sources", "vsodpipe.provenance")
+    own = [node for name in modules if name.startswith(inside[1:]) for node in nodes(modules[name])]
     classes = {node.name for node in own if isinstance(node, ast.ClassDef)}
     kinds = {name for name in classes if name.endswith("Source")}
     kinds |= {"DecodeSettings", "FileVideo", "ScannedVideo", "is_copy"}
@@ -171,6 +173,20 @@ def test_a_missing_manifest_is_reported_without_torch(tmp_path) -> None:
     program = [sys.executable, "-c", code]
     done = subprocess.run(program, capture_output=True, text=True, cwd=tmp_path)
     assert done.stdout == "2 False\n" and "gone.json: no such file" in done.stderr
+
+
+@pytest.mark.slow
+def test_reading_a_store_imports_nothing_of_the_writer(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    videos = {"cat": {"img": np.zeros((2, 16, 16, 3), np.uint8)}}
+    vp.write_store("cats.zarr", videos, size=16, quiet=True)
+    code = (
+        "import sys, vsodpipe as vp\n"
+        "batch = next(iter(vp.VideoLoader(vp.VideoDataset('cats.zarr'), 2)))\n"
+        "print(len(batch['img']), [m for m in sys.modules if m.startswith('vsodpipe.pack')])"
+    )
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert done.stdout == "2 []\n"
 
 
 def test_help_imports_nothing_heavy() -> None:

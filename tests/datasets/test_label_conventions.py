@@ -39,7 +39,7 @@ from vsodpipe.io.text import parse_toml
 from vsodpipe.manifest import build
 from vsodpipe.manifest.layouts.read import read_layout
 from vsodpipe.manifest.txt import read_txt_manifest
-from vsodpipe.pack.sources.decoded import listing
+from vsodpipe.provenance import video_search
 from vsodpipe.score import match_maps
 
 
@@ -86,7 +86,7 @@ def test_roboflow_clips_are_joined_in_order_with_their_masks(form: str) -> None:
         ]
         assert np.array_equal(list(read(video.name).values()), [mask * 255] * 4)
     assert list_videos() == ["cat_mp4", "horse_mp4"]
-    listed = listing.discover_sources(["export"], Path("datasets"), KeptLines()).videos
+    listed = video_search.discover_sources(["export"], Path("datasets"), KeptLines()).videos
     assert [(v.name, len(v.frames)) for v in listed] == [("cat_mp4", 4), ("horse_mp4", 4)]
 
 
@@ -275,7 +275,7 @@ def test_a_bad_dataset_does_not_stop_the_others() -> None:
 
 def test_a_caption_may_have_line_breaks() -> None:
     Path("videos.csv").write_text('path,caption\na.mp4,"One.\n\n""Two"", b.mp4"\nc.mp4,Three\n')
-    listed = listing.discover_sources(["videos.csv"], Path("datasets"), KeptLines()).videos
+    listed = video_search.discover_sources(["videos.csv"], Path("datasets"), KeptLines()).videos
     assert [video.name for video in listed] == ["a", "c"]
 
 

@@ -16,7 +16,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.engines import resized
 from vsodpipe.pack.sources.decoded import decode
-from vsodpipe.provenance.records import decode_settings
+from vsodpipe.provenance.records import store_record
 from vsodpipe.store.reader import Store
 
 ENGINE = """
@@ -51,7 +51,7 @@ def read_motion(url, array, video=0):
 
 @pytest.fixture
 def pack(vsodpipe, monkeypatch):
-    monkeypatch.setattr(decode_settings, "MAX_SHARD_FRAMES", 3)
+    monkeypatch.setattr(store_record, "MAX_SHARD_FRAMES", 3)
     Path("exact.py").write_text(ENGINE)
     add_video("a")
 

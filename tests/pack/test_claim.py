@@ -12,14 +12,14 @@ from vsodpipe.io.remote import url_listing
 from vsodpipe.pack.sources.decoded.scan import Scanner
 from vsodpipe.pack.transaction import commit
 from vsodpipe.pack.writer.shard_writer import ShardWriter
-from vsodpipe.provenance.records import decode_settings
+from vsodpipe.provenance.records import store_record
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")
 
 
 @pytest.fixture
 def pack(vsodpipe, tmp_path, monkeypatch):
-    monkeypatch.setattr(decode_settings, "MAX_SHARD_FRAMES", 2)
+    monkeypatch.setattr(store_record, "MAX_SHARD_FRAMES", 2)
     for seed, name in enumerate("ab"):
         write_file(tmp_path / f"{name}.mp4", render_shot(seed, 3))
     return lambda name, url: vsodpipe("pack", name, "--size", "32x40", "--out", url)

@@ -12,7 +12,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import video
 from vsodpipe.io.video import video_index, video_writer
 from vsodpipe.pack.sources.decoded import scan
-from vsodpipe.provenance.records.decode_settings import DecodeSettings
+from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.store.reader import Store
 
 RATE = 30

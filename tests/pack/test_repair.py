@@ -12,7 +12,7 @@ from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.transaction.commit import finish_commit
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer.shard_writer import ShardWriter
-from vsodpipe.provenance.records import decode_settings
+from vsodpipe.provenance.records import store_record
 from vsodpipe.store.zarr_format import COMMIT
 
 VIDEOS = ("a.mp4", "b.mp4", "--masks", "masks", "--engine", "dis", "--preset", "ultrafast")
@@ -20,7 +20,7 @@ VIDEOS = ("a.mp4", "b.mp4", "--masks", "masks", "--engine", "dis", "--preset", "
 
 @pytest.fixture
 def clips(tmp_path, monkeypatch):
-    monkeypatch.setattr(decode_settings, "MAX_SHARD_FRAMES", 4)
+    monkeypatch.setattr(store_record, "MAX_SHARD_FRAMES", 4)
     write_file(tmp_path / "a.mp4", render_shot(0, 5))
     write_file(tmp_path / "b.mp4", render_shot(2, 4))
     write_masks(tmp_path / "masks/a", [0, 4])

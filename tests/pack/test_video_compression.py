@@ -21,7 +21,7 @@ from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.pack import summary
 from vsodpipe.pack.sources.decoded import decode
 from vsodpipe.pack.writer import shard_writer
-from vsodpipe.provenance.records import decode_settings
+from vsodpipe.provenance.records import store_record
 from vsodpipe.resolve.differences import Difference, Inputs, Kind, Need, compare
 from vsodpipe.store import h264
 from vsodpipe.store.reader import Store
@@ -45,7 +45,7 @@ def run(vsodpipe):
 @pytest.fixture
 def pack(run, tmp_path, monkeypatch):
     """Packs `a` with 11 frames and `b` with 19. Shards of 12 frames cut through `b`."""
-    monkeypatch.setattr(decode_settings, "MAX_SHARD_FRAMES", 12)
+    monkeypatch.setattr(store_record, "MAX_SHARD_FRAMES", 12)
     write_file(tmp_path / "clips/a.mp4", render_shot(0, 11))
     write_file(tmp_path / "clips/b.mp4", render_shot(3, 19))
     write_masks(tmp_path / "masks/a", range(11))
@@ -178,7 +178,7 @@ def test_large_frames_are_measured_and_packed_in_groups_of_eight(pack, run, monk
 @pytest.mark.slow
 def test_a_store_of_large_frames_with_short_shards_grows(pack, monkeypatch):
     with monkeypatch.context() as patch:
-        patch.setattr(decode_settings, "MAX_SHARD_FRAMES", 4)
+        patch.setattr(store_record, "MAX_SHARD_FRAMES", 4)
         pack(*VIDEO)
     before = read_all(Store("s.zarr"), "img")
     monkeypatch.setattr(h264, "LARGE_FRAME_PIXELS", 100)

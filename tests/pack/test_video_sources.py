@@ -13,7 +13,7 @@ import pytest
 from helpers.systems import needs_posix
 from helpers.videos import read_store, render_shot, write_file, write_masks
 from vsodpipe.datasets.discovery import search
-from vsodpipe.pack.sources.decoded import listing
+from vsodpipe.provenance import video_search
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import settings
 from vsodpipe.store.reader import Store
@@ -170,7 +170,9 @@ def test_two_splits_do_not_meet_unnoticed(pack):
 def test_lists_may_have_other_columns(tmp_path, name, text, expected):
     (tmp_path / "Surf, day 1.mp4").touch()
     (tmp_path / name).write_text(text, encoding="utf-8")
-    videos = listing.discover_sources([str(tmp_path / name)], tmp_path, Reporter(quiet=True)).videos
+    videos = video_search.discover_sources(
+        [str(tmp_path / name)], tmp_path, Reporter(quiet=True)
+    ).videos
     assert [video.url for video in videos] == [str(tmp_path / file) for file in expected]
 
 
@@ -239,7 +241,7 @@ def test_a_path_that_the_locale_cannot_decode(pack):
 )
 def test_ignored_segments_are_named_once(tmp_path, capsys, rows, words):
     (tmp_path / "parts.csv").write_text(rows)
-    listing.discover_sources([str(tmp_path / "parts.csv")], tmp_path, Reporter(quiet=True))
+    video_search.discover_sources([str(tmp_path / "parts.csv")], tmp_path, Reporter(quiet=True))
     said = " ".join(capsys.readouterr().err.split())
     assert words in said and said.count("packed whole") == bool(words)
 

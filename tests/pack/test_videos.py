@@ -26,7 +26,7 @@ from vsodpipe.io.video import video_index
 from vsodpipe.pack.features import encoder_worker
 from vsodpipe.pack.sources.decoded import decode, scan
 from vsodpipe.pack.transaction import commit
-from vsodpipe.provenance.records import decode_settings
+from vsodpipe.provenance.records import store_record
 from vsodpipe.store import features, settings
 from vsodpipe.store.reader import Store
 
@@ -37,7 +37,7 @@ NATIVE = ("--size", "x".join(map(str, SIZE)))
 @pytest.fixture(autouse=True)
 def clips(tmp_path, monkeypatch):
     """`a` has 11 frames; `b` has shots of 7 and 5. Shards have 4 frames."""
-    monkeypatch.setattr(decode_settings, "MAX_SHARD_FRAMES", 4)
+    monkeypatch.setattr(store_record, "MAX_SHARD_FRAMES", 4)
     monkeypatch.setattr(video_index, "MIN_SEEK_DISTANCE", 4)
     write_file(tmp_path / "clips/a.mp4", render_shot(0, 11))
     write_file(tmp_path / "clips/b.mp4", [*render_shot(2, 7), *render_shot(3, 5)])
@@ -100,7 +100,7 @@ def test_vectors_are_in_pixels_of_the_stored_size(vsodpipe):
 @pytest.mark.slow
 @pytest.mark.parametrize("room", [1, 2, 3, 6, 7, 64])
 def test_flow_never_crosses_a_cut_wherever_shards_end(pack, monkeypatch, room):
-    monkeypatch.setattr(decode_settings, "MAX_SHARD_FRAMES", room)
+    monkeypatch.setattr(store_record, "MAX_SHARD_FRAMES", room)
     pack("--occlusion", names=["clips/b.mp4"])
     store = Store("s.zarr")
     speeds = np.median(read_flow(store, 0)[:, 0], (1, 2))
@@ -126,7 +126,7 @@ def test_frames_are_selected_before_the_flow(pack, words):
 
 
 def test_fps_follows_the_timestamps_and_repeats_nothing():
-    two = decode_settings.DecodeSettings(fps=2)
+    two = store_record.DecodeSettings(fps=2)
     assert scan.select_frames([5, 5.1, 5.4999, 5.6, 8, 8.1, 8.5], two, "") == [0, 2, 4, 6]
 
 

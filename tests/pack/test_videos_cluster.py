@@ -8,7 +8,7 @@ import time
 import pytest
 
 from helpers.videos import read_store, render_shot, write_file, write_masks
-from vsodpipe.provenance.records import decode_settings
+from vsodpipe.provenance.records import store_record
 
 s3fs = pytest.importorskip("s3fs", reason="s3fs is not installed (pip install s3fs)")
 
@@ -54,7 +54,7 @@ def test_a_killed_worker_and_new_videos_give_the_store_of_one_process(
 ):
     from dask.distributed import LocalCluster
 
-    monkeypatch.setattr(decode_settings, "MAX_SHARD_FRAMES", 8)
+    monkeypatch.setattr(store_record, "MAX_SHARD_FRAMES", 8)
     upload_video(tmp_path / "up", "long", [*render_shot(0, 13), *render_shot(1, 9)])
     upload_video(tmp_path / "up", "short", render_shot(2, 3))
     folders = [tmp_path / name for name in ("one", "two")]

@@ -18,10 +18,9 @@ from sequences.shell import succeed
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.errors import DataError
 from vsodpipe.io import fingerprints
-from vsodpipe.pack.sources.decoded import scan
-from vsodpipe.pack.writer.stored_state import SOURCES
-from vsodpipe.provenance import changes, video_changes
+from vsodpipe.provenance import changes, source_checksums, video_changes
 from vsodpipe.provenance.records import source_list
+from vsodpipe.provenance.records.source_list import SOURCES
 from vsodpipe.provenance.video_comparison import VideoSources
 from vsodpipe.runtime import time_limit
 from vsodpipe.store.reader import Store
@@ -104,7 +103,7 @@ def test_a_touched_video_file_is_read_once(monkeypatch):
     assert check() == (None, [])
     os.utime("clips/b.avi", (1, 1))
     assert check() == (None, [])
-    monkeypatch.setattr(scan, "hash_file", None)
+    monkeypatch.setattr(source_checksums, "hash_file", None)
     assert check() == (None, [])
 
 

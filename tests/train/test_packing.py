@@ -9,7 +9,7 @@ import pytest
 
 from helpers import small_job, write_video
 from vsodpipe.errors import UsageError
-from vsodpipe.pack.options import PackOptions
+from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.resolve.names import open_source
 from vsodpipe.store.reader import Store
 from vsodpipe.train import loop

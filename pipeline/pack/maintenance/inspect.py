@@ -16,8 +16,8 @@ from vsodpipe.io import images
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest import preview as manifest_preview
 from vsodpipe.pack.features import feature_index
-from vsodpipe.pack.writer.stored_state import SOURCES
 from vsodpipe.provenance.records.scanned import VIDEOS
+from vsodpipe.provenance.records.source_list import SOURCES
 from vsodpipe.redaction import has_secrets
 from vsodpipe.resolve import differences
 from vsodpipe.store import schema

@@ -15,11 +15,10 @@ from vsodpipe.manifest.layouts.read import NoLayoutError
 from vsodpipe.manifest.schema import Split, Video
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import plan
-from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner.context import Place, PlanContext, inspect_place
 from vsodpipe.pack.planner.decoded import plan_decoding
-from vsodpipe.pack.planner.engine import choose_engine, follows_flow_files
+from vsodpipe.pack.planner.engine import choose_engine, follows_flow_files, to_flow_options
 from vsodpipe.pack.planner.inherit import (
     DECODE_KEYS,
     check_settings,
@@ -35,21 +34,23 @@ from vsodpipe.pack.planner.listed import (
 )
 from vsodpipe.pack.planner.memory import open_stored_arrays
 from vsodpipe.pack.source import PackSource
-from vsodpipe.pack.sources.added_maps import read_stored_maps
 from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.sources.dataset.dataset_flow import Completion
 from vsodpipe.pack.sources.decoded import listing
 from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
+from vsodpipe.pack.sources.decoded.watched_source import WatchedSource
 from vsodpipe.pack.sources.remainder import RemainderSource
 from vsodpipe.pack.writer.rows import ReadContext
-from vsodpipe.provenance.records.decode_settings import (
+from vsodpipe.provenance.pack_options import PackOptions
+from vsodpipe.provenance.records.mask_choices import read_choices
+from vsodpipe.provenance.records.source_arguments import choose_places
+from vsodpipe.provenance.records.source_list import load_videos
+from vsodpipe.provenance.records.store_record import (
     DecodeSettings,
     MemorySettings,
     parse_settings,
 )
-from vsodpipe.provenance.records.mask_choices import read_choices
-from vsodpipe.provenance.records.source_arguments import WatchedSource, choose_places
-from vsodpipe.provenance.records.source_list import load_videos
+from vsodpipe.provenance.records.stored_maps import read_stored_maps
 from vsodpipe.resolve import names
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
@@ -150,7 +151,8 @@ def _plan_dataset(context: PlanContext) -> list[PackPlan]:
     flow = settings["flow"].value
     misfit = None
     if files.exists:
-        engine, _ = replace(options, dry_run=True).create_engine(Reporter(quiet=True))
+        dry_run_options = to_flow_options(replace(options, dry_run=True))
+        engine, _ = flow_job.create_job_engine(dry_run_options, Reporter(quiet=True))
         misfit = files.find_misfit(flow, engine.fingerprint)
     if options.container == "hdf5":
         if misfit is not None:
@@ -164,7 +166,9 @@ def _plan_dataset(context: PlanContext) -> list[PackPlan]:
         return [_plan_recomputing(context, misfit)]
     elif with_cuts := files.find_cut_videos():
         return [_plan_recomputing(context, f"cross the cuts of {few(with_cuts)}")]
-    return [_plan_completed(context, options, files.plan_completion(flow, options.flow_options()))]
+    return [
+        _plan_completed(context, options, files.plan_completion(flow, to_flow_options(options)))
+    ]
 
 
 def _plan_recomputing(context: PlanContext, reason: str) -> PackPlan:
@@ -215,7 +219,7 @@ def _plan_completed(context: PlanContext, options: PackOptions, completion: Comp
         return open_listed_source(own, source.root, chosen, options.skip_bad, screened.unreadable)
 
     def open_sample() -> PackSource[Any]:
-        engine, _ = options.create_engine(context.reporter)
+        engine, _ = flow_job.create_job_engine(to_flow_options(options), context.reporter)
         return DecodedSource(
             dataset=options.name,
             split=None,

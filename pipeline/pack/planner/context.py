@@ -13,12 +13,12 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import remote
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import plan
-from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.sources.dataset import screening
 from vsodpipe.pack.sources.dataset.dataset_flow import DatasetFlow
 from vsodpipe.pack.sources.decoded import listing
-from vsodpipe.pack.transaction import destination
-from vsodpipe.provenance.records.decode_settings import parse_settings
+from vsodpipe.provenance.pack_options import PackOptions
+from vsodpipe.provenance.records import store_record
+from vsodpipe.provenance.records.store_record import parse_settings
 from vsodpipe.resolve import names
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import spare_metadata
@@ -99,7 +99,7 @@ def inspect_place(url: str) -> Place:
         remote.open_filesystem(url)
     else:
         spare_metadata.check_metadata(url)
-    attributes = destination.read_attributes(url) or {}
+    attributes = store_record.read_attributes(url) or {}
     with suppress(DataError):
         return Place(url, attributes, parse_settings(attributes, url))
     return Place(url, attributes, None)

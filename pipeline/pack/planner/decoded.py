@@ -18,7 +18,6 @@ from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES
 from vsodpipe.pack import plan
-from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner import parts
 from vsodpipe.pack.planner.context import Place, PlanContext, inspect_place
@@ -31,9 +30,12 @@ from vsodpipe.pack.planner.inherit import (
 from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.sources.decoded import label_exports, listing, naming
 from vsodpipe.pack.sources.decoded.mask_matching import MaskSettings
+from vsodpipe.pack.sources.decoded.watched_source import WatchedSource
+from vsodpipe.provenance import video_search
+from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.provenance.records import mask_choices
-from vsodpipe.provenance.records.decode_settings import DecodeSettings, parse_settings
-from vsodpipe.provenance.records.source_arguments import WatchedSource, choose_places
+from vsodpipe.provenance.records.source_arguments import choose_places
+from vsodpipe.provenance.records.store_record import DecodeSettings, parse_settings
 from vsodpipe.redaction import redact
 from vsodpipe.resolve import names, store_names
 from vsodpipe.store import hdf5_format
@@ -168,7 +170,9 @@ def _discover(context: PlanContext) -> Discovery:
         return Discovery(context.frame_list.describe_listed(), context.reporter)
     if options.is_dataset and options.skip_bad:
         return Discovery(context.screened.dataset, context.reporter)
-    return listing.discover_sources(options.names, context.root, context.reporter, options.skip_bad)
+    return video_search.discover_sources(
+        options.names, context.root, context.reporter, options.skip_bad
+    )
 
 
 def _find_masks(
@@ -279,7 +283,7 @@ def _name_store(context: PlanContext, discover: Callable[[], Discovery]) -> str:
     if not options.more and not any(sign in options.name for sign in "*?["):
         name = redact(options.name).rstrip("/")
         return naming.clean_name(Path(name if "://" in name else os.path.abspath(name)).stem)
-    if any(map(listing.is_archive, options.names)):  # listing would unpack them
+    if any(map(video_search.is_archive, options.names)):  # listing would unpack them
         places = [name if "://" in name else os.path.abspath(name) for name in options.names]
     else:
         places = [video.url for video in discover().videos]

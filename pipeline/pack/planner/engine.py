@@ -7,14 +7,15 @@ from typing import Any, TypeVar
 
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import UsageError, few, shell
+from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.compute import workers
 from vsodpipe.flows.engine_options import DEFAULT_ENGINE
 from vsodpipe.pack import plan
-from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.planner.context import PlanContext
 from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
 from vsodpipe.pack.sources.memory.source import MemorySource
-from vsodpipe.provenance.records.decode_settings import DecodeSettings
+from vsodpipe.provenance.pack_options import PackOptions
+from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.runtime.progress import Reporter
 
 S = TypeVar("S", DecodedSource, MemorySource)
@@ -106,9 +107,21 @@ def warn_of_engine(
     return warnings
 
 
+def to_flow_options(options: PackOptions) -> flow_job.JobOptions:
+    """Return the options of `vsodpipe flow` that select the same engine, device and videos."""
+    return flow_job.JobOptions(
+        names=options.names,
+        data=options.data,
+        cluster=options.cluster,
+        device=options.device,
+        dry_run=options.dry_run,
+        **options.engine_arguments,
+    )
+
+
 def attach_engine(source: S, options: PackOptions, reporter: Reporter) -> S:
     """Return `source` with the engine's fingerprint, and a way for each worker to get it."""
-    engine, spec = options.create_engine(reporter)
+    engine, spec = flow_job.create_job_engine(to_flow_options(options), reporter)
     fingerprint = dict(engine.fingerprint)
     source = replace(source, settings=replace(source.settings, engine=fingerprint), engine=engine)
     if spec is None:

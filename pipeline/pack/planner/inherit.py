@@ -10,7 +10,7 @@ from vsodpipe.errors import UsageError
 from vsodpipe.pack import for_stage, plan
 from vsodpipe.pack.plan import Setting
 from vsodpipe.pack.planner.context import Place, PlanContext
-from vsodpipe.provenance.records.decode_settings import DecodeSettings, parse_settings
+from vsodpipe.provenance.records.store_record import DecodeSettings, parse_settings
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings

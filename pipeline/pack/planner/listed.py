@@ -31,8 +31,8 @@ from vsodpipe.pack.sources.dataset.dataset_flow import DatasetFlow
 from vsodpipe.pack.transaction import destination
 from vsodpipe.pack.writer import overwrite_check
 from vsodpipe.provenance import changes
-from vsodpipe.provenance.records.decode_settings import DecodeSettings
-from vsodpipe.provenance.records.origin import name_origin
+from vsodpipe.provenance.origin_changes import name_origin
+from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.resolve import names, store_names, stores
 from vsodpipe.resolve.store_inputs import has_vector_files
 from vsodpipe.store.settings import PackSettings

@@ -17,7 +17,7 @@ from vsodpipe.pack.sources.memory.columns import Videos, is_mapping
 from vsodpipe.pack.sources.memory.scan import list_columns
 from vsodpipe.pack.sources.memory.source import MemorySource, make_two_flows_error
 from vsodpipe.pack.transaction import destination
-from vsodpipe.provenance.records.decode_settings import MemorySettings
+from vsodpipe.provenance.records.store_record import MemorySettings
 from vsodpipe.redaction import redact
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import check_video_count

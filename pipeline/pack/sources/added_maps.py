@@ -11,9 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from pydantic import BaseModel, TypeAdapter, ValidationError
-
-from vsodpipe.arrays import Array, find_array, get_array
+from vsodpipe.arrays import Array, get_array
 from vsodpipe.datasets import array_files, user_maps
 from vsodpipe.datasets.discovery import locations, matching, patterns
 from vsodpipe.datasets.discovery.found import FileSet, list_aliases
@@ -36,36 +34,16 @@ from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.provenance.records.stored_maps import (
+    RECORD_KEY,
+    StoredMap,
+    fingerprint_folders,
+    read_stored_maps,
+)
 from vsodpipe.provenance.video_comparison import VideoSources
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings, Size
-
-RECORD_KEY = "maps"
-"""Their entry in what the record of a store has `made`."""
-
-
-class StoredMap(BaseModel):
-    """What a store remembers of a map."""
-
-    folders: list[str]
-    """The latest first."""
-    videos: dict[str, str]
-    """A hash of the files of each video that has any."""
-    files: str | None = None
-    """A fingerprint of all files of the store's videos in its folders, matched or not."""
-    aliases: dict[str, list[str]] = {}
-    """What the files may call a video that has got a longer name to tell it from a namesake."""
-
-
-def read_stored_maps(attributes: Mapping[str, Any]) -> dict[str, StoredMap]:
-    """Return the maps of `--map` in a store by their arrays; none if its record is corrupt."""
-    try:
-        entries = attributes["packed_from"]["made"][RECORD_KEY]
-        maps = TypeAdapter(dict[str, StoredMap]).validate_python(entries)
-    except (KeyError, TypeError, ValidationError):
-        return {}
-    return {name: entry for name, entry in maps.items() if find_array(name)}
 
 
 def add_maps(
@@ -80,34 +58,6 @@ def add_maps(
     if not given and not stored:
         return source
     return MappedSource(source, given, stored, Relocator(url), reporter)
-
-
-def find_changed_folders(store: Store) -> list[str]:
-    """Return the folders of `--map` whose files have changed since a store was packed."""
-    changed = []
-    relocator = Relocator(store.url)
-
-    def list_frames(video: str) -> Sequence[str]:
-        return store.frames(store.videos.index(video))
-
-    for array, entry in read_stored_maps(store.attributes).items():
-        name = MapName(get_array(array).key)
-        places = list(filter(source_record.exists, map(relocator.locate_argument, entry.folders)))
-        if entry.files is not None and len(places) == len(entry.folders):
-            aliases = {video: entry.aliases.get(video, [video]) for video in store.videos}
-            folders = [MapFolder(name, Path(place), aliases, list_frames) for place in places]
-            if any(folder.files for folder in folders) and _fingerprint(folders) != entry.files:
-                changed += places
-    return changed
-
-
-def _fingerprint(folders: Sequence[MapFolder]) -> str:
-    files = {
-        f"{number}/{file.relative_to(folder.root).as_posix()}": file
-        for number, folder in enumerate(folders)
-        for file in folder.list_files()
-    }
-    return compute_fingerprints([files])[0]
 
 
 @dataclass(frozen=True, slots=True)
@@ -263,7 +213,7 @@ class MappedSource:
     ) -> str | None:
         """Return the fingerprint of a map's `folders`; the stored one if some `places` are gone."""
         if len(folders) == len(places):
-            return _fingerprint(folders)
+            return fingerprint_folders(folders)
         return self._stored[array.name].files if array.name in self._stored else None
 
     def _find_map(

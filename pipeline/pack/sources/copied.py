@@ -32,7 +32,7 @@ from vsodpipe.pack.writer.rows import (
     scale_flow,
 )
 from vsodpipe.provenance import flow_at_cuts
-from vsodpipe.provenance.records.decode_settings import COPY_OF, parse_settings
+from vsodpipe.provenance.records.store_record import COPY_OF, parse_settings
 from vsodpipe.resolve.store_inputs import hash_stored_frames, name_input
 from vsodpipe.store import filesystem, schema, view
 from vsodpipe.store.reader import Store
@@ -50,12 +50,6 @@ def open_listed_source(
     """Return the source of a dataset of a manifest, whose `root` is a folder, URL or store."""
     source_class = FileSource if parse_store_root(root) is None else CopiedSource
     return source_class(split, root, settings, skip_bad, unreadable or {}, origin)
-
-
-def is_copy(store: Store) -> bool:
-    """Return whether a store was packed from another one, and so not from files."""
-    record = store.attributes.get("packed_from")
-    return isinstance(record, dict) and COPY_OF in (record.get("made") or ())
 
 
 @dataclass(frozen=True)

@@ -11,19 +11,18 @@ from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.build import split_of
 from vsodpipe.manifest.schema import Split
-from vsodpipe.pack.sources import added_maps
-from vsodpipe.pack.sources.copied import is_copy
-from vsodpipe.pack.sources.dataset import file_rows
 from vsodpipe.pack.sources.dataset.file_source import FileSource
-from vsodpipe.pack.sources.decoded import mask_matching, scan
+from vsodpipe.pack.sources.decoded import mask_matching
+from vsodpipe.provenance import source_checksums
 from vsodpipe.provenance.dataset_changes import format_commands, propose_update
-from vsodpipe.provenance.records.decode_settings import DecodeSettings, parse_settings
+from vsodpipe.provenance.records import stored_maps
 from vsodpipe.provenance.records.scanned import ScannedVideo, decompress
 from vsodpipe.provenance.records.source_list import load_videos
+from vsodpipe.provenance.records.store_record import DecodeSettings, is_copy, parse_settings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
-FrameSources = Mapping[str, Sequence[file_rows.FrameFile]]
+FrameSources = Mapping[str, Sequence[source_checksums.FrameFile]]
 """Array -> the source of each frame of a video."""
 
 
@@ -44,7 +43,7 @@ class Originals:
 
     def __init__(self, store: Store, root: Path, reporter: Reporter) -> None:
         self._store = store
-        self._added_maps = added_maps.read_stored_maps(store.attributes).keys()
+        self._added_maps = stored_maps.read_stored_maps(store.attributes).keys()
         self._files: FileSource | None = None
         self._videos: dict[str, ScannedVideo] = {}
         if store.is_from_arrays:
@@ -74,14 +73,14 @@ def _compare_frame_sources(
     store: Store, video: int, files: FrameSources, result: SourceComparison
 ) -> None:
     """Compare the checksums of the source `files` of a video with those in the store."""
-    vectors = file_rows.VectorFiles(files.get("flow", ()))
+    vectors = source_checksums.VectorFiles(files.get("flow", ()))
     for frame, name in enumerate(store.frames(video)):
         checksums = store.source_crc32c[store.offsets[video] + frame]
         for array, checksum in zip(store.arrays, checksums, strict=True):
             if array not in files:
                 continue
             try:
-                crc = file_rows.compute_source_crc(array, files[array][frame], name, vectors)
+                crc = source_checksums.compute_source_crc(array, files[array][frame], name, vectors)
             except DataError as error:
                 result.faults.append(str(error))
                 continue
@@ -98,7 +97,7 @@ def _compare_video(video: ScannedVideo, result: SourceComparison) -> FrameSource
         if frames:
             (content,) = compute_fingerprints([{str(n): file for n, file in enumerate(frames)}])
         else:
-            content = scan.hash_file(video.url)
+            content = source_checksums.hash_file(video.url)
         result.sources += len(frames) or 1
         if content != video.frames.content:
             result.faults.append(f"{video.url}: has changed since packing.")

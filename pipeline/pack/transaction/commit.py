@@ -21,7 +21,8 @@ from vsodpipe.pack.source import Provenance
 from vsodpipe.pack.transaction.journal import Note, PackJournal
 from vsodpipe.pack.writer import metadata, soft_masks
 from vsodpipe.pack.writer.layout import Shard, ShardLayout
-from vsodpipe.pack.writer.stored_state import SOURCES, StoredState
+from vsodpipe.pack.writer.stored_state import StoredState
+from vsodpipe.provenance.records.source_list import SOURCES
 from vsodpipe.runtime import locks
 from vsodpipe.store import features, hdf5_format, schema, spare_metadata, zarr_format
 from vsodpipe.store.reader import Store

@@ -4,7 +4,6 @@ An existing zarr store, and any store at a URL, is written in place. A new local
 file are drafted beside their place, and appear with one rename.
 """
 
-import json
 import os
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
@@ -23,8 +22,9 @@ from vsodpipe.io.files import (
 )
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.transaction.journal import is_journal_file
+from vsodpipe.provenance.records.store_record import read_attributes
 from vsodpipe.runtime import locks
-from vsodpipe.store import hdf5_format, reader, schema
+from vsodpipe.store import hdf5_format
 from vsodpipe.store.settings import Container
 from vsodpipe.store.zarr_format import ROOT
 
@@ -68,17 +68,6 @@ def check_name(url: str, container: Container) -> None:
         raise UsageError(f"{url}: HDF5 can only be written to a local file NAME.h5. Copy it later.")
     if container == "zarr" and is_hdf5:
         raise UsageError(f"{url}: HDF5 suffix. Add --format hdf5, or name it NAME.zarr.")
-
-
-def read_attributes(url: str) -> dict[str, Any] | None:
-    """Return the attributes of a store of any version, None if it is not a store."""
-    try:
-        if url.endswith(hdf5_format.SUFFIXES):
-            return reader.Store(url).attributes
-        attributes = json.loads(OutputFolder(url).read(ROOT) or b"")["attributes"]
-        return dict(attributes) if attributes["schema"]["name"] == schema.SCHEMA else None
-    except (DataError, ValueError, KeyError, TypeError, NotADirectoryError):
-        return None
 
 
 @contextmanager

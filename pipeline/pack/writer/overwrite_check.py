@@ -12,7 +12,7 @@ from vsodpipe.datasets.removal import Removal as Removal
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.pack.source import PackVideo
 from vsodpipe.pack.writer.layout import ShardLayout
-from vsodpipe.provenance.records.decode_settings import has_computed_flow
+from vsodpipe.provenance.records.store_record import has_computed_flow
 
 MAX_NAMED_VIDEOS = 5
 """Videos that a remedy names."""

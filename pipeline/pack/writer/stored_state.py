@@ -11,9 +11,6 @@ from vsodpipe.pack.writer.layout import Shard, ShardLayout, read_capacities
 from vsodpipe.store import schema
 from vsodpipe.store.settings import PackSettings
 
-SOURCES = "sources/zarr.json"
-"""In a store of decoded videos, a zarr group whose attributes list them. Only `pack` reads it."""
-
 
 @dataclass(frozen=True)
 class StoredState(Generic[V]):

@@ -24,7 +24,8 @@ from vsodpipe.pack.writer.layout import ShardLayout
 from vsodpipe.pack.writer.shard_writer import ShardWriter
 from vsodpipe.pack.writer.stored_state import StoredState
 from vsodpipe.pack.writer.tasks import ShardTask, TaskPlanner, split_tasks
-from vsodpipe.provenance.records.decode_settings import check_settings
+from vsodpipe.provenance.records import store_record
+from vsodpipe.provenance.records.store_record import check_settings
 from vsodpipe.runtime.cluster import Cluster
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import check_frame_count, format_size
@@ -225,7 +226,7 @@ class _StoreUpdate(Generic[V]):
         journal = PackJournal(claim.claim_store(self._place.output))
         if "://" in self._place.url:  # without a lock since this job has read the store
             commit.finish_commit(journal)
-            if (destination.read_attributes(self._place.url) or {}) != self._attributes:
+            if (store_record.read_attributes(self._place.url) or {}) != self._attributes:
                 raise VsodpipeError(
                     f"{self._place.name}: another process has packed it meanwhile. Run again."
                 )
@@ -324,7 +325,7 @@ class _StoreUpdate(Generic[V]):
         feature_index.register_kept_arrays(output, feature_arrays)
         store = OutputFolder(self._place.name)
         feature_index.report_dropped_arrays(store, feature_arrays, self._reporter)
-        return destination.read_attributes(self._place.url) or {}
+        return store_record.read_attributes(self._place.url) or {}
 
     def _write_shards(
         self, journal: PackJournal, layout: ShardLayout[V], stored: StoredState[V]

@@ -10,9 +10,11 @@ from pydantic import BaseModel, TypeAdapter, ValidationError
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.importing import source_record
-from vsodpipe.pack.sources.decoded.label_exports import NO_MASKS
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.redaction import redact
+
+NO_MASKS = "none"
+"""The value of `--masks` with which none are looked for."""
 
 RECORD_KEY = "mask_choices"
 """Their entry in what the record of a store has `made`."""

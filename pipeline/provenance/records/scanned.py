@@ -12,7 +12,7 @@ from pydantic import TypeAdapter
 
 from vsodpipe.arrays import get_array
 from vsodpipe.io.video.video_index import SeekPoint
-from vsodpipe.provenance.records.decode_settings import DecodeSettings
+from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.store.settings import PackSettings, Size
 
 

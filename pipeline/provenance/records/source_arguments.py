@@ -4,7 +4,6 @@ import glob
 import os
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -13,11 +12,7 @@ from pydantic import TypeAdapter, ValidationError
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.naming import folders
 from vsodpipe.io import images
-from vsodpipe.pack.source import ListContext, Listing, Provenance
-from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
-from vsodpipe.provenance.records import mask_choices
 from vsodpipe.provenance.records.relocation import Relocator
-from vsodpipe.provenance.records.scanned import ScannedVideo
 
 RECORD_KEY = "places"
 """Their entry in what the record of a store has `made`."""
@@ -25,46 +20,6 @@ RECORD_KEY = "places"
 Places = Mapping[str, Sequence[str] | None]
 """Folder, glob or pattern -> its videos that the store was packed without; None if unknown."""
 _SUFFIXES = tuple(images.VIDEO_SUFFIXES)
-
-
-@dataclass(frozen=True, kw_only=True)
-class WatchedSource(DecodedSource):
-    """Videos to decode, whose store remembers the `places` that name them."""
-
-    places: Places = field(default_factory=dict)
-    choices: Sequence[mask_choices.MaskChoice] = ()
-    has_new_choices: bool = False
-    _removed: list[str] = field(default_factory=list, init=False, compare=False)
-    """The files of the videos that `--remove` takes out, and that stay in their place."""
-
-    def load_stored(self, url: str) -> list[ScannedVideo]:
-        """See `PackSource`. In a copy of the project, their files are those of the copy."""
-        return Relocator(url).locate_videos(super().load_stored(url))
-
-    def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
-        """See `PackSource`."""
-        removed = (video.url for video in context.stored if context.is_removed(video.name))
-        self._removed[:] = filter(os.path.exists, removed)
-        listing = super().list_videos(context)
-        return replace(listing, is_stored=listing.is_stored and not self.has_new_choices)
-
-    def describe(self, listing: Listing[ScannedVideo]) -> Provenance:
-        """See `PackSource`."""
-        provenance = super().describe(listing)
-        made = dict(provenance.record.made)
-        urls = {video.url for video in listing.videos}
-        unpacked = {v.url for v in self.videos if v.frames or v.pattern} - urls
-        places = {}
-        for place, left_out in self.places.items():
-            if left_out is None:
-                places[place] = sorted(unpacked.union(_list_unpacked(place, urls)))
-            else:
-                places[place] = [*left_out, *self._removed]
-        if places:
-            made[RECORD_KEY] = places
-        if self.choices:
-            made[mask_choices.RECORD_KEY] = [choice.model_dump() for choice in self.choices]
-        return replace(provenance, record=replace(provenance.record, made=made))
 
 
 def choose_places(url: str, attributes: Mapping[str, Any], names: Sequence[str]) -> Places:
@@ -85,7 +40,7 @@ def find_added_videos(url: str, attributes: Mapping[str, Any], urls: Collection[
     added = (
         file
         for place, left_out in read_places(url, attributes).items()
-        for file in set(_list_unpacked(place, stored)) - set(left_out)
+        for file in set(list_unpacked_videos(place, stored)) - set(left_out)
     )
     return sorted({file for file in added if not folders.is_mask_or_result(Path(file))})
 
@@ -111,7 +66,7 @@ def read_places(url: str, attributes: Mapping[str, Any]) -> dict[str, list[str]]
     return {locate(place): list(map(locate, files)) for place, files in places.items()}
 
 
-def _list_unpacked(place: str, urls: set[str]) -> list[str]:
+def list_unpacked_videos(place: str, urls: set[str]) -> list[str]:
     """Return the video files of a place that are not among `urls`."""
     others = set(_list_files(place, urls)) - urls
     return sorted(file for file in others if file.lower().endswith(_SUFFIXES))

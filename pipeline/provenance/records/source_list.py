@@ -2,16 +2,20 @@
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
 
 import numpy as np
 
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack.writer.stored_state import SOURCES
 from vsodpipe.provenance.records.scanned import VIDEOS, ScannedVideo
+from vsodpipe.provenance.records.store_record import DecodeSettings, parse_settings
 from vsodpipe.store.reader import Store
+
+SOURCES = "sources/zarr.json"
+"""In a store of decoded videos, a zarr group whose attributes list them. Only `pack` reads it."""
 
 _STRING = rb'"[^"\\]*(?:\\.[^"\\]*)*"'
 # JSON escapes the quotes within a string, so no path or name can match these
@@ -91,3 +95,25 @@ def _report_damage(url: str) -> Iterator[None]:
             f"{url}/{SOURCES}: missing or corrupt, so no videos can be added. Use --force to pack "
             "all of them again."
         ) from error
+
+
+@dataclass(frozen=True)
+class VideoOrigin:
+    """A video of a store, and the paths or URLs of the masks that it was packed with."""
+
+    name: str
+    masks: list[str]
+
+
+def find_origin(store: Store, is_wanted: Callable[[str], bool]) -> VideoOrigin | None:
+    """Return the first video that was decoded from a wanted path or URL. Raises DataError."""
+    settings = parse_settings(store.attributes, store.url)
+    if store.is_from_arrays or not isinstance(settings, DecodeSettings):
+        return None
+    for video in load_videos(store.url):
+        if is_wanted(video.url):
+            masks: list[str] = []
+            for entry in filter(None, video.labels.list_files().get("gt", ())):
+                masks += [entry] if isinstance(entry, str) else entry
+            return VideoOrigin(video.name, masks)
+    return None

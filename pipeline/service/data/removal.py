@@ -19,7 +19,7 @@ from vsodpipe.io.files import remove, remove_atomically, write_bytes
 from vsodpipe.manifest import schema
 from vsodpipe.manifest.schema import CompactSplit, Outline, Split, Video
 from vsodpipe.pack.writer import overwrite_check
-from vsodpipe.provenance.video_origins import find_origin
+from vsodpipe.provenance.records.source_list import find_origin
 from vsodpipe.resolve.compact import locate_store
 from vsodpipe.resolve.stores import describe_videos
 from vsodpipe.runtime import locks

@@ -24,10 +24,11 @@ from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.pack.exact import make_settings_exact
 from vsodpipe.pack.features.feature_index import has_features
 from vsodpipe.pack.maintenance import ledger
-from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.sources.copied import open_listed_source
-from vsodpipe.pack.transaction import destination, journal
-from vsodpipe.provenance.records.decode_settings import parse_settings
+from vsodpipe.pack.transaction import journal
+from vsodpipe.provenance.pack_options import PackOptions
+from vsodpipe.provenance.records import store_record
+from vsodpipe.provenance.records.store_record import parse_settings
 from vsodpipe.resolve import store_names
 from vsodpipe.resolve.choice import Choice, describe_need, needs_exact_store, open_dataset
 from vsodpipe.runtime.cores import count_cores, use_cores
@@ -117,7 +118,7 @@ class StageStore:
 
     def _has_other_settings(self, url: str) -> bool:
         with suppress(DataError):  # there is no store, or packing says what is wrong with it
-            return parse_settings(destination.read_attributes(url) or {}, url) != self._settings
+            return parse_settings(store_record.read_attributes(url) or {}, url) != self._settings
         return False
 
     def _pack(self, url: str) -> Store:

@@ -2,8 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property, partial, reduce
-from pathlib import Path
+from functools import partial, reduce
 from typing import Any
 
 import numpy as np
@@ -13,10 +12,7 @@ from vsodpipe.arrays import SOFT_MASKS, get_array
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets.masks import mask_decoding, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
-from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
-from vsodpipe.flows.files import STEPS, read_flo, read_kitti
-from vsodpipe.flows.output import raw as flow_raw
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.manifest.schema import REWRITE
@@ -31,14 +27,9 @@ from vsodpipe.pack.writer.rows import (
     scale_flow,
 )
 from vsodpipe.provenance.records.scanned import compress, decompress
+from vsodpipe.provenance.source_checksums import FrameFile, VectorFiles, compute_source_crc
 from vsodpipe.store import shards
 from vsodpipe.store.settings import Size
-
-FrameFile = str | Sequence[str] | Mapping[str, int] | None
-"""The path or URL of an array of a frame; several for the masks of its objects; None for none.
-
-For an array that follows from masks, each mask has the ID of its object; see `join_objects`.
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,37 +122,3 @@ def plan_file_rows(
 ) -> FileRows:
     """Return the reader of the frames with these `names`; `files` has theirs by array."""
     return FileRows(compress([names, files]), native, reading)
-
-
-class VectorFiles:
-    """Reads the flow vectors of one video from `files`: one for each frame, or all one folder."""
-
-    def __init__(self, files: Sequence[FrameFile]) -> None:
-        self._first = Path(next((file for file in files if isinstance(file, str)), ""))
-
-    @cached_property
-    def _raw_flow(self) -> tuple[dict[str, int], Any]:
-        names, array = flow_raw.open_raw_flow(self._first)
-        return {name: number for number, name in enumerate(names)}, array
-
-    def read_flow(self, file: str, name: str) -> tuple[NDArray[np.float32], int]:
-        """Return the flow (H, W, 2) of the frame `name`, and the CRC-32C of its source."""
-        if not Path(file).is_dir():
-            crc = shards.crc32c(read_bytes(file))
-            return read_flo(file) if file.endswith(".flo") else read_kitti(file)[0], crc
-        numbers, array = self._raw_flow
-        if name not in numbers:
-            raise DataError(f"{file}: frame {name} has no flow. Run vsodpipe flow again.")
-        steps = np.ascontiguousarray(flow_raw.read_entry(Path(file), array, numbers[name]))
-        flow = np.stack([steps[0], steps[1]], axis=-1) / np.float32(STEPS)
-        return flow.astype(np.float32, copy=False), shards.crc32c(steps)
-
-
-def compute_source_crc(array: str, file: FrameFile, name: str, vectors: VectorFiles) -> int:
-    """Return the checksum that the store has of the source of frame `name`; 0 if it has none."""
-    if file is None:
-        return 0
-    if not isinstance(file, str):
-        crcs = [compute_source_crc(array, part, name, vectors) for part in file]
-        return shards.crc32c(np.array(crcs, "<u4"))
-    return vectors.read_flow(file, name)[1] if array == "flow" else shards.crc32c(read_bytes(file))

@@ -24,11 +24,12 @@ from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import current, inheritance, maps, mask_reading
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
-from vsodpipe.pack.sources.dataset.file_rows import FrameFile, plan_file_rows
+from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.pack.writer.tasks import split_tasks
 from vsodpipe.provenance import flow_at_cuts
-from vsodpipe.provenance.records.decode_settings import ORIGIN
+from vsodpipe.provenance.records.store_record import ORIGIN
+from vsodpipe.provenance.source_checksums import FrameFile
 from vsodpipe.resolve.store_inputs import (
     FLOW_KIND,
     MASK_READING,

@@ -33,11 +33,11 @@ from vsodpipe.pack.sources.decoded import (
 from vsodpipe.pack.sources.decoded.credentials import Credentials, redact_video
 from vsodpipe.pack.sources.decoded.mask_matching import MaskSettings
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
-from vsodpipe.pack.writer.stored_state import SOURCES
 from vsodpipe.pack.writer.tasks import split_tasks
 from vsodpipe.provenance.records import source_list
-from vsodpipe.provenance.records.decode_settings import DecodeSettings
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo, compress
+from vsodpipe.provenance.records.source_list import SOURCES
+from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.progress import Reporter

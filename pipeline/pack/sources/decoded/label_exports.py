@@ -14,21 +14,18 @@ import os
 import tempfile
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 import numpy as np
 from PIL import Image
-from pydantic import BaseModel, ValidationError
 
 from vsodpipe.datasets.discovery import patterns, search
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
 from vsodpipe.datasets.importing import mask_rules, source_record
 from vsodpipe.datasets.importing.annotations import annotation_masks
-from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER
 from vsodpipe.datasets.masks import objects
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, counted, few
@@ -39,28 +36,19 @@ from vsodpipe.io.files import (
     shorten_location,
     write_bytes,
 )
-from vsodpipe.pack.sources.decoded import listing
+from vsodpipe.provenance import video_search
+from vsodpipe.provenance.records.converted_labels import (
+    CONVERTED_FOLDER,
+    ORIGIN_FILE,
+    LabelOrigin,
+)
+from vsodpipe.provenance.records.mask_choices import NO_MASKS
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 
-NO_MASKS = "none"
-"""The value of `--masks` with which none are looked for."""
 USE_IMPORT = "Use vsodpipe import --own, then pack its dataset."
-_FOLDER = Path(UNPACKED_FOLDER, ".labels", annotation_masks.FOLDER)
-_ORIGIN_FILE = ".origin.json"
 _VOID_ID = 255
 """The entry of the palette for void pixels, as in DAVIS."""
-
-
-class _Origin(BaseModel):
-    """What the masks of a video were converted from; paths may be relative to this file."""
-
-    video: str
-    """What names the video to `pack`."""
-    masks: str | None
-    """The value of `--masks`; None if they were found beside the video."""
-    version: str
-    """A hash of the record of the export's files at that time."""
 
 
 def find_lasting_masks(
@@ -111,7 +99,7 @@ def _warn_of_emptied(
     videos: Sequence[FoundVideo], sources: Collection[str], root: Path, reporter: Reporter
 ) -> None:
     """Warn of videos without masks that had some in their own folder, or in the only source."""
-    if not (root / _FOLDER).is_dir():
+    if not (root / CONVERTED_FOLDER).is_dir():
         return
     shared = list(sources) if len(sources) == 1 else []
     emptied = [
@@ -129,7 +117,7 @@ def _warn_of_emptied(
 
 def _locate_kept(source: str, video: FoundVideo, root: Path) -> Path:
     """Return the folder for the masks that a `video` has from a `source` of labels."""
-    export = root / _FOLDER / _hash_path(source, root)
+    export = root / CONVERTED_FOLDER / _hash_path(source, root)
     return Path(os.path.abspath(export / _hash_path(video.url, root) / video.name))
 
 
@@ -145,12 +133,12 @@ def _keep_export(
     version = source_record.hash_record(export)
     for video, masks in labelled:
         folder = targets[video.url].parent
-        origin = _Origin(
-            video=_name_place(listing.locate_argument(video.url, video.pattern), folder),
+        origin = LabelOrigin(
+            video=_name_place(video_search.locate_argument(video.url, video.pattern), folder),
             masks=name_in_project(source, folder) if masks.is_named else None,
             version=version,
         )
-        write_bytes(folder / _ORIGIN_FILE, origin.model_dump_json().encode())
+        write_bytes(folder / ORIGIN_FILE, origin.model_dump_json().encode())
     return kept
 
 
@@ -218,32 +206,3 @@ def _encode_objects(mask: Path) -> bytes:
     buffer = io.BytesIO()
     image.save(buffer, "PNG")
     return buffer.getvalue()
-
-
-class ExportChanges:
-    """Collects the videos of a store whose export has changed."""
-
-    def __init__(self) -> None:
-        self._versions: dict[Path, str | None] = {}
-        self.outdated: dict[str | None, list[str]] = {}
-        """The value of `--masks` -> what names each of these videos to `pack`."""
-
-    def add_video(self, folder: Path) -> None:
-        """Compare the video with this result of `find_converted`."""
-        with suppress(DataError, ValidationError):  # it is gone, which is no change
-            origin = _Origin.model_validate_json(read_bytes(folder / _ORIGIN_FILE))
-            if (export := folder.parent) not in self._versions:
-                is_changed = source_record.list_changed(export)
-                self._versions[export] = None if is_changed else source_record.hash_record(export)
-            masks = origin.masks and _locate_place(origin.masks, folder)
-            if origin.version != self._versions[export]:
-                self.outdated.setdefault(masks, []).append(_locate_place(origin.video, folder))
-
-
-def find_converted(mask: str) -> Path | None:
-    """Return the folder that has the origin of a video's `mask`, if it was converted."""
-    return Path(mask).parents[1] if str(_FOLDER) in mask else None
-
-
-def _locate_place(name: str, folder: Path) -> str:
-    return name if "://" in name else os.path.normpath(folder / name)

@@ -8,27 +8,19 @@ from functools import cache
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.discovery import found, local_videos, patterns, roboflow, search, video_lists
+from vsodpipe.datasets.discovery import found, local_videos, patterns, roboflow, video_lists
 from vsodpipe.datasets.discovery.found import FoundVideo
-from vsodpipe.datasets.discovery.locations import is_image_file, is_video_file, to_path
+from vsodpipe.datasets.discovery.locations import is_video_file, to_path
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import DataError, RefusedError, UsageError
+from vsodpipe.errors import DataError, RefusedError
 from vsodpipe.io import archive, text
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.remote import url_listing
 from vsodpipe.provenance.records.scanned import ScannedVideo
-from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store.settings import check_video_count
-
-
-class SilentReporter(Reporter):
-    """For a repeated discovery, whose warnings the user has seen."""
-
-    def __init__(self) -> None:
-        super().__init__(quiet=True)
-
-    def warn(self, text: str) -> None:
-        """Print nothing."""
+from vsodpipe.provenance.video_search import (
+    locate_argument,
+    rediscover,
+)
 
 
 def is_video_argument(name: str) -> bool:
@@ -58,38 +50,6 @@ def _is_remote_video_folder(url: str) -> bool:
     with suppress(DataError, RefusedError):  # a manifest or a store may be readable all the same
         return any(map(is_video_file, url_listing.list_folder(url)))
     return False
-
-
-def discover_sources(
-    names: Sequence[str], root: Path, reporter: Reporter, skip_bad: bool = False
-) -> search.Discovery:
-    """Return the videos that `names` stand for. Raises UsageError for more than `MAX_VIDEOS`."""
-    rules = search.PackRules(check_video_count, skip_bad)
-    return search.discover_videos(names, root, reporter, rules)
-
-
-def rediscover(argument: str) -> list[FoundVideo]:
-    """Return the videos that an argument of an earlier `pack` has now; none if it is unreadable."""
-    with suppress(DataError, UsageError):
-        return discover_sources([argument], Path(), SilentReporter()).videos
-    return []
-
-
-def locate_argument(url: str, pattern: str = "") -> str:
-    """Return what names a video to `pack`, given its `FoundVideo.url` and `FoundVideo.pattern`."""
-    if pattern or "://" in url or not is_image_file(url):
-        return pattern or url
-    first_frame = Path(url)
-    if roboflow.is_exported(first_frame.stem):
-        return str(roboflow.locate_export(first_frame))
-    is_flat = folders.guess_kind(first_frame.parent) == "img"
-    return str(first_frame.parents[1]) if is_flat else url
-
-
-def is_archive(name: str) -> bool:
-    """Return whether an argument is or matches an archive, which discovery unpacks."""
-    files = map(Path, [name, *(glob.glob(name, recursive=True) if "://" not in name else ())])
-    return any(archive.is_archive(file) and file.is_file() for file in files)
 
 
 def find_again(videos: Sequence[ScannedVideo]) -> Iterator[FoundVideo]:

@@ -26,9 +26,9 @@ from vsodpipe.errors import DataError, counted, shell
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.pack.sources.dataset.file_rows import FrameFile
 from vsodpipe.pack.sources.decoded import mask_rows
 from vsodpipe.provenance.records.scanned import Frames, Labels, ScannedVideo, compress, decompress
+from vsodpipe.provenance.source_checksums import FrameFile
 from vsodpipe.redaction import redact
 
 

@@ -14,9 +14,9 @@ from vsodpipe.datasets.masks import cut_outs, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.flows import Image
 from vsodpipe.io import images
-from vsodpipe.pack.sources.dataset import file_rows
 from vsodpipe.pack.sources.decoded import decode
 from vsodpipe.pack.writer.rows import Cell, LazyRow, ReadContext, Row, RowReader, resize_frame
+from vsodpipe.provenance import source_checksums
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.store.settings import Size
 
@@ -75,7 +75,9 @@ class CutOutRows(RowReader):
         row = {}
         for array in self.arrays:
             source = next(iter(files)) if array == "gt" and len(files) == 1 else files
-            crc = file_rows.compute_source_crc(array, source, "", file_rows.VectorFiles(()))
+            crc = source_checksums.compute_source_crc(
+                array, source, "", source_checksums.VectorFiles(())
+            )
             row[array] = Cell(values[array], crc)
         return row
 

@@ -1,6 +1,5 @@
 """Scanning videos on a worker: their frames, shot boundaries and masks, or why they are bad."""
 
-import hashlib
 import json
 import math
 from bisect import bisect_left
@@ -17,16 +16,13 @@ from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import shots
 from vsodpipe.io import images
-from vsodpipe.io.files import make_read_error
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.io.remote.seekable_file import RemoteFile
 from vsodpipe.io.video import Location, video_index
 from vsodpipe.manifest import inheritance
 from vsodpipe.pack.source import BadVideo
 from vsodpipe.pack.sources.decoded import mask_matching
 from vsodpipe.pack.sources.decoded.credentials import redact_video
 from vsodpipe.pack.transaction.journal import PackJournal
-from vsodpipe.provenance.records.decode_settings import DecodeSettings
 from vsodpipe.provenance.records.scanned import (
     VIDEOS,
     Frames,
@@ -36,6 +32,8 @@ from vsodpipe.provenance.records.scanned import (
     compress_numbers,
     decompress,
 )
+from vsodpipe.provenance.records.store_record import DecodeSettings
+from vsodpipe.provenance.source_checksums import hash_file
 from vsodpipe.store.settings import MAX_VIDEO_FRAMES
 
 TIMESTAMP_TOLERANCE = 1.001e-3
@@ -191,14 +189,3 @@ def _describe_frames(
         cuts=tuple(sorted(cuts - {len(numbers)})),
         seek_points=tuple(index.seek_points),
     )
-
-
-def hash_file(location: Location) -> str:
-    """Return a hash of a file's content."""
-    if isinstance(location, RemoteFile):
-        return location.compute_sha256()[:16]
-    try:
-        with open(location, "rb") as file:
-            return hashlib.file_digest(file, "sha256").hexdigest()[:16]
-    except OSError as error:
-        raise make_read_error(location, error) from error

@@ -15,7 +15,7 @@ from vsodpipe.io import images
 from vsodpipe.io.video.thumbnails import Change
 from vsodpipe.pack.sources.decoded.naming import clean_name
 from vsodpipe.pack.sources.memory.columns import Column, Videos, is_mapping, parse_key
-from vsodpipe.provenance.records.decode_settings import MemorySettings
+from vsodpipe.provenance.records.store_record import MemorySettings
 from vsodpipe.store import shards
 from vsodpipe.store.settings import MAX_VIDEO_FRAMES, PackSettings, Size
 

@@ -22,7 +22,7 @@ from vsodpipe.pack.sources.memory.columns import Column, Videos
 from vsodpipe.pack.sources.memory.rows import plan_rows
 from vsodpipe.pack.sources.memory.scan import MemoryVideo
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
-from vsodpipe.provenance.records.decode_settings import MemorySettings
+from vsodpipe.provenance.records.store_record import MemorySettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store

@@ -7,11 +7,7 @@ from typing import Any
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import shell
-from vsodpipe.flows import Engine
-from vsodpipe.flows import job as flow_job
-from vsodpipe.flows.compute.workers import EngineSpec
 from vsodpipe.flows.engine_options import EngineOptions
-from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import FLOW_WORDS, Container, Flow
 
 _FLAGS = {"container": "--format", "network": "--for", "maps": "--map"}
@@ -97,18 +93,3 @@ class PackOptions(EngineOptions):
             elif value != option.default:
                 words += [flag] if value is True else [flag, value]
         return shell(*words)
-
-    def create_engine(self, reporter: Reporter) -> tuple[Engine, EngineSpec | None]:
-        """Return the engine of this process, and what workers create theirs from."""
-        return flow_job.create_job_engine(self.flow_options(), reporter)
-
-    def flow_options(self) -> flow_job.JobOptions:
-        """Return the options of `vsodpipe flow` for the same engine."""
-        return flow_job.JobOptions(
-            names=self.names,
-            data=self.data,
-            cluster=self.cluster,
-            device=self.device,
-            dry_run=self.dry_run,
-            **self.engine_arguments,
-        )

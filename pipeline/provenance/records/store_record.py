@@ -1,5 +1,6 @@
 """The settings of decoded videos, and reading those of any store."""
 
+import json
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -12,7 +13,11 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import derived
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.store import hdf5_format, reader, schema
+from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings
+from vsodpipe.store.zarr_format import ROOT
 
 COPY_OF = "copy_of"
 """Key in the `made` of a store's record: the fingerprint of the store that it was packed from."""
@@ -146,3 +151,20 @@ def check_settings(
     record = replace(record, inputs={})
     wanted = replace(record, settings={"dataset": own_name, **settings.as_record()})
     derived.can_reuse_record(name, record, wanted)
+
+
+def is_copy(store: Store) -> bool:
+    """Return whether a store was packed from another one, and so not from files."""
+    record = store.attributes.get("packed_from")
+    return isinstance(record, dict) and COPY_OF in (record.get("made") or ())
+
+
+def read_attributes(url: str) -> dict[str, Any] | None:
+    """Return the attributes of a store of any version, None if it is not a store."""
+    try:
+        if url.endswith(hdf5_format.SUFFIXES):
+            return reader.Store(url).attributes
+        attributes = json.loads(OutputFolder(url).read(ROOT) or b"")["attributes"]
+        return dict(attributes) if attributes["schema"]["name"] == schema.SCHEMA else None
+    except (DataError, ValueError, KeyError, TypeError, NotADirectoryError):
+        return None

@@ -13,7 +13,7 @@ from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.provenance import remedies
-from vsodpipe.provenance.records.decode_settings import ORIGIN
+from vsodpipe.provenance.records.store_record import ORIGIN
 from vsodpipe.resolve import names, source_files, store_names
 from vsodpipe.resolve.differences import Difference, Kind, Need, compare
 from vsodpipe.store.reader import Store
