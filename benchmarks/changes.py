@@ -104,7 +104,7 @@ def measure_project(rounds: int) -> Iterator[tuple[str, str]]:
     dataset.mkdir(parents=True)
     source_record.record_places(dataset, filter(os.path.isdir, ["clips", "masks"]))
     check_import = partial(changes.compare_dataset, dataset)
-    check_store = partial(changes.compare_chain, Store(str(STORE)))
+    check_store = partial(changes.find_earliest_change, Store(str(STORE)))
     yield "import", measure_check(check_import, rounds, is_cached=True)
     yield "store, no cache", measure_check(check_store, rounds, is_cached=False)
     yield "store, as trace", measure_check(lambda _: check_store(), rounds, is_cached=True)

@@ -1,11 +1,12 @@
-"""Writing stores. Sources differ; only the planner knows how.
+"""Writing stores, for `vsodpipe pack`, `write_store` and `train`. Read `job` first.
 
-    planner         from the options to a `plan`: source, place, settings, and flow to compute
-    job             says the plan, and carries it out
-    sources         list and read the videos: a dataset's files, a store, or video files
-    layout, tasks   the client assigns all frames to shards, and finds the missing work
-    shard_writer    workers read, copy or compute the rows of these shards, and `encode` them
-    commit          writes the `metadata`; the store then has its new content
+    job             reports the plan for each store, and carries it out
+    planner/        turns the options into a `plan`: source, target, settings and flow engine
+    sources/        list and read the videos, behind the interface in `source`
+    writer/         assigns the frames to shards, and writes the missing shards
+    transaction/    makes an update atomic and resumable
+    features/       adds the cached features of a frozen encoder
+    maintenance/    describes and checks existing stores
 
-`write` runs these steps, and the `journal` keeps what an interrupted job needs to go on.
+Only the planner knows which kinds of sources exist.
 """

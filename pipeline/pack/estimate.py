@@ -1,4 +1,7 @@
-"""Estimating the size and duration of a pack, for `--dry-run`."""
+"""Estimating the size and duration of a pack, for `--dry-run`.
+
+`estimate_pack` encodes a few frames in memory, and extrapolates by the number of pixels.
+"""
 
 import math
 import time
@@ -13,7 +16,7 @@ from vsodpipe.store import h264, schema, shards
 from vsodpipe.store.settings import Size
 
 MEASURED_FRAMES = 4
-"""Frames that are encoded to measure size and time; of the compression `video`, whole groups."""
+"""Frames that are encoded for the estimate. The compression `video` takes whole H.264 groups."""
 
 
 @dataclass(frozen=True)
@@ -45,27 +48,31 @@ def estimate_pack(source: PackSource[Any]) -> PackEstimate:
     seconds_per_pixel = (time.perf_counter() - started) / len(rows) / math.prod(sample.size)
     if source.context.get_engine is None:  # so few frames leave further threads idle
         seconds_per_pixel *= min(1, len(rows) / encoder.threads)
-    arrays = add_soft_array(sample.arrays)
-    columns = ([row[array].data for row in rows if array in row] for array in arrays)
-    frame_bytes = sum(map(_count_shard_bytes, columns)) / len(rows)
-    groups: dict[Size, float] = defaultdict(float)
-    for native, frames in sample.frames.items():
-        groups[settings.choose_size(native)] += frames
+
+    sample_bytes = 0
+    for array in add_soft_array(sample.arrays):
+        sample_bytes += _count_shard_bytes([row[array].data for row in rows if array in row])
+    frame_bytes = sample_bytes / len(rows)
+    frames_by_stored_size: dict[Size, float] = defaultdict(float)
+    for native_size, frames in sample.frames.items():
+        frames_by_stored_size[settings.choose_size(native_size)] += frames
     total_bytes = 0.0
-    files = 2 * len(schema.TABLES)
-    for group_size, frames in groups.items():
-        capacity = layout.choose_capacity(settings, sample.arrays, group_size)
-        shard_files = math.ceil(frames / capacity) * len(sample.arrays)
+    file_count = 2 * len(schema.TABLES)  # each table has a file of metadata and one of values
+    for group_size, frames in frames_by_stored_size.items():
+        frames_per_shard = layout.choose_capacity(settings, sample.arrays, group_size)
+        shard_files = math.ceil(frames / frames_per_shard) * len(sample.arrays)
         total_bytes += frames * frame_bytes * math.prod(group_size) / math.prod(size)
-        total_bytes += shard_files * shards.count_index_bytes(capacity)
-        files += shard_files
-    native_pixels = sum(frames * math.prod(native) for native, frames in sample.frames.items())
+        total_bytes += shard_files * shards.count_index_bytes(frames_per_shard)
+        file_count += shard_files
+    native_pixels = sum(
+        frames * math.prod(native_size) for native_size, frames in sample.frames.items()
+    )
     return PackEstimate(
         videos=sample.videos,
-        frames=round(sum(groups.values())),
+        frames=round(sum(frames_by_stored_size.values())),
         arrays=sample.arrays,
         bytes=round(total_bytes),
-        files=1 if settings.container == "hdf5" else files,
+        files=1 if settings.container == "hdf5" else file_count,
         seconds=seconds_per_pixel * native_pixels,
         measured=len(rows),
     )
@@ -83,5 +90,5 @@ def _take_sample(source: PackSource[Any]) -> SourceSample:
 
 
 def _count_shard_bytes(chunks: list[shards.Data]) -> int:
-    """Return what `chunks` take in a shard, where they may overlap."""
+    """Return the bytes that `chunks` take in a shard. Chunks of one H.264 group share bytes."""
     return len(shards.build_shard(chunks, len(chunks))) - shards.count_index_bytes(len(chunks))

@@ -1,4 +1,8 @@
-"""How and where `pack --for` packs a dataset: as `NAME.zarr`, unless that holds something else."""
+"""The settings and the path of a store that is packed for a training stage.
+
+`pack --for NETWORK` and `train` take both from `data`, the data section of the stage's recipe. The
+store is `NAME.zarr`, or has the size in its name if `NAME.zarr` serves another purpose.
+"""
 
 from pathlib import Path
 
@@ -25,17 +29,19 @@ def select_training_splits(splits: tuple[Split, ...]) -> tuple[Split, ...]:
 
 def choose_target(source: Source, split: Split, data: Data, options: PackSettings) -> str:
     """Return where to pack a dataset for a stage, without replacing a store for another purpose."""
-    usual = f"{source.root}/{split.dataset}.zarr"
-    sized = store_names.name_sized_store(store_names.locate_stem(source, split), data.size)
-    if "://" in usual or store_names.is_part(source, split):  # the usual name is for the whole
-        return sized
-    if not Path(usual).exists():
-        return sized if Path(sized).exists() else usual
+    default_url = f"{source.root}/{split.dataset}.zarr"
+    sized_url = store_names.name_sized_store(store_names.locate_stem(source, split), data.size)
+    if "://" in default_url or store_names.is_part(
+        source, split
+    ):  # the usual name is for the whole
+        return sized_url
+    if not Path(default_url).exists():
+        return sized_url if Path(sized_url).exists() else default_url
     try:
-        store = Store(usual)
-        is_same_kind = parse_settings(store.attributes, usual) == options
+        store = Store(default_url)
+        has_same_settings = parse_settings(store.attributes, default_url) == options
     except DataError:  # `pack` says what is wrong with it, or repairs it
-        return usual
+        return default_url
     # an earlier state of this dataset, not a larger one of which the manifest lists a part
-    has_no_others = set(store.videos) <= {video.name for video in split.videos}
-    return usual if is_same_kind and has_no_others else sized
+    has_only_listed_videos = set(store.videos) <= {video.name for video in split.videos}
+    return default_url if has_same_settings and has_only_listed_videos else sized_url

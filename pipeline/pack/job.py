@@ -1,7 +1,12 @@
-"""`vsodpipe pack`: from its options to the stores that it writes, and the command that follows."""
+"""The command `vsodpipe pack`, and `write_store`.
+
+`run` asks the planner for one `PackPlan` for each store, and reports the plans. It then writes each
+store, or estimates it in a dry run, and proposes the next command. Other commands call `pack`,
+which skips the planner.
+"""
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import asdict, replace
 from functools import partial
@@ -41,13 +46,13 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import PackSettings
 
 
-class _Packed(NamedTuple):
+class _PackedStore(NamedTuple):
     """A finished store, for choosing the next command."""
 
     plan: PackPlan
     progress: next_step.DatasetProgress
     manifest: str
-    """What `--manifest` takes to read it; the store itself if no manifest has its flow."""
+    """The value for `--manifest`: a manifest file, or the store if no manifest has its flow."""
 
 
 def run(options: PackOptions, reporter: Reporter) -> Outcome:
@@ -68,6 +73,7 @@ def write_arrays(options: PackOptions, videos: Videos, reporter: Reporter) -> Ou
 def _pack_stores(
     options: PackOptions, plan_stores: Callable[[Stage | None], list[PackPlan]], reporter: Reporter
 ) -> Outcome:
+    """Plan and write all stores. `plan_stores` gets the training stage of `--for`, or None."""
     check_cluster(options.cluster)
     maps = user_maps.parse_options(options.maps)
     stage = _choose_stage(options)
@@ -80,48 +86,67 @@ def _pack_stores(
     for plan in plans:
         _report_plan(plan, reporter)
     lines = []
-    values = {}
-    packed = []
+    json_by_dataset = {}
+    packed_stores = []
     for plan in plans:
         source = plan.open_sample() if options.dry_run and plan.open_sample else plan.open_source()
         proposal = _propose_max_side(source, options.dry_run) if plan.is_engine_new else None
         if proposal is not None:
             reporter.say(proposal.format_line())
         if options.dry_run:
-            value, own_lines = _summarize_dry_run(plan.url, source)
+            store_json, store_lines = _summarize_dry_run(plan.url, source)
         else:
-            announce = partial(_announce_duration, source, options.cluster, reporter)
-            request = PackRequest(
-                source,
-                plan.url,
-                options.force,
-                plan.remove,
-                plan.root,
-                plan.is_disposable,
-                announce,
-                maps,
+            result = _write_store(plan, source, options, maps, reporter)
+            store_json, store_lines = _report_result(plan, result, reporter)
+            manifest_argument = use_slashes(
+                str(plan.manifest or store_json["manifest"] or result.path)
             )
-            started = time.monotonic()
-            with Cluster(options.cluster, reporter.say) as cluster:
-                result = pack_store(request, cluster, reporter)
-            ledger.disown(plan.url)
-            video_changes.fill_cache(result.path, len(result.layout.videos), started)
-            pixels.warn_of_pixels(source, result, reporter)
-            value, own_lines = _report_result(plan, result, reporter)
-            name = use_slashes(str(plan.manifest or value["manifest"] or result.path))
-            packed.append(_Packed(plan, _describe_store(source.dataset, result), name))
-        value["plan"] = plan.as_record()
+            packed_stores.append(
+                _PackedStore(plan, _describe_store(source.dataset, result), manifest_argument)
+            )
+        store_json["plan"] = plan.as_record()
         if proposal is not None:
-            value["proposal"] = asdict(proposal)
+            store_json["proposal"] = asdict(proposal)
         if stage is not None and stage.data.features:
-            value["features"] = _pack_features(options, plan.url, stage, reporter)
-            own_lines[0] += f", and {value['features'] or 'the features of the frozen encoder'}"
-        values[source.dataset] = value
-        lines += own_lines
+            store_json["features"] = _pack_features(options, plan.url, stage, reporter)
+            store_lines[0] += (
+                f", and {store_json['features'] or 'the features of the frozen encoder'}"
+            )
+        json_by_dataset[source.dataset] = store_json
+        lines += store_lines
     if maps and options.dry_run:
         lines.append("note: the estimate leaves out the maps of --map, so the store will be larger")
-    command = _propose_next(options, packed, stage)
-    return Outcome(values if len(values) > 1 else value, tuple(lines), command)
+    command = _propose_next(options, packed_stores, stage)
+    return Outcome(
+        json_by_dataset if len(json_by_dataset) > 1 else store_json, tuple(lines), command
+    )
+
+
+def _write_store(
+    plan: PackPlan,
+    source: PackSource[Any],
+    options: PackOptions,
+    maps: Mapping[user_maps.MapName, Path],
+    reporter: Reporter,
+) -> PackResult:
+    """Carry out one plan, and check the pairing of frames and masks in the result."""
+    request = PackRequest(
+        source,
+        plan.url,
+        force=options.force,
+        remove=plan.remove,
+        root=plan.root,
+        is_disposable=plan.is_disposable,
+        announce=partial(_announce_duration, source, options.cluster, reporter),
+        maps=maps,
+    )
+    started = time.monotonic()
+    with Cluster(options.cluster, reporter.say) as cluster:
+        result = pack_store(request, cluster, reporter)
+    ledger.disown(plan.url)  # the user has packed this store, so `train` must not delete it
+    video_changes.fill_cache(result.path, len(result.layout.videos), started)
+    pixels.warn_of_pixels(source, result, reporter)
+    return result
 
 
 def pack(
@@ -159,16 +184,16 @@ def _propose_max_side(source: PackSource[Any], is_timed: bool) -> advice.SizePro
 
 def _summarize_dry_run(url: str, source: PackSource[Any]) -> summary.Summary:
     """Return the estimate for a store, with the settings of RAFT that were tried."""
-    timed = None
+    timing = None
     if (engine := workload.get_raft(source)) is not None:
-        timed = advice.advise(engine, workload.describe_source(source), is_dry_run=True)
+        timing = advice.advise(engine, workload.describe_source(source), is_dry_run=True)
     estimate = estimate_pack(source)
-    if timed is None:
+    if timing is None:
         return summary.summarize_estimate(url, estimate)
-    if timed.seconds > advice.LONG_SECONDS:  # the other threads work meanwhile
-        estimate = replace(estimate, seconds=timed.seconds)
+    if timing.seconds > advice.LONG_SECONDS:  # the other threads work meanwhile
+        estimate = replace(estimate, seconds=timing.seconds)
     value, lines = summary.summarize_estimate(url, estimate)
-    return {**value, "advice": asdict(timed)}, [*lines, *timed.format_lines()]
+    return {**value, "advice": asdict(timing)}, [*lines, *timing.format_lines()]
 
 
 def _announce_duration(
@@ -218,40 +243,45 @@ def _describe_store(dataset: str, result: PackResult) -> next_step.DatasetProgre
     )
 
 
-def _propose_next(options: PackOptions, packed: list[_Packed], stage: Stage | None) -> str:
+def _propose_next(
+    options: PackOptions, packed_stores: list[_PackedStore], stage: Stage | None
+) -> str:
     """Return the command to run next: a training, a manifest for it, or else a preview."""
-    network = []
+    train_arguments = []
     if stage is not None:
         from vsodpipe.pack.features import for_network
 
         name = str(options.network)
-        network = [name, *(for_network.list_stage_flags(name, stage) if options.stage else [])]
+        train_arguments = [
+            name,
+            *(for_network.list_stage_flags(name, stage) if options.stage else []),
+        ]
     # the manifest of several datasets serves only if it has the flow of all training videos
-    unlisted = [
+    stores_without_manifest = [
         store
-        for store in packed
+        for store in packed_stores
         if store.progress.split in ("train", None)
         and store.progress.has_videos
         and store.manifest == store.plan.url
     ]
-    if len(packed) > 1 and unlisted:
-        without_flow = [store for store in unlisted if store.progress.lacks_flow]
+    if len(packed_stores) > 1 and stores_without_manifest:
+        without_flow = [store for store in stores_without_manifest if store.progress.lacks_flow]
         if not without_flow:
-            return _propose_joining(packed, f"{Path(options.name).stem}-stores")
-        packed = without_flow
+            return _propose_joining(packed_stores, f"{Path(options.name).stem}-stores")
+        packed_stores = without_flow
     commands = (
         next_step.propose_command(
-            [store.progress], next_step.ManifestProgress(store.manifest), network=network
+            [store.progress], next_step.ManifestProgress(store.manifest), network=train_arguments
         )
-        for store in packed
+        for store in packed_stores
     )
     return next(filter(None, commands), "")
 
 
-def _propose_joining(packed: list[_Packed], name: str) -> str:
+def _propose_joining(packed_stores: list[_PackedStore], name: str) -> str:
     """Return the command that writes a manifest of the stores, with their sampling weights."""
-    words = [shorten_location(store.plan.url) for store in packed]
-    for store in packed:
+    words = [shorten_location(store.plan.url) for store in packed_stores]
+    for store in packed_stores:
         if store.plan.weight is not None:
             words += ["--weight", f"{store.progress.name}={store.plan.weight}"]
     return shell("vsodpipe", "manifest", *words, "--name", name)

@@ -1,4 +1,8 @@
-"""What `vsodpipe pack` is going to do for one store, and where each setting comes from."""
+"""`PackPlan`: what `vsodpipe pack` is going to do for one store.
+
+Each setting, such as the size, remembers where its value comes from, so that the plan can show
+`size 384x384 (as the store)`. The planner stacks these origins as layers; see `merge_layers`.
+"""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields
@@ -14,10 +18,10 @@ SOURCE = "as the source"
 STORE = "as the store"
 RECIPE = "recipe"
 OPTION = "option"
-"""Where a setting can come from. Each of these overrides the ones above it."""
+"""The origins of a setting, as the plan prints them. Each overrides the origins above it."""
 
 Layer = tuple[str, Mapping[str, Any]]
-"""One of these, and the settings that it has."""
+"""An origin, and the settings that it supplies."""
 
 
 @dataclass(frozen=True)
@@ -36,7 +40,7 @@ class PackPlan:
     """What is read, in words."""
     url: str
     settings: Mapping[str, Setting]
-    """By the names of the fields of `PackSettings`."""
+    """The settings by their field names in `PackSettings`."""
     flow: str
     """Where the flow comes from, in words; empty if the store gets none."""
     open_source: Callable[[], PackSource[Any]]
@@ -49,25 +53,28 @@ class PackPlan:
     warnings: Sequence[str] = ()
     """What the store will not keep."""
     manifest: str | None = None
-    """What a training takes to read the store; None if the store gets a manifest of its own."""
+    """The value for `train --manifest`; None if `pack` writes a manifest for the store."""
     weight: float | None = None
     """The sampling weight of the dataset in its manifest, which a store does not keep."""
     root: Path | None = None
-    """As in `PackRequest`, and so is the next."""
+    """The data root; see `PackRequest.root`."""
     is_disposable: bool = False
+    """Whether the store only speeds up a training; see `PackRequest.is_disposable`."""
     is_engine_new: bool = False
     """Whether the engine's options are still free: no flow exists that they have to match."""
 
     def format_lines(self) -> list[str]:
         """Return the plan for people."""
-        shown = {
+        descriptions = {
             key: f"{_format_setting(key, setting.value)} ({setting.origin})"
             for key, setting in self.settings.items()
             if key == "size" or (setting.value and key != "container")
         }
-        flow = shown.pop("flow")
-        lines = [f"plan: {self.source} to {self.url}; {', '.join(shown.values())}"]
-        return lines + ([f"plan: {flow}, {self.flow}"] if self.flow else [])
+        flow = descriptions.pop("flow")
+        lines = [f"plan: {self.source} to {self.url}; {', '.join(descriptions.values())}"]
+        if self.flow:
+            lines.append(f"plan: {flow}, {self.flow}")
+        return lines
 
     def as_record(self) -> dict[str, Any]:
         """Return the plan as JSON values."""
@@ -78,8 +85,10 @@ class PackPlan:
 def _format_setting(key: str, value: Any) -> str:
     if key == "flow":
         return "flow images and vectors" if value == "both" else f"flow {FLOW_WORDS[value]}"
+    if key == "size":
+        return f"size {format_size(value)}"
     name = key.replace("_", " ")
-    return name if value is True else f"{name} {format_size(value) if key == 'size' else value}"
+    return name if value is True else f"{name} {value}"
 
 
 def merge_layers(layers: Iterable[Layer]) -> dict[str, Setting]:
@@ -95,7 +104,7 @@ def list_values(settings: Mapping[str, Setting]) -> dict[str, Any]:
 
 
 def list_stored(settings: PackSettings, keys: Iterable[str] | None = None) -> dict[str, Any]:
-    """Return the settings that a store passes on; of `keys`, those that it has."""
+    """Return some `keys` of `settings` as a dict; by default all that an update inherits."""
     keys = keys or (key.name for key in fields(PackSettings) if key.name != "container")
     return {key: getattr(settings, key) for key in keys if hasattr(settings, key)}
 

@@ -1,4 +1,9 @@
-"""What the writer asks of a source, and of its videos."""
+"""The interface between the writer of stores and the sources in `pack.sources`.
+
+The writer calls a `PackSource` in this order: `load_stored` for the videos of the existing store,
+`list_videos` for the videos that the store is to have, `describe` for the metadata, `plan_readers`
+for each missing range of frames, and `check_unchanged` before the commit.
+"""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -32,7 +37,11 @@ class PackVideo(Protocol):
         """The stored frames that begin a new shot; None if they were not searched for."""
 
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
-        """Return for each of its arrays a hash of all that it depends on, besides `settings`."""
+        """Return for each array of the video a hash of the inputs that decide its content.
+
+        The writer copies an array from the existing store if its hash is unchanged. The hash need
+        not cover `settings`, which the writer compares separately.
+        """
 
     def list_names(self) -> Sequence[str]:
         """Return the name of each stored frame."""
@@ -58,11 +67,12 @@ class BadVideo:
 
 @dataclass(frozen=True, kw_only=True)
 class ListContext(Generic[V]):
-    """The store for which a source lists its videos."""
+    """What `PackSource.list_videos` needs to know about the existing store and the job."""
 
     attributes: Mapping[str, Any]
-    """Those of the store as it is; empty if it is new."""
+    """The attributes of the existing store; empty for a new store."""
     stored: Sequence[V]
+    """The videos of the existing store."""
     is_rebuilt: bool
     """Whether nothing of the store is kept, so that the `stored` videos have to be read again."""
     is_removed: Callable[[str], bool]
@@ -81,14 +91,14 @@ class Listing(Generic[V]):
     videos: Sequence[V]
     skipped: Sequence[BadVideo]
     is_stored: bool
-    """Whether the store has exactly this already."""
+    """Whether the existing store has exactly these videos, so that nothing has to be written."""
     unlisted: int = 0
-    """Videos that the store keeps, although they were not named."""
+    """The number of stored videos that stay, although the command has not named them."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Provenance:
-    """What a store says about its source."""
+    """The metadata that a store gets from its source."""
 
     dataset: str
     split: str | None
@@ -102,8 +112,9 @@ class Provenance:
     part: Mapping[str, Any] | None
     """Which part of a dataset it holds; see `manifest.inheritance`. None for a whole one."""
     record: Record
+    """The attribute `packed_from`: the settings, and the fingerprints of the inputs."""
     skipped: Sequence[BadVideo] | None
-    """None if the store gets no such attribute."""
+    """The videos that `--skip-bad` has left out. None omits the attribute `skipped`."""
     files: Mapping[str, bytes] = field(default_factory=dict)
     """Further files of the store, for `PackSource.load_stored`."""
     keeps_soft_masks: bool = True
@@ -123,7 +134,7 @@ class SourceSample:
     size: Size
     """Native size of the frames that `readers` read."""
     readers: Sequence[RowReader]
-    """They read a few frames of one video."""
+    """Readers for a few frames of one video."""
 
 
 class PackSource(Protocol[V]):
@@ -151,9 +162,9 @@ class PackSource(Protocol[V]):
         """Return the videos that the store is to have. Raises DataError for a bad one."""
 
     def list_whole_video(self, video: V) -> Sequence[str] | int | None:
-        """Return the names of all frames of a video, of which the store may have a part.
+        """Return the names of all frames of the source video, including frames that are not stored.
 
-        A video file has only their number. None if they are unknown.
+        A video file has no frame names, so its length is returned instead. None means unknown.
         """
 
     def plan_readers(

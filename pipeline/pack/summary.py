@@ -42,14 +42,15 @@ def summarize_result(result: PackResult, manifest: Path | None, reporter: Report
         reporter.warn(f"skipped: {bad.reason}")
     cuts = sum(len(video.cuts or ()) for video in layout.videos)
     sizes = few([format_size(group.size) for group, _ in layout.groups], 3)
-    has_cuts = result.attributes.get("has_cuts")
-    lines = [
+    headline = (
         f"{result.path}: {counted(result.frames, 'frame')} at {sizes} of "
         f"{counted(len(layout.videos), 'video')}"
-        + (" (already up to date); " if result.kept else f", {result.computed} of them new; ")
-        + (f"{counted(cuts, 'cut')}; " if has_cuts else "")
-        + f"{result.bytes / 1e6:.0f} MB of {', '.join(result.attributes['arrays'])}"
-    ]
+    )
+    headline += " (already up to date); " if result.kept else f", {result.computed} of them new; "
+    if result.attributes.get("has_cuts"):
+        headline += f"{counted(cuts, 'cut')}; "
+    headline += f"{result.bytes / 1e6:.0f} MB of {', '.join(result.attributes['arrays'])}"
+    lines = [headline]
     lines += _describe_stretch(layout)
     if layout.settings.compression == "raw" and result.bytes >= LARGE_STORE_BYTES:
         lines.append("--compression video makes a lossy zarr store of about a thirtieth the size")
@@ -83,11 +84,11 @@ def _describe_stretch(layout: ShardLayout[Any]) -> list[str]:
     size = layout.settings.size
     if not isinstance(size, tuple):
         return []
-    stretched = Counter(
-        video.size
-        for video in layout.videos
-        if not 1 / MAX_STRETCH < size[0] * video.size[1] / (size[1] * video.size[0]) < MAX_STRETCH
-    )
+    stretched: Counter[tuple[int, int]] = Counter()
+    for video in layout.videos:
+        stretch = size[0] * video.size[1] / (size[1] * video.size[0])
+        if not 1 / MAX_STRETCH < stretch < MAX_STRETCH:
+            stretched[video.size] += 1
     if not stretched:
         return []
     natives = few([format_size(native) for native, _ in stretched.most_common()], 3)

@@ -1,4 +1,12 @@
 """What a store was packed from, and whether these sources have changed since.
 
-Read `changes` first.
+Loading, training, evaluation and `trace` ask this package whether their data is outdated. It writes
+no store, so readers do not depend on `pack`. Read `changes` first.
+
+    changes             the entry point, which chooses among the next three
+    dataset_changes     compares a store with the folder of its dataset
+    origin_changes      compares a store with a list, a manifest or another store
+    video_changes       compares a store with its video files and masks
+    remedies            the commands that update or replace a store
+    records/            what a store remembers of its sources
 """

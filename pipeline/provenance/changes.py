@@ -1,7 +1,12 @@
-"""Noticing that the sources of an imported dataset, or of a store, have changed since.
+"""Detecting that the sources of an imported dataset or of a store have changed.
 
-Only local sources are compared, and one that is gone is no change. Functions with an
-`on_timeout` keep to a time limit if they get one, and give it a warning of what they have left out.
+Data forms a chain: the user's files, an imported dataset, its flow, a store, and copies of the
+store. `find_changes` checks the chain behind a manifest, and `find_earliest_change` the chain
+behind a store. Each finding is a `Change`, with the shell commands that update the outdated data.
+
+Only local sources are compared. A deleted source is no change, since users may delete what they
+have packed. If a function gets the callback `on_timeout`, it stops after `CHECK_SECONDS` and passes
+the callback a warning that counts the unchecked files. Without the callback, it checks everything.
 """
 
 import os
@@ -18,7 +23,7 @@ from vsodpipe.errors import DataError, few, shell, use_slashes
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import inheritance
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Source, Split, Video
 from vsodpipe.provenance import dataset_changes, origin_changes, video_changes, video_search
 from vsodpipe.provenance.dataset_changes import format_commands
 from vsodpipe.provenance.pack_options import PackOptions
@@ -32,21 +37,22 @@ from vsodpipe.store.reader import Store
 CHECK_SECONDS = 4.2
 """The time limit for the sources of one store or dataset. The check ends within five seconds."""
 MAX_MAP_FILES = 50_000
-"""Files of `--map` that can be compared in about that time."""
+"""The number of `--map` files that can be compared within `CHECK_SECONDS`."""
 MAX_NAMED_VIDEOS = 20
-"""Videos that a command names one by one, although their folder would do."""
+"""A proposed command lists up to this many videos. For more, it names their folder."""
 Warn = Callable[[str], None]
 
 
 class Change(NamedTuple):
     """How a dataset or store is outdated."""
 
-    place: str
+    location: str
+    """The path of the outdated dataset, manifest or store, as messages show it."""
     reason: str
     commands: list[str]
-    """Shell commands that update it. Empty if the original command is unknown."""
+    """Shell commands that update the data. Empty if the original command is unknown."""
     is_wrong: bool = False
-    """Whether the store contradicts the dataset beside it, so that loading refuses it."""
+    """Whether the store contradicts the dataset folder beside it. Loading then raises an error."""
     removed: Sequence[str] = ()
     """The videos that the commands take out of a dataset."""
     has_remedy: bool = False
@@ -54,8 +60,8 @@ class Change(NamedTuple):
 
     def __str__(self) -> str:
         if self.has_remedy:
-            return f"{self.place}: {self.reason}"
-        return f"{self.place}: {self.reason}. {format_commands(self.commands)}"
+            return f"{self.location}: {self.reason}"
+        return f"{self.location}: {self.reason}. {format_commands(self.commands)}"
 
 
 def warn_of_changes(source: Source, datasets: Iterable[str] | None, warn: Warn) -> None:
@@ -68,264 +74,312 @@ def find_changes(
     source: Source,
     datasets: Iterable[str] | None,
     on_timeout: Warn | None = None,
-    copies: Sequence[str] = (),
+    visited_stores: Sequence[str] = (),
 ) -> Iterator[Change]:
-    """Yield the changes that `warn_of_changes` warns of. `copies` is as in `compare_chain`."""
-    if listed := compare_lists(source):
-        yield listed
-    places: dict[str, bool] = {}
-    for split in source.manifest.datasets if datasets is None else map(source.split, datasets):
-        own = source.of(split)
-        if change := compare_flow(own, split):
+    """Yield a change for each outdated list, flow folder, dataset and store behind a manifest.
+
+    Args:
+        source: The opened manifest.
+        datasets: The names of the datasets to check; None for all.
+        on_timeout: Enables the time limit, and gets its warning.
+        visited_stores: See `find_earliest_change`.
+    """
+    if list_change := find_changed_list(source):
+        yield list_change
+
+    splits = source.manifest.datasets if datasets is None else map(source.split, datasets)
+    is_store_by_path: dict[str, bool] = {}  # several splits may share a store or folder
+    for split in splits:
+        split_source = source.of(split)
+        if change := find_stale_flow(split_source, split):
             yield change
-        places[own.store[0] if own.store else f"{own.root}/{split.original_name}"] = bool(own.store)
-    for place, is_store in places.items():
-        if "://" not in place:
-            with suppress(DataError):  # reading it reports the damage
-                if is_store:
-                    change = compare_chain(Store(place), on_timeout, copies)
-                else:
-                    change = compare_dataset(Path(place), on_timeout)
-                if change is not None:
-                    yield change
+        if split_source.store:
+            store_url, _ = split_source.store
+            is_store_by_path[store_url] = True
+        else:
+            is_store_by_path[f"{split_source.root}/{split.original_name}"] = False
+
+    for path, is_store in is_store_by_path.items():
+        if "://" in path:
+            continue
+        with suppress(DataError):  # the reader reports damaged data
+            if is_store:
+                change = find_earliest_change(Store(path), on_timeout, visited_stores)
+            else:
+                change = compare_dataset(Path(path), on_timeout)
+            if change is not None:
+                yield change
 
 
 def compare_dataset(folder: Path, on_timeout: Warn | None = None) -> Change | None:
     """Return how the sources of an imported dataset have changed, if at all."""
-    place = shorten_location(str(folder))
-    with _limit_time(place, on_timeout) as limit:
-        found = repair.plan_repair(folder, limit)
-    if found is None:
+    location = shorten_location(str(folder))
+    with _limit_time(location, on_timeout) as limit:
+        repair_plan = repair.plan_repair(folder, limit)
+    if repair_plan is None:
         return None
-    reason, commands, removed = found
-    return Change(place, reason, commands, removed=removed, has_remedy=not commands)
+    reason, commands, removed = repair_plan
+    return Change(location, reason, commands, removed=removed, has_remedy=not commands)
 
 
-def compare_flow(source: Source, split: Split) -> Change | None:
-    """Return whether flow leads to frames that have been deleted from their dataset since."""
+def find_stale_flow(source: Source, split: Split) -> Change | None:
+    """Return a Change if a frame was deleted after its flow was computed, else None."""
     folder = Path(source.root, split.original_name)
     if split.flow is None or "://" in source.root or not folder.is_dir():
         return None
     for video in split.videos:
-        first = video.frames[0]
-        image, flow = (Path(source.path(file or "")) for file in (first.img, first.flow))
-        if first.flow is None or flow.is_symlink() or not image.is_file():
-            continue
-        with suppress(DataError):  # reading the flow reports that
-            record = flow_record.read_beside(flow) or {}
-            known = () if "made_from" in record else record.get("source", ())
-            others = set(known).difference(Path(frame.img).stem for frame in video.frames)
-            is_cut = image.stem in known and not all(image.with_stem(n).exists() for n in others)
-            if is_cut and not inheritance.read_folder(image.parent).selections:
+        with suppress(DataError):  # the reader reports a damaged flow record
+            if _has_deleted_frames(source, video):
                 options = flow_hints.propose_options(folder.name, folder.parent)
-                data = catalogue.data_option(folder.parent)
-                command = shell("vsodpipe", "flow", folder.name, *options, *data)
+                data_option = catalogue.data_option(folder.parent)
+                command = shell("vsodpipe", "flow", folder.name, *options, *data_option)
                 reason = f"frames of {video.name} were deleted after its flow was computed"
                 return Change(shorten_location(str(folder)), reason, [command])
     return None
 
 
-def compare_lists(source: Source) -> Change | None:
-    """Return how a manifest differs from the lists of frames that it was made of, if at all."""
-    for listed in source_files.open_lists(source):
-        file = Path(listed.file)
-        for split in (s for s in source.manifest.datasets if s.original_name in listed.names()):
-            if not _is_selected_from(source, split, listed):
-                flow = origin_changes.propose_flow(file) if split.flow else []
-                rewrite = manifest_commands.list_commands(Path(source.file))
-                return Change(str(source.file), f"{file} has changed since", flow + rewrite)
+def _has_deleted_frames(source: Source, video: Video) -> bool:
+    """Return whether the `flow.json` of a video lists frames whose image files no longer exist."""
+    first_frame = video.frames[0]
+    if first_frame.flow is None:
+        return False
+    image_file = Path(source.path(first_frame.img))
+    flow_file = Path(source.path(first_frame.flow))
+    if flow_file.is_symlink() or not image_file.is_file():
+        return False
+    record = flow_record.read_beside(flow_file) or {}
+    recorded_frames = record.get("source", ())
+    if "made_from" in record or image_file.stem not in recorded_frames:
+        return False  # the flow was not computed from these image files
+    unlisted_frames = set(recorded_frames) - {Path(frame.img).stem for frame in video.frames}
+    if all(image_file.with_stem(name).exists() for name in unlisted_frames):
+        return False
+    # The copy of a selection lacks frames on purpose.
+    return not inheritance.read_folder(image_file.parent).selections
+
+
+def find_changed_list(source: Source) -> Change | None:
+    """Return a Change if a manifest was made from a txt or CSV list that has been edited since."""
+    for frame_list in source_files.open_lists(source):
+        list_file = Path(frame_list.file)
+        for split in source.manifest.datasets:
+            is_in_list = split.original_name in frame_list.names()
+            if is_in_list and not _is_selected_from(source, split, frame_list):
+                commands = origin_changes.propose_flow(list_file) if split.flow else []
+                commands += manifest_commands.list_commands(Path(source.file))
+                return Change(str(source.file), f"{list_file} has changed since", commands)
     return None
 
 
-def _is_selected_from(source: Source, split: Split, listed: Source) -> bool:
-    """Return whether a list still has the rows of `split`, and as many as it had."""
-    whole = listed.split(split.original_name)
+def _is_selected_from(source: Source, split: Split, frame_list: Source) -> bool:
+    """Return whether `frame_list` still has all rows of `split`, and its original length."""
+    listed_split = frame_list.split(split.original_name)
+    original_length = split.selections[0].of_frames if split.selections else split.frames
+    # One side of a hold-out split does not record the length of the whole.
+    is_length_known = split.origin is None or bool(split.selections)
+    if is_length_known and original_length != listed_split.frames:
+        return False
+    return _list_rows(source.of(split), split) <= _list_rows(frame_list, listed_split)
 
-    resolve_folder = cache(os.path.realpath)  # a manifest has its root without links
 
-    def locate(path: str) -> str:
+def _list_rows(source: Source, split: Split) -> set[tuple[str | None, str | None]]:
+    """Return the full paths (image, mask) of each frame, without symbolic links to folders."""
+    resolve_folder = cache(os.path.realpath)
+
+    def resolve_file(relative_path: str | None) -> str | None:
+        if not relative_path:
+            return None
+        path = source.path(relative_path)
         folder, name = os.path.split(path)
         return path if "://" in path else os.path.join(resolve_folder(folder), name)
 
-    def list_rows(owner: Source, own: Split) -> set[tuple[str | None, ...]]:
-        pairs = ((frame.img, frame.gt) for video in own.videos for frame in video.frames)
-        return {tuple(p and locate(owner.path(p)) for p in pair) for pair in pairs}
-
-    frames = split.selections[0].of_frames if split.selections else split.frames
-    is_as_long = frames == whole.frames or (split.origin is not None and not split.selections)
-    return is_as_long and list_rows(source.of(split), split) <= list_rows(listed, whole)
+    frames = (frame for video in split.videos for frame in video.frames)
+    return {(resolve_file(frame.img), resolve_file(frame.gt)) for frame in frames}
 
 
-def compare_chain(
-    store: Store, on_timeout: Warn | None = None, copies: Sequence[str] = ()
+def find_earliest_change(
+    store: Store, on_timeout: Warn | None = None, visited_stores: Sequence[str] = ()
 ) -> Change | None:
-    """Return the earliest change on the way from the user's files to a store, if any.
+    """Return the first outdated step between the user's files and `store`, else None.
 
-    `copies` are the real paths of the stores that have led to this one, which may form a circle.
+    `visited_stores` are the real paths of the copies through which the recursion has come. They
+    end the recursion if two stores name each other as their origin.
     """
-    if (place := os.path.realpath(store.url)) in copies:
+    store_path = os.path.realpath(store.url)
+    if store_path in visited_stores:
         return None
-    if packed := origin_changes.compare_with_origin(store):
+
+    if origin := origin_changes.compare_with_origin(store):
         datasets = [store.attributes["dataset"]]
-        earlier = find_changes(packed.source, datasets, on_timeout, [*copies, place])
-        if change := next(earlier, None):
+        visited_stores = [*visited_stores, store_path]
+        upstream_changes = find_changes(origin.source, datasets, on_timeout, visited_stores)
+        if change := next(upstream_changes, None):
             return change._replace(is_wrong=False)
-        return _describe_origin(store, packed) or _compare_sources(store, None, on_timeout)
-    found = dataset_changes.compare_with_folder(store)
-    change = _compare_sources(store, found, on_timeout)
-    if found is None or (imported := compare_dataset(found.folder, on_timeout)) is None:
-        return change
-    return imported._replace(is_wrong=change is not None and change.is_wrong)
+        if change := _describe_origin_change(store, origin):
+            return change
+        return _find_changed_sources(store, None, on_timeout)
+
+    folder_comparison = dataset_changes.compare_with_folder(store)
+    store_change = _find_changed_sources(store, folder_comparison, on_timeout)
+    if folder_comparison is None:
+        return store_change
+    import_change = compare_dataset(folder_comparison.folder, on_timeout)
+    if import_change is None:
+        return store_change
+    return import_change._replace(is_wrong=store_change is not None and store_change.is_wrong)
 
 
 def compare_store(store: Store) -> Change | None:
-    """Return how the sources of a store have changed since it was packed, if at all."""
-    if packed := origin_changes.compare_with_origin(store):
-        return _describe_origin(store, packed) or _compare_sources(store, None)
-    return _compare_sources(store, dataset_changes.compare_with_folder(store))
+    """Return a Change if the direct sources of a store have changed since packing, else None."""
+    if origin := origin_changes.compare_with_origin(store):
+        return _describe_origin_change(store, origin) or _find_changed_sources(store, None)
+    return _find_changed_sources(store, dataset_changes.compare_with_folder(store))
 
 
-def _describe_origin(store: Store, packed: origin_changes.Comparison) -> Change | None:
-    if not packed.differences:
+def _describe_origin_change(store: Store, origin: origin_changes.Comparison) -> Change | None:
+    if not origin.differences:
         return None
-    name = shorten_location(str(packed.source.file))
-    reason = f"differs from {name}, its source: {packed.differences[0]}"
-    return Change(shorten_location(store.url), reason, packed.update)
+    name = shorten_location(str(origin.source.file))
+    reason = f"differs from {name}, its source: {origin.differences[0]}"
+    return Change(shorten_location(store.url), reason, origin.update)
 
 
-def _compare_sources(
-    store: Store, dataset: dataset_changes.Comparison | None, on_timeout: Warn | None = None
+def _find_changed_sources(
+    store: Store,
+    folder_comparison: dataset_changes.Comparison | None,
+    on_timeout: Warn | None = None,
 ) -> Change | None:
+    """Return a Change if a store's dataset folder, videos, labels or maps have changed.
+
+    `folder_comparison` is None for a store that was not packed from a dataset folder.
+    """
     if "://" in store.url:
         return None
-    place = shorten_location(store.url)
-    update = []
-    if dataset is not None:
-        update = dataset_changes.propose_update(store, dataset.differences, dataset.folder.parent)
-        if dataset.differences:
-            return Change(place, str(dataset.differences[0]), update, dataset.is_wrong)
-    with _limit_time(place, on_timeout) as limit:
-        maps = _find_changed_maps(store, limit)
+    location = shorten_location(store.url)
+    if folder_comparison is not None and folder_comparison.differences:
+        folder, differences, is_wrong = folder_comparison
+        commands = dataset_changes.propose_update(store, differences, folder.parent)
+        return Change(location, str(differences[0]), commands, is_wrong)
+
+    with _limit_time(location, on_timeout) as limit:
+        map_folders = _find_changed_maps(store, limit)
         videos = video_changes.compare_videos(store, limit)
-    files = [
-        *dict.fromkeys(file for video in videos.changed for file in video.files),
-        *videos.added,
-    ]
     if videos.outdated_exports:
-        return Change(
-            place, "its labels have changed since packing", _propose_videos(store, videos)
-        )
-    if dataset is not None:
-        roots = dict.fromkeys(video.masks for video in videos.changed if video.masks)
-        with_masks = (
-            dataset_changes.propose_update(
-                store, (), dataset.folder.parent, masks=shorten_location(root)
-            )
-            for root in roots
-        )
-        update = [command for commands in with_masks for command in commands] or update
-    else:
-        update = _propose_videos(store, videos)
-    if maps and not update:  # every update of a store reads its maps again
-        update = [PackOptions(use_slashes(place)).format_command()]
-    if not files and not maps:
+        commands = _propose_pack_commands(store, videos)
+        return Change(location, "its labels have changed since packing", commands)
+    video_files = dict.fromkeys(file for video in videos.changed for file in video.files)
+    paths = [*video_files, *videos.added, *map_folders]
+    if not paths:
         return None
-    files += maps
-    shown = few([*map(shorten_location, files[:MAX_NAMED_VIDEOS]), *files[MAX_NAMED_VIDEOS:]])
-    return Change(place, f"its sources have changed since packing: {shown}", update)
+
+    if folder_comparison is None:
+        commands = _propose_pack_commands(store, videos)
+    else:
+        commands = _propose_dataset_commands(store, videos, folder_comparison.folder.parent)
+    if map_folders and not commands:  # every update of a store reads its maps again
+        commands = [PackOptions(use_slashes(location)).format_command()]
+    # Shortening is slow, and the message shows only the first paths.
+    paths[:MAX_NAMED_VIDEOS] = map(shorten_location, paths[:MAX_NAMED_VIDEOS])
+    return Change(location, f"its sources have changed since packing: {few(paths)}", commands)
+
+
+def _propose_dataset_commands(store: Store, videos: VideoComparison, data_root: Path) -> list[str]:
+    """Return the commands that pack a store's dataset again, once for each changed `--masks`."""
+    commands = []
+    for mask_source in dict.fromkeys(video.masks for video in videos.changed if video.masks):
+        masks = shorten_location(mask_source)
+        commands += dataset_changes.propose_update(store, (), data_root, masks=masks)
+    return commands or dataset_changes.propose_update(store, (), data_root)
 
 
 @contextmanager
-def _limit_time(place: str, on_timeout: Warn | None) -> Iterator[TimeLimit]:
-    """Yield the limit for the check of a store or dataset, and then say what it has cut short."""
+def _limit_time(location: str, on_timeout: Warn | None) -> Iterator[TimeLimit]:
+    """Yield the time limit of a check. Afterwards, warn of the files that were not reached."""
     limit = NO_LIMIT if on_timeout is None else TimeLimit(CHECK_SECONDS)
     yield limit
     if on_timeout is not None and limit.left_out:
         left_out = " and ".join(f"{count:,} {noun}" for noun, count in limit.left_out.items())
         on_timeout(
-            f"{place}: to save time, {left_out} were not checked for changes. "
-            f"To check all, run: {shell('vsodpipe', 'trace', place)}"
+            f"{location}: to save time, {left_out} were not checked for changes. "
+            f"To check all, run: {shell('vsodpipe', 'trace', location)}"
         )
 
 
 def _find_changed_maps(store: Store, limit: TimeLimit) -> list[str]:
     """Return the folders of `--map` that have changed; they can only be compared as a whole."""
     arrays = stored_maps.read_stored_maps(store.attributes)
-    files = sum(int(store.has(array).sum()) for array in arrays)
-    if limit.is_set and files > MAX_MAP_FILES:
-        limit.left_out["files of --map"] = files
+    file_count = sum(int(store.has(array).sum()) for array in arrays)
+    if limit.is_set and file_count > MAX_MAP_FILES:
+        limit.left_out["files of --map"] = file_count
         return []
     return stored_maps.find_changed_folders(store)
 
 
-def _propose_videos(store: Store, videos: VideoComparison) -> list[str]:
-    """Return the commands that give a store its changed videos and the added ones."""
-    by_masks: dict[str | None, list[str]] = {
+def _propose_pack_commands(store: Store, videos: VideoComparison) -> list[str]:
+    """Return the `pack` commands for the changed and added videos, one for each `--masks`."""
+    arguments_by_masks: dict[str | None, list[str]] = {
         masks: sorted(arguments) for masks, arguments in videos.outdated_exports.items()
     }
     for video in videos.changed:
-        by_masks.setdefault(video.masks, []).append(video.argument)
+        arguments_by_masks.setdefault(video.masks, []).append(video.argument)
     for file in videos.added:
         roots = (root for root in videos.mask_roots if Path(root, Path(file).stem).is_dir())
-        by_masks.setdefault(next(roots, None), []).append(file)
+        arguments_by_masks.setdefault(next(roots, None), []).append(file)
     commands = []
-    for masks, urls in _widen_to_commands(store, by_masks).items():
+    for masks, urls in _widen_to_earlier_arguments(store, arguments_by_masks).items():
         if len(urls) > MAX_NAMED_VIDEOS and len(videos.mask_roots) <= 1:
-            urls = source_arguments.replace_with_places(store.url, store.attributes, urls)
-        commands.append(_format_pack(store, urls, masks))
+            urls = source_arguments.replace_with_folders(store.url, store.attributes, urls)
+        commands.append(_format_pack_command(store, urls, masks))
     return commands
 
 
-def _widen_to_commands(
-    store: Store, by_masks: Mapping[str | None, list[str]]
+def _widen_to_earlier_arguments(
+    store: Store, arguments_by_masks: Mapping[str | None, list[str]]
 ) -> dict[str | None, list[str]]:
-    """Return the arguments for each `--masks`, with the whole folder for a pattern or an export.
+    """Replace single videos by the folders that were packed with their mask pattern or export.
 
-    That may have the first labels of further videos, and their names may depend on each other.
+    The pattern or export may by now label further videos of the folder, and the name of a video
+    may depend on its neighbours. Both mappings lead from a value of `--masks` to video arguments.
     """
-    places = source_arguments.read_places(store.url, store.attributes)
-    commands = [
-        (
-            labels,
-            [
-                source
-                for source in choice.sources
-                if source in places and source_record.exists(source)
-            ],
-        )
-        for choice in reversed(mask_choices.read_choices(store.url, store.attributes))
-        if (labels := choice.pattern or choice.export) and source_record.exists(labels)
-    ]
+    watched_arguments = source_arguments.read_arguments(store.url, store.attributes)
+    earlier_commands: list[tuple[str, list[str]]] = []
+    for choice in reversed(mask_choices.read_choices(store.url, store.attributes)):
+        labels = choice.pattern or choice.export
+        if labels and source_record.exists(labels):
+            folders = [source for source in choice.sources if source in watched_arguments]
+            earlier_commands.append((labels, list(filter(source_record.exists, folders))))
+
     widened: dict[str | None, list[str]] = {}
-    for masks, arguments in by_masks.items():
+    for masks, arguments in arguments_by_masks.items():
         for argument in arguments:
-            for labels, sources in commands:
-                if masks in (None, labels) and any(contains(s, argument) for s in sources):
-                    widened.setdefault(labels, []).extend(sources)
+            for labels, folders in earlier_commands:
+                if masks in (None, labels) and any(contains(path, argument) for path in folders):
+                    widened.setdefault(labels, []).extend(folders)
                     break
             else:
                 widened.setdefault(masks, []).append(argument)
     return {masks: list(dict.fromkeys(arguments)) for masks, arguments in widened.items()}
 
 
-def _format_pack(store: Store, arguments: Sequence[str], masks: str | None) -> str:
+def _format_pack_command(store: Store, arguments: Sequence[str], masks: str | None) -> str:
     """Return the command that packs `arguments`, without the videos that the store leaves out."""
-    left_out = source_arguments.read_places(store.url, store.attributes)
-    unwanted = [
-        video
-        for argument in arguments
-        if (urls := set(left_out.get(argument, ())))
-        for video in video_search.rediscover(argument)
-        if video.url in urls and video.name not in store.videos
-    ]
-    bad = {entry["video"] for entry in store.attributes.get("skipped") or ()}
-    name, *more = map(shorten_location, arguments)
+    left_out_by_argument = source_arguments.read_arguments(store.url, store.attributes)
+    left_out_videos = []
+    for argument in arguments:
+        left_out_urls = set(left_out_by_argument.get(argument, ()))
+        if not left_out_urls:
+            continue
+        for video in video_search.rediscover(argument):
+            if video.url in left_out_urls and video.name not in store.videos:
+                left_out_videos.append(video)
+    bad_urls = {entry["video"] for entry in store.attributes.get("skipped") or ()}
+    first_argument, *other_arguments = map(shorten_location, arguments)
     options = PackOptions(
-        name,
-        more,
+        first_argument,
+        other_arguments,
         out=shorten_location(store.url),
         masks=masks and shorten_location(masks),
-        remove=[video.name for video in unwanted if video.url not in bad],
-        skip_bad=any(video.url in bad for video in unwanted),
+        remove=[video.name for video in left_out_videos if video.url not in bad_urls],
+        skip_bad=any(video.url in bad_urls for video in left_out_videos),
     )
     return options.format_command()

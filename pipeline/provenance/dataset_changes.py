@@ -1,4 +1,9 @@
-"""Comparing a store with the folder of the dataset that it was packed from."""
+"""Comparing a store with the dataset folder that it was packed from.
+
+A store records one fingerprint for each video and kind of file, under keys such as `bear/img` and
+`bear/gt`. `compare_with_folder` computes these fingerprints again, and also looks for added and
+removed videos. `propose_update` turns the differences into shell commands.
+"""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -25,70 +30,91 @@ class Comparison(NamedTuple):
     folder: Path
     differences: list[Difference]
     is_wrong: bool
-    """Whether it lies beside the folder, and has old versions of frames, masks or flow images."""
+    """Whether the store lies beside the folder, and has outdated frames, masks or flow images."""
 
 
 def compare_with_folder(store: Store) -> Comparison | None:
-    """Compare a local store with its dataset, beside it or in the data root; None without that.
+    """Compare a local store with its dataset folder. Return None if there is no such folder.
 
-    Files that were deleted after packing are no difference, except masks.
+    The folder is searched beside the store, and then in the data root. Files that were deleted
+    after packing are no difference, except masks.
     """
     if "://" in store.url or is_copy(store):
         return None
     name = inheritance.read_part(store.attributes, store.url).origin or store.attributes["dataset"]
-    beside = Path(store.url).parent
-    for root in (root for root in (beside, catalogue.data_root(None)) if (root / name).is_dir()):
+    store_parent = Path(store.url).parent
+    for root in (store_parent, catalogue.data_root(None)):
+        if not (root / name).is_dir():
+            continue
         if not any(key.endswith("/img") for key in store.attributes["packed_from"]["inputs"]):
-            return None  # it was packed from video files
+            return None  # the store was packed from video files
         faults: dict[str, str] = {}
         files: source_files.Files = {}
         with suppress(DataError, UsageError):  # the frames were deleted once they were packed
             files = source_files.list_dataset_files(catalogue.find(name, root, faults=faults))
         try:
-            packed, current = _fingerprint_folder(store, files, name, root)
+            fingerprints = _fingerprint_folder(store, files, name, root)
         except DataError:
             files = _drop_broken_links(files)
-            packed, current = _fingerprint_folder(store, files, name, root)
-        is_same = (packed[key] == current.get(key) for key in packed if key.endswith("/img"))
-        if root != beside and not any(is_same):
-            continue  # it was packed from another dataset of this name
-        found = [*compare_inputs(Inputs(packed, current)), *_compare_frames(store, files, faults)]
-        changed = (key for own in found if own.kind is Kind.CHANGED_FILES for key in own.names)
-        is_wrong = any(key in packed and key in current for key in changed)
-        return Comparison(root / name, found, is_wrong and root == beside and name == store.dataset)
+            fingerprints = _fingerprint_folder(store, files, name, root)
+        if root != store_parent and not _shares_a_video(fingerprints):
+            continue  # the store was packed from another dataset of this name
+
+        differences = [*compare_inputs(fingerprints), *_compare_frames(store, files, faults)]
+        is_beside_folder = root == store_parent and name == store.dataset
+        is_wrong = is_beside_folder and _has_edited_files(differences, fingerprints)
+        return Comparison(root / name, differences, is_wrong)
     return None
 
 
+def _shares_a_video(fingerprints: Inputs) -> bool:
+    """Return whether store and folder have the same frames for at least one video."""
+    packed, current = fingerprints
+    return any(packed[key] == current.get(key) for key in packed if key.endswith("/img"))
+
+
+def _has_edited_files(differences: Sequence[Difference], fingerprints: Inputs) -> bool:
+    """Return whether a kind of file has changed that both store and folder have for a video."""
+    packed, current = fingerprints
+    shared_keys = packed.keys() & current.keys()
+    changes = (difference for difference in differences if difference.kind is Kind.CHANGED_FILES)
+    return any(shared_keys.intersection(change.names) for change in changes)
+
+
 def _drop_broken_links(files: source_files.Files) -> source_files.Files:
-    """Return the `files` that can be read; none if the sources of all frames are gone."""
-    kept: source_files.Files = {
-        video: {
-            frame: {kind: path for kind, path in own.items() if os.path.exists(path)}
-            for frame, own in frames.items()
-        }
-        for video, frames in files.items()
-    }
-    has_frames = any("img" in own for frames in kept.values() for own in frames.values())
-    return kept if has_frames else {}
+    """Return the `files` that still exist; empty if no frame has its image."""
+    existing_files: source_files.Files = {video: {} for video in files}
+    has_images = False
+    for video, frames in files.items():
+        for frame, paths in frames.items():
+            existing_paths = {kind: path for kind, path in paths.items() if os.path.exists(path)}
+            existing_files[video][frame] = existing_paths
+            has_images |= "img" in existing_paths
+    return existing_files if has_images else {}
 
 
 def _fingerprint_folder(store: Store, files: source_files.Files, name: str, root: Path) -> Inputs:
+    """Return the recorded and the current fingerprints of the videos that came from a folder."""
     if not files:
         return Inputs({}, {})
     videos = tuple(Video.model_construct(name=video) for video in store.videos if video in files)
     outline = Split.model_construct(dataset=name, files="", videos=videos)
     packed, current = source_files.fingerprint_files(store, files, outline, str(root))
-    kept = {key: value for key, value in packed.items() if key in current or key.endswith("/gt")}
-    from_folder = {k: v for k, v in current.items() if f"{k.rpartition('/')[0]}/img" in packed}
-    return Inputs(kept, from_folder)
+    # Deleted files are no difference, except masks.
+    packed_keys = [key for key in packed if key in current or key.endswith("/gt")]
+    # A video without a recorded `VIDEO/img` did not come from this folder.
+    current_keys = [key for key in current if f"{key.rpartition('/')[0]}/img" in packed]
+    return Inputs(
+        {key: packed[key] for key in packed_keys}, {key: current[key] for key in current_keys}
+    )
 
 
 def _compare_frames(
     store: Store, files: source_files.Files, faults: Mapping[str, str]
 ) -> list[Difference]:
-    """Return whether frames or videos were added to the folder, or videos removed from it.
+    """Return the differences from frames or videos that the folder has gained, or videos it lost.
 
-    `faults` has the errors of the videos that can no longer be listed.
+    `faults` has the error message of each video that can no longer be listed.
     """
     if not files:  # they link to sources that are gone
         return []
@@ -96,18 +122,24 @@ def _compare_frames(
         return [Difference(Kind.UNREADABLE, (broken[0].removesuffix("."),))]
     part = inheritance.read_part(store.attributes, store.url)
     if part.origin or not inheritance.is_only_rate(part.selections or ()):
-        return []
-    counts = dict(zip(store.videos, (store.offsets[1:] - store.offsets[:-1]).tolist(), strict=True))
-    skipped = {bad["video"] for bad in store.attributes.get("skipped") or ()}
-    bad = {name for place in skipped for name in Path(place).parts[-2:]}
-    is_grown = any(
-        counts[name] < len(frames) and not part.selections if name in counts else name not in bad
-        for name, frames in files.items()
-    )
-    found = [Difference(Kind.FEWER_FRAMES)] if is_grown else []
-    if gone := list_removed_videos(store, files):
-        found.append(Difference(Kind.MORE_FRAMES, gone))
-    return found
+        return []  # the store of a selection or split lacks frames on purpose
+    lengths = (store.offsets[1:] - store.offsets[:-1]).tolist()
+    stored_lengths = dict(zip(store.videos, lengths, strict=True))
+    skipped_names: set[str] = set()
+    for entry in store.attributes.get("skipped") or ():
+        skipped_names.update(Path(entry["video"]).parts[-2:])  # DATASET/VIDEO, or VIDEO/RGB
+
+    def has_new_frames(video: str) -> bool:
+        if video not in stored_lengths:
+            return video not in skipped_names
+        return stored_lengths[video] < len(files[video]) and not part.selections
+
+    differences = []
+    if any(map(has_new_frames, files)):
+        differences.append(Difference(Kind.FEWER_FRAMES))
+    if removed_videos := list_removed_videos(store, files):
+        differences.append(Difference(Kind.MORE_FRAMES, removed_videos))
+    return differences
 
 
 def propose_update(
@@ -121,6 +153,7 @@ def propose_update(
     )
     if is_whole and not part.origin:
         return [remedies.format_update(store, differences, dataset, root, dataset, masks)]
+    # The store of a selection or split is packed from a manifest, which has to be rewritten first.
     stem = Path(store.url).stem
     file = manifest_commands.MANIFESTS / f"{stem.removeprefix(f'{dataset}.')}.json"
     if not (rewrite := manifest_commands.format_rewrite(file)):
@@ -129,5 +162,5 @@ def propose_update(
 
 
 def format_commands(commands: Sequence[str]) -> str:
-    """Return the advice to run `commands`; without any, to repeat the one that made a store."""
+    """Return the sentence of a message that proposes `commands`, or general advice if empty."""
     return f"Run: {' && '.join(commands)}" if commands else "Pack it again as you did before."

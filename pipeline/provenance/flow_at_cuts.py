@@ -1,7 +1,8 @@
-"""Whether the flow of a dataset crosses its cuts, for files and every kind of store.
+"""Finding out whether the flow of a dataset crosses its cuts (shot boundaries).
 
-The flow that `pack` computes stops at a cut, and that of `vsodpipe flow` crosses it. A manifest
-cannot tell: it also lists the gaps of a selection as cuts, and a copy may have either kind of flow.
+`vsodpipe pack` computes flow within each shot, whereas `vsodpipe flow` also computes it across a
+cut. A manifest cannot tell the two apart: its cuts include the gaps of a selection, and a copy may
+have either kind of flow. So the answer comes from the record of the store or of the flow folder.
 """
 
 from collections.abc import Mapping
@@ -20,45 +21,50 @@ from vsodpipe.store.reader import Store
 def read_from_store(store: Store) -> FlowAtCuts:
     """Return how the flow of a whole store treats cuts. Raises DataError."""
     record = store.attributes.get("packed_from")
-    made = (record.get("made") or {}) if isinstance(record, dict) else {}
-    if recorded := FlowAtCuts.parse(made):
+    details = (record.get("made") or {}) if isinstance(record, dict) else {}
+    if recorded := FlowAtCuts.parse(details):
         return recorded
-    with_cuts = tuple(name for number, name in enumerate(store.videos) if store.cuts(number))
+    cut_videos = tuple(name for number, name in enumerate(store.videos) if store.cuts(number))
     if has_computed_flow(store.attributes):
-        return FlowAtCuts(stops=True, videos=with_cuts)
+        return FlowAtCuts(stops=True, videos=cut_videos)
     # Stores of version 0.3 have no such record, so nothing is known of their copies and selections.
-    is_derived = COPY_OF in made or inheritance.read_part(store.attributes, store.url).selections
-    return FlowAtCuts(videos=() if is_derived else with_cuts)
+    is_derived = COPY_OF in details or inheritance.read_part(store.attributes, store.url).selections
+    return FlowAtCuts(videos=() if is_derived else cut_videos)
 
 
 def read_from_files(
     split: Split, root: str, record: Mapping[str, Any] | None, folders: Mapping[str, str] = {}
 ) -> FlowAtCuts:
-    """Return how the flow files of a dataset, with this `record`, treat cuts. Raises DataError.
+    """Return how the flow files of a dataset treat cuts. Raises DataError for a damaged record.
 
-    `folders` has that of each video, if flow vectors are read instead of the manifest's images.
+    Args:
+        split: The dataset, as its manifest lists it.
+        root: The folder or URL to which the paths of the manifest are relative.
+        record: The metadata of the flow, from `flow.json`; None if there is none.
+        folders: The flow folder of each video, if vectors are read instead of flow images.
     """
-    listed = [video for video in split.videos if video.cuts]
+    videos_with_cuts = [video for video in split.videos if video.cuts]
     is_unpacked = record is not None and "store" in record
     if not (is_unpacked or split.selections):
-        return FlowAtCuts(videos=tuple(video.name for video in listed))
+        return FlowAtCuts(videos=tuple(video.name for video in videos_with_cuts))
     if record is None or "engine" not in record:  # flow from elsewhere has no record of cuts
         return FlowAtCuts()
     stops = False
-    with_cuts: list[str] = []
-    for video in listed or split.videos[:1]:
-        made = _read_made(video, root, folders.get(video.name))
-        unpacked = FlowAtCuts.parse(made) or FlowAtCuts()
-        stops = unpacked.stops
-        if unpacked.videos or made.get(CUTS):
-            with_cuts.append(video.name)
-    return FlowAtCuts(stops, tuple(with_cuts))
+    cut_names: list[str] = []
+    for video in videos_with_cuts or split.videos[:1]:
+        details = _read_flow_details(video, root, folders.get(video.name))
+        recorded = FlowAtCuts.parse(details) or FlowAtCuts()
+        stops = recorded.stops
+        if recorded.videos or details.get(CUTS):
+            cut_names.append(video.name)
+    return FlowAtCuts(stops, tuple(cut_names))
 
 
-def _read_made(video: Video, root: str, folder: str | None) -> Mapping[str, Any]:
-    """Return the `made` of the record of a video's flow; empty if it has none."""
+def _read_flow_details(video: Video, root: str, folder: str | None) -> Mapping[str, Any]:
+    """Return the section `made` of a video's `flow.json`; empty if there is no such file."""
     image = video.frames[0].flow
-    folder = folder or (image and f"{root}/{image}".rpartition("/")[0])
+    if image and not folder:
+        folder = f"{root}/{image}".rpartition("/")[0]
     if not folder:
         return {}
     is_url = "://" in folder

@@ -1,4 +1,8 @@
-"""The list, manifest or store that a store was packed from, if no dataset folder stands for it."""
+"""Comparing a store with its origin: the list, manifest or other store that it was packed from.
+
+`pack` records the path from `name_origin` in the store, and `compare_with_origin` opens that path
+again later. A store of a dataset folder needs no origin; see `dataset_changes`.
+"""
 
 import os
 from collections.abc import Iterable, Sequence
@@ -25,7 +29,9 @@ _CHANGES = {
     Kind.OTHER_FLOW,
     Kind.OTHER_FILES,
 }
-"""The differences that an edit causes, and no option of `pack`."""
+"""The kinds of difference that come from an edit of the origin, and not from an option of
+`pack`.
+"""
 
 
 class Comparison(NamedTuple):
@@ -34,13 +40,13 @@ class Comparison(NamedTuple):
     source: Source
     differences: list[Difference]
     update: list[str]
-    """The commands that pack it from its origin again."""
+    """The shell commands that pack the store from its origin again."""
 
 
 def name_origin(source: Source, split: Split, url: str) -> str | None:
-    """Return the path of what `split` is read from, relative to the folder of the store at `url`.
+    """Return the path of the origin `source`, relative to the parent of the store at `url`.
 
-    None for a dataset folder, which is found by its name, and if either is remote.
+    Returns None for a dataset folder, which is found by its name, and for a remote store or origin.
     """
     if "://" in url or "://" in source.location or not os.path.exists(source.file):
         return None
@@ -55,7 +61,7 @@ def name_origin(source: Source, split: Split, url: str) -> str | None:
 
 
 def locate_origin(store: Store) -> Path | None:
-    """Return the origin of a local store; None if it has none, or that is gone."""
+    """Return the origin of a local store; None if no origin is recorded, or if it was deleted."""
     recorded = (store.attributes.get("packed_from", {}).get("made") or {}).get(ORIGIN)
     if "://" in store.url or not isinstance(recorded, str):
         return None
@@ -64,53 +70,62 @@ def locate_origin(store: Store) -> Path | None:
 
 
 def compare_with_origin(store: Store) -> Comparison | None:
-    """Compare a store with what packing would read today; None if that cannot be read."""
+    """Compare a store with the current state of its origin; None without a readable origin."""
     if (path := locate_origin(store)) is None:
         return None
     with suppress(DataError, UsageError):  # its files may be deleted once they are packed
         source = names.open_source(path)
         split = source.split(store.attributes["dataset"])
-        own = source.of(split)
-        if own.store and (latest := Store(own.store[0])).fingerprint != own.store[1]:
-            changed = Difference(Kind.CHANGED_FILES, (shorten_location(latest.url),))
-            differences = [changed, *_find_removed(store, latest.videos)]
-            rewrite = manifest_commands.list_commands(path)
+        split_source = source.of(split)
+        if (
+            split_source.store
+            and (origin_store := Store(split_source.store[0])).fingerprint != split_source.store[1]
+        ):
+            changed = Difference(Kind.CHANGED_FILES, (shorten_location(origin_store.url),))
+            differences = [changed, *_find_removed(store, origin_store.videos)]
+            first_commands = manifest_commands.list_commands(path)
         else:
-            differences = _list_differences(store, own, split)
-            rewrite = propose_flow(path) if is_list(path) and store.attributes.get("flow") else []
-        pack = _format_update(store, source, split, differences)
-        return Comparison(source, differences, [*rewrite, pack])
+            differences = _list_differences(store, split_source, split)
+            first_commands = (
+                propose_flow(path) if is_list(path) and store.attributes.get("flow") else []
+            )
+        pack_command = _format_update(store, source, split, differences)
+        return Comparison(source, differences, [*first_commands, pack_command])
     return None
 
 
 def propose_flow(file: Path) -> list[str]:
-    """Return the command that completes the flow of a list; none unless vsodpipe computed that."""
+    """Return the command that completes the flow of a list; empty for another program's flow."""
     if not flow_hints.has_computed_flow(file):
         return []
     return [shell("vsodpipe", "flow", file, *flow_hints.propose_options(file.stem, file))]
 
 
 def _list_differences(store: Store, source: Source, split: Split) -> list[Difference]:
-    stored = set(store.videos)
-    kept = tuple(video for video in split.videos if video.name in stored)
-    found = _find_removed(store, [video.name for video in kept])
-    if len(kept) < len(split.videos) and not store.attributes.get("skipped"):
-        found.append(Difference(Kind.FEWER_FRAMES))
-    if not kept:
-        return found
-    shared = split.model_copy(update={"videos": kept})
-    inputs = source_files.read_inputs(store, source, shared)
-    named = shared.model_copy(update={"dataset": store.dataset})  # its file may have another name
-    kinds = _CHANGES | (set() if found else {Kind.MORE_FRAMES})
+    """Return how the content of shared videos differs, and then added and removed videos."""
+    stored_names = set(store.videos)
+    shared_videos = tuple(video for video in split.videos if video.name in stored_names)
+    video_differences = _find_removed(store, [video.name for video in shared_videos])
+    if len(shared_videos) < len(split.videos) and not store.attributes.get("skipped"):
+        video_differences.append(Difference(Kind.FEWER_FRAMES))
+    if not shared_videos:
+        return video_differences
+    shared_split = split.model_copy(update={"videos": shared_videos})
+    inputs = source_files.read_inputs(store, source, shared_split)
+    renamed_split = shared_split.model_copy(
+        update={"dataset": store.dataset}
+    )  # its file may have another name
+    kinds = _CHANGES | (set() if video_differences else {Kind.MORE_FRAMES})
     if source.store is not None:  # the checksums of its frames cover the flow
         kinds -= {Kind.OTHER_FLOW}
+    content_differences = compare(store, renamed_split, False, inputs, Need())
     return [
-        own for own in compare(store, named, False, inputs, Need()) if own.kind in kinds
-    ] + found
+        difference for difference in content_differences if difference.kind in kinds
+    ] + video_differences
 
 
 def _find_removed(store: Store, videos: Iterable[str]) -> list[Difference]:
-    """Return the difference of a store that has other videos than these, if it has any."""
+    """Return one difference that names the stored videos outside `videos`, or an empty list."""
     removed = sorted(set(store.videos).difference(videos))
     return [Difference(Kind.MORE_FRAMES, tuple(removed))] if removed else []
 
@@ -121,6 +136,6 @@ def _format_update(
     name = source.file
     if len(source.names()) == 1:
         return remedies.format_update(store, differences, name, catalogue.data_root(None), "")
-    # --out names one store, so these stores have their usual places
-    usual = store_names.name_store(source, split)
-    return remedies.format_update(store, differences, name, source.of(split).root, usual)
+    # --out names one store, so these stores have their usual paths
+    default_name = store_names.name_store(source, split)
+    return remedies.format_update(store, differences, name, source.of(split).root, default_name)

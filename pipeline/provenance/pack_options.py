@@ -1,4 +1,8 @@
-"""The options of `vsodpipe pack`, which explains them with --help."""
+"""The options of `vsodpipe pack` as a record; `vsodpipe pack --help` explains each of them.
+
+The class lies outside `pack`, because readers of stores also use `format_command`, to propose a
+`pack` command in their messages.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
@@ -19,6 +23,7 @@ class PackOptions(EngineOptions):
     """What to pack, how, and where. Settings that are not given are those of the store."""
 
     name: str
+    """The first argument: a dataset, manifest, store, video, folder, glob or URL."""
     more: Sequence[str] = ()
     """Further videos, as a shell expands a glob."""
     container: Container = "zarr"
@@ -70,7 +75,7 @@ class PackOptions(EngineOptions):
 
     @property
     def needs_decoding(self) -> bool:
-        """Whether an option is given that the files of a manifest cannot serve."""
+        """Whether an option requires scanning the videos, so that copying files is not enough."""
         choices = (self.masks, self.unlabelled, self.stride, self.fps, self.direction)
         has_choice = any(value is not None for value in choices)
         return has_choice or self.occlusion or bool(self.more)
@@ -82,14 +87,17 @@ class PackOptions(EngineOptions):
         return self.needs_decoding or any(value is not None for value in values)
 
     def format_command(self, **changes: Any) -> str:
-        """Return the command line of these options, with other values for some."""
+        """Return the shell command with these options, after replacing the fields in `changes`."""
         options = replace(self, **changes)
         words: list[object] = ["vsodpipe", "pack", *options.names]
-        for option in (option for option in fields(options) if option.name not in ("name", "more")):
+        for option in fields(options):
+            if option.name in ("name", "more"):
+                continue
             flag = _FLAGS.get(option.name, f"--{option.name.replace('_', '-')}")
             value = getattr(options, option.name)
             if option.name in ("remove", "maps"):
-                words += [word for name in value for word in (flag, name)]
+                for repeated_value in value:
+                    words += [flag, repeated_value]
             elif value != option.default:
                 words += [flag] if value is True else [flag, value]
         return shell(*words)

@@ -1,4 +1,9 @@
-"""What discovery finds in the sources of a store now, and the store does not have."""
+"""Finding frames, videos and masks that were added to the sources of a store.
+
+`video_changes` compares the files that a store has recorded, which cannot show a new file. So it
+then calls `Rediscovery`, which repeats the search of `pack` on the recorded arguments (folders,
+globs and patterns). That search is slow, and most helpers here decide whether it can be skipped.
+"""
 
 import glob
 import os
@@ -32,7 +37,14 @@ _VIDEO_SUFFIXES = tuple(images.VIDEO_SUFFIXES)
 
 
 class Rediscovery:
-    """Searches the sources of a `store` again; `urls` and `load_video` give its videos."""
+    """Searches the sources of a store again.
+
+    Args:
+        store: A local store of decoded videos.
+        urls: The source path of each video, in the order of the store.
+        load_video: Returns the recorded files of the video with this number.
+        limit: The time limit of the check, which also counts what is left unchecked.
+    """
 
     def __init__(
         self,
@@ -45,20 +57,20 @@ class Rediscovery:
         self._urls = urls
         self._load_video = load_video
         self._limit = limit
-        self._places = source_arguments.read_places(store.url, store.attributes)
+        self._arguments = source_arguments.read_arguments(store.url, store.attributes)
         self._choices = mask_choices.read_choices(store.url, store.attributes)
         self._discover = cache(video_search.rediscover)
 
     @cached_property
-    def _numbers(self) -> dict[str, int]:
+    def _number_by_url(self) -> dict[str, int]:
         return {url: number for number, url in enumerate(self._urls)}
 
     def compare_patterns(self) -> Iterator[ChangedVideo]:
         """Yield a change for each pattern of masks that matches other files by now."""
-        repeated: set[str] = set()
-        for choice in reversed(self._choices):
-            sources = [source for source in choice.sources if source not in repeated]
-            repeated.update(sources)
+        seen_sources: set[str] = set()
+        for choice in reversed(self._choices):  # the latest command for a source counts
+            sources = [source for source in choice.sources if source not in seen_sources]
+            seen_sources.update(sources)
             if self._limit.is_set and choice.file_count > MAX_FILES:
                 self._limit.left_out["names of masks"] = choice.file_count
             elif choice.pattern and choice.has_other_files():
@@ -66,15 +78,15 @@ class Rediscovery:
                     yield ChangedVideo("", source, [choice.pattern], choice.pattern)
 
     def _is_still_source(self, source: str) -> bool:
-        """Return whether an argument of an earlier command is there, and is no removed video."""
+        """Return whether an earlier argument still exists, and is not a video of `--remove`."""
         if os.path.isfile(source) and locations.is_video_file(source):
-            return source in self._numbers
+            return source in self._number_by_url
         return "://" in source or source_record.exists(source)
 
     def compare_frames(
-        self, known: Collection[str], choose_masks: Callable[[str], str | None]
+        self, reported_urls: Collection[str], choose_masks: Callable[[str], str | None]
     ) -> Iterator[ChangedVideo]:
-        """Yield the videos that have got frames, and new videos other than the `known` ones.
+        """Yield the videos with new frames, and new videos that are not among `reported_urls`.
 
         `choose_masks` returns the value of `--masks` for the name of a new video.
         """
@@ -82,81 +94,114 @@ class Rediscovery:
             if count := self._count_touched_folders():
                 self._limit.left_out["source folders"] = count
             return
-        for source in filter(self._needs_discovery, self._places):
-            if not self._discover(source) and self._is_refused(source):
+        for source in filter(self._needs_discovery, self._arguments):
+            if not self._discover(source) and self._has_become_unreadable(source):
                 yield ChangedVideo("", source, [source], choose_masks(""))  # `pack` says why
-            skipped = {*known, *self._places[source]}
+            ignored_urls = {*reported_urls, *self._arguments[source]}
             for video in self._discover(source):
-                if video.url in self._numbers:
-                    stored = self._load_video(self._numbers[video.url]) if video.frames else None
-                    if stored is not None and stored.lacks_files_of(video):
-                        change = stored.describe_change([str(video.path)])
-                        yield change._replace(argument=source) if glob.has_magic(source) else change
-                elif video.url not in skipped:
+                if video.url in self._number_by_url:
+                    if change := self._find_added_frames(video, source):
+                        yield change
+                elif video.url not in ignored_urls:
                     yield ChangedVideo(video.name, source, [video.url], choose_masks(video.name))
 
-    def _is_refused(self, source: str) -> bool:
+    def _find_added_frames(self, video: FoundVideo, source: str) -> ChangedVideo | None:
+        """Return a change if the image folder of a stored video has new frames or masks."""
+        if not video.frames:
+            return None
+        stored_video = self._load_video(self._number_by_url[video.url])
+        if not stored_video.lacks_files_of(video):
+            return None
+        change = stored_video.describe_change([str(video.path)])
+        return change._replace(argument=source) if glob.has_magic(source) else change
+
+    def _has_become_unreadable(self, source: str) -> bool:
         """Return whether a source without videos has been edited, and not deleted, since `pack`."""
         base = patterns.locate_base(source)
         paths = (Path(url) for url in self._urls if mask_choices.contains(base, url))
-        has_files = any(p.is_file() or (p.is_dir() and folders.list_images(p)) for p in paths)
+        has_files = any(
+            path.is_file() or (path.is_dir() and folders.list_images(path)) for path in paths
+        )
         return has_files and self._count_touched_folders() > 0
 
     def _count_touched_folders(self) -> int:
         """Return how many folders of frames or of patterns have changed since the last `pack`."""
         has_images = bool(self._store.attributes["packed_from"]["inputs"])
-        if not self._places or not (has_images or any(map(patterns.is_pattern, self._places))):
+        if not self._arguments or not (
+            has_images or any(map(patterns.is_pattern, self._arguments))
+        ):
             return 0
-        paths = {*map(patterns.locate_base, self._places), *map(os.path.dirname, self._urls)}
+        paths = {*map(patterns.locate_base, self._arguments), *map(os.path.dirname, self._urls)}
         paths.update(url for url in self._urls if not _is_video_file(url))
-        packed = os.path.getmtime(os.path.join(self._store.url, SOURCES))
-        checked = chain.from_iterable(self._limit.split(sorted(paths), "source folders"))
-        return sum(os.path.getmtime(path) > packed for path in checked if os.path.isdir(path))
+        packing_time = os.path.getmtime(os.path.join(self._store.url, SOURCES))
+        paths_in_time = chain.from_iterable(self._limit.split(sorted(paths), "source folders"))
+        return sum(
+            os.path.getmtime(path) > packing_time for path in paths_in_time if os.path.isdir(path)
+        )
 
     def _needs_discovery(self, source: str) -> bool:
-        """Return whether a source has more than the video files that `named_places` lists."""
+        """Return whether a source may have videos that a plain listing of video files misses."""
         if patterns.is_pattern(source):
             return True
-        everything = os.path.join(glob.escape(source), "*") if os.path.isdir(source) else source
-        paths = glob.glob(everything, recursive=True)
-        others = [path for path in paths if not _is_video_file(path)]
-        if not others or (
-            everything == source and video_search.is_archive(source)
+        source_glob = os.path.join(glob.escape(source), "*") if os.path.isdir(source) else source
+        paths = glob.glob(source_glob, recursive=True)
+        other_paths = [path for path in paths if not _is_video_file(path)]
+        if not other_paths or (
+            source_glob == source and video_search.is_archive(source)
         ):  # unpacks nothing
             return False
-        listed = {os.path.dirname(url) for url in self._urls if _is_video_file(url)}
+        video_folders = {os.path.dirname(url) for url in self._urls if _is_video_file(url)}
         return any(
             locations.is_image_file(path) or os.path.isdir(path)
-            for path in others
-            if path not in listed and not folders.is_mask_or_result(Path(path))
+            for path in other_paths
+            if path not in video_folders and not folders.is_mask_or_result(Path(path))
         )
 
     def find_nearby_masks(
-        self, with_masks: Collection[int], mask_roots: Collection[str]
+        self, labelled_numbers: Collection[int], mask_roots: Collection[str]
     ) -> Iterator[ChangedVideo]:
-        """Yield the videos, except those `with_masks`, that have got their first masks nearby.
+        """Yield the unlabelled videos for which `pack` would now find masks without `--masks`.
 
-        `mask_roots` have the masks of the others; if these are not nearby, the user has chosen
-        against what is. The search may render labels, so a check with a time limit leaves it out.
+        The search may render labels, so a check with a time limit leaves it out.
+
+        Args:
+            labelled_numbers: The videos that need no search.
+            mask_roots: The mask folders of the labelled videos. If these lie elsewhere, the user
+                has decided against the masks near the videos.
         """
-        has_chosen = any(c.pattern or c.export or c.ignores_nearby for c in self._choices)
-        if self._limit.is_set or has_chosen or len(with_masks) == len(self._urls):
+        has_mask_options = any(
+            choice.pattern or choice.export or choice.ignores_nearby for choice in self._choices
+        )
+        if self._limit.is_set or has_mask_options or len(labelled_numbers) == len(self._urls):
             return
-        sources = self._list_nearby_sources()
+        nearby_sources = self._list_nearby_sources()
         # the root of `clips/cat/masks` is `clips`
-        expected = {*sources, *(path.parents[1] for path in sources if len(path.parents) > 1)}
+        nearby_roots = {
+            *nearby_sources,
+            *(path.parents[1] for path in nearby_sources if len(path.parents) > 1),
+        }
         roots = set(map(Path, mask_roots))
-        if sources <= roots or not roots <= expected:  # `video_changes` searches the roots itself
+        if nearby_sources <= roots:  # `video_changes` searches these roots itself
             return
-        for source in (source for source in self._places if not video_search.is_archive(source)):
+        if not roots <= nearby_roots:
+            return
+        for source in self._arguments:
+            if video_search.is_archive(source):
+                continue
             for video in _find_masks(self._discover(source)):
-                number = self._numbers.get(video.url)
-                if number is None or number in with_masks or not video.masks or video.has_masks:
+                number = self._number_by_url.get(video.url)
+                if (
+                    number is None
+                    or number in labelled_numbers
+                    or not video.masks
+                    or video.has_masks
+                ):
                     continue
                 if not self._load_video(number).video.labels.left_out:
                     yield ChangedVideo(video.name, source, video.masks.list_sources()[:1], None)
 
     def _list_nearby_sources(self) -> set[Path]:
+        """Return the folders and label files near the videos that may hold their masks."""
         nearby = NearbyMasks()
         local = (url for url in self._urls if "://" not in url)
         # one video file stands for all in its folder

@@ -1,4 +1,8 @@
-"""The commands that give a dataset the store that it needs."""
+"""The advice in messages about a store that is missing, outdated, or lacks a kind of flow.
+
+`resolve.choice` finds out why a store cannot serve a dataset. The functions here turn that reason
+into text with a `vsodpipe pack` command that the user can run as printed. They change no file.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -22,6 +26,7 @@ from vsodpipe.store.reader import Store
 
 
 def _make_options(name: object, root: str | Path, **options: Any) -> PackOptions:
+    """Return the options of `pack NAME`, with `--data` unless `root` is the default data root."""
     data = shorten_path(Path(root)) if catalogue.data_option(root) else None
     return PackOptions(use_slashes(str(name)), data=data, **options)
 
@@ -31,57 +36,76 @@ def format_update(
     differences: Sequence[Difference],
     name: object,
     root: str | Path,
-    usual: str,
+    default_stem: str,
     masks: str | None = None,
 ) -> str:
-    """Return the command that rids a store of `differences`; it keeps its settings.
+    """Return the `pack` command that updates a store and keeps its settings.
 
-    `name` is what it is packed from, in the data `root`. `usual` is its name without `--out`.
+    Args:
+        store: The outdated store.
+        differences: How the store differs from its source; they decide on `--remove` and `--force`.
+        name: The dataset or manifest to pack.
+        root: The data root.
+        default_stem: The name, without suffix, of the store that `pack` writes without `--out`.
+        masks: The value of `--masks`, if any.
     """
     kinds = {difference.kind for difference in differences}
-    is_usual = Path(store.url).with_suffix("").resolve() == Path(root, usual).resolve()
+    removed_videos: list[str] = []
+    for difference in differences:
+        if difference.kind is Kind.MORE_FRAMES:
+            removed_videos += difference.names
+    has_default_path = (
+        Path(store.url).with_suffix("").resolve() == Path(root, default_stem).resolve()
+    )
     options = _make_options(
         name,
         root,
         container="hdf5" if store.container == "hdf5" else "zarr",
-        out=None if is_usual or "://" in store.url else shorten_location(store.url),
+        out=None if has_default_path or "://" in store.url else shorten_location(store.url),
         masks=masks,
-        remove=[name for own in differences if own.kind is Kind.MORE_FRAMES for name in own.names],
+        remove=removed_videos,
         force=Kind.OTHER_FILES in kinds and not is_decoded(store),  # it may lose an array
     )
     return options.format_command()
 
 
 def explain_refusal(refused: Candidate, source: Source, split: Split) -> str:
-    """Return why a store does not serve a dataset, and what mends that."""
+    """Return a message with the reason why a store was not chosen for `split`, and a remedy."""
     source = source.of(split)
-    first = refused.differences[0]
+    main_difference = refused.differences[0]
     store = refused.store
     if store is None:
-        return str(first)
+        return str(main_difference)
     stem = Path(store.url).stem
-    is_of_folder = stem == split.original_name and catalogue.is_dataset(Path(source.root, stem))
-    has_own_content = is_decoded(store) and (
-        first.kind in (Kind.DECODED, Kind.OTHER_MASKS) or inheritance.ATTRIBUTE in store.attributes
+    is_store_of_folder = stem == split.original_name and catalogue.is_dataset(
+        Path(source.root, stem)
     )
-    if first.kind is Kind.TWIN:
+    differs_on_purpose = is_decoded(store) and (
+        main_difference.kind in (Kind.DECODED, Kind.OTHER_MASKS)
+        or inheritance.ATTRIBUTE in store.attributes
+    )
+    if main_difference.kind is Kind.TWIN:
         remedy = "Delete the one that you do not need."
-    elif first == Difference(Kind.LACKS, ("flow",)):
+    elif main_difference == Difference(Kind.LACKS, ("flow",)):
         remedy = propose_vectors(source, split)
-    elif has_own_content and first.kind is not Kind.CHANGED_FILES:
+    elif differs_on_purpose and main_difference.kind is not Kind.CHANGED_FILES:
         remedy = f"To read it, name it in place of {split.dataset}."
     # a manifest may set how masks are read, which packing by name would detect anew
-    elif is_of_folder and Kind.OTHER_READING not in refused.kinds:
-        # whatever `split` has of it, the store gets the whole folder
-        bad: dict[str, str] = {}
-        videos = catalogue.find(stem, Path(source.root), faults=bad).videos
-        gone = list_removed_videos(store, {*bad, *(video.name for video in videos)})
-        others = (own for own in refused.differences if own.kind is not Kind.MORE_FRAMES)
-        differences = [*others, Difference(Kind.MORE_FRAMES, gone)]
+    elif is_store_of_folder and Kind.OTHER_READING not in refused.kinds:
+        # `split` may be a selection, so only videos that the folder has lost are to be removed
+        faults: dict[str, str] = {}
+        videos = catalogue.find(stem, Path(source.root), faults=faults).videos
+        removed_videos = list_removed_videos(store, {*faults, *(video.name for video in videos)})
+        other_differences = (
+            difference
+            for difference in refused.differences
+            if difference.kind is not Kind.MORE_FRAMES
+        )
+        differences = [*other_differences, Difference(Kind.MORE_FRAMES, removed_videos)]
         remedy = f"Run: {format_update(store, differences, stem, source.root, stem)}"
     else:
         remedy = f"Run: {format_update(store, refused.differences, source.file, source.root, stem)}"
-    return f"{shorten_location(store.url)}: {first}. {remedy}"
+    return f"{shorten_location(store.url)}: {main_difference}. {remedy}"
 
 
 def require_store(choice: Choice, source: Source, split: Split) -> Store:
@@ -96,10 +120,10 @@ def require_store(choice: Choice, source: Source, split: Split) -> Store:
 
 
 def propose_vectors(source: Source, split: Split, record: Mapping[str, Any] | None = None) -> str:
-    """Return a sentence on how image files get a store with flow vectors.
+    """Return the advice on how to get a store with flow vectors for a dataset.
 
-    That is the store of their whole dataset, which also serves its selections and splits. Vectors
-    that are missing are computed as the flow `record` says, else like the flow in the data root.
+    The commands pack the whole dataset, whose store also serves selections and splits. They compute
+    missing vectors with the settings of the flow `record`, or else of the flow in the data root.
     """
     source = source.of(split)
     root = Path(source.root)
@@ -126,7 +150,7 @@ def propose_vectors(source: Source, split: Split, record: Mapping[str, Any] | No
 
 
 def explain_missing_backward_flow(source: Source, split: Split) -> str:
-    """Return that a dataset has no backward flow, and how it gets a store with that."""
+    """Return the error message for a dataset without backward flow, with the command to add it."""
     source = source.of(split)
     if source.store and (store := filesystem.open_store(*source.store)).is_from_arrays:
         remedy = store.choose_remedy("", schema.WITH_BACKWARD_FLOW)
@@ -143,7 +167,8 @@ def explain_missing_backward_flow(source: Source, split: Split) -> str:
     else:
         defaults = flow_hints.ENGINE_OPTIONS
         settings = {"engine": defaults["engine"], **flow_hints.propose_settings(name, root)}
-        options = replace(options, **{k: v for k, v in settings.items() if k in defaults})
+        engine_options = {key: value for key, value in settings.items() if key in defaults}
+        options = replace(options, **engine_options)
         if path.exists():
             path = root / f"{name}.both.zarr"
     command = options.format_command(direction="both", out=shorten_path(path))

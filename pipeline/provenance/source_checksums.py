@@ -22,14 +22,21 @@ from vsodpipe.io.video import Location
 from vsodpipe.store import shards
 
 FrameFile = str | Sequence[str] | Mapping[str, int] | None
-"""The path or URL of an array of a frame; several for the masks of its objects; None for none.
+"""The source of one array of one frame.
 
-For an array that follows from masks, each mask has the ID of its object; see `join_objects`.
+- str: the path or URL of its file.
+- sequence: the mask files of the frame, one for each object.
+- mapping: mask file -> object ID, for arrays that follow from masks; see `objects.join_objects`.
+- None: the frame lacks the array.
 """
 
 
 class VectorFiles:
-    """Reads the flow vectors of one video from `files`: one for each frame, or all one folder."""
+    """Reads the flow vectors of one video.
+
+    `files` has an entry for each frame: a `.flo` or KITTI file, or always the same zarr folder of
+    raw flow, which is opened once.
+    """
 
     def __init__(self, files: Sequence[FrameFile]) -> None:
         self._first = Path(next((file for file in files if isinstance(file, str)), ""))
@@ -53,7 +60,10 @@ class VectorFiles:
 
 
 def compute_source_crc(array: str, file: FrameFile, name: str, vectors: VectorFiles) -> int:
-    """Return the checksum that the store has of the source of frame `name`; 0 if it has none."""
+    """Return the CRC-32C of the source `file` of an array, or 0 without a file.
+
+    The frame `name` and `vectors` are used only for the array `flow`.
+    """
     if file is None:
         return 0
     if not isinstance(file, str):

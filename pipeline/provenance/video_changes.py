@@ -1,11 +1,11 @@
-"""Finding the videos of a store whose local files have changed.
+"""Finding the videos of a store whose local files have changed; see `compare_videos`.
 
-A video file with the size and time that the store has recorded is unchanged. Other files are
-compared by content once. The user's cache then keeps a hash of their sizes and times, so that later
-checks take one `stat` for each file.
+A video file whose stamp (size and modification time) equals the recorded stamp is unchanged. Other
+files are compared by content once, in `video_comparison`. The user's cache then keeps a hash of
+their stamps, so that later checks take one `stat` for each file.
 
 Millions of masks take minutes even so. A check with a time limit therefore begins with the videos
-that are suspect or new, and goes on with the others where the last check has stopped.
+that are suspect or new, and continues with the others where the last check has stopped.
 """
 
 import hashlib
@@ -40,10 +40,10 @@ class VideoComparison(NamedTuple):
     """What has become of the videos of a store."""
 
     mask_roots: Sequence[str] = ()
-    """The folders that have a folder of masks for some of them."""
+    """The folders that contain the mask folders of videos, as `masks` for `masks/cat`."""
     changed: Sequence[ChangedVideo] = ()
     added: Sequence[str] = ()
-    """The video files that have appeared in the folders and globs that it was packed from."""
+    """The video files that have appeared in the folders and globs of earlier `pack` commands."""
     outdated_exports: Mapping[str | None, Sequence[str]] = {}
     """See `ExportChanges.outdated`."""
 
@@ -55,41 +55,44 @@ def compare_videos(store: Store, limit: TimeLimit) -> VideoComparison:
     """
     if not Path(store.url, SOURCES).is_file():
         return VideoComparison()
-    return _Check(store, limit).run()
+    return _StoreCheck(store, limit).run()
 
 
-def fill_cache(url: str, videos: int, started: float) -> None:
-    """Compare a store whose packing has `started` at that time, to spare the next command that."""
-    if videos > ITEMS_PER_STEP and "://" not in url:
+def fill_cache(url: str, video_count: int, started: float) -> None:
+    """Run the first comparison of a large store after packing, so that the next command is fast.
+
+    `started` is the `time.monotonic()` at which packing began.
+    """
+    if video_count > ITEMS_PER_STEP and "://" not in url:
         with suppress(DataError):  # that command reports it
             compare_videos(Store(url), TimeLimit(FILL_SHARE * (time.monotonic() - started)))
 
 
-class _Check:
+class _StoreCheck:
     """One comparison of a store. Videos are numbered as in the store."""
 
     def __init__(self, store: Store, limit: TimeLimit) -> None:
         self._store = store
         self._limit = limit
         self._settled_ns = time.time_ns() - fingerprints.SETTLE_SECONDS * 1e9
-        self._list = SourceList(store)
-        self._with_files = self._list.list_with_files()
+        self._source_list = SourceList(store)
+        self._videos_with_images = self._source_list.list_with_files()
         self._relocator = Relocator(store.url)
         probed = (
             *islice(range(len(store.videos)), PROBED_VIDEOS),
-            *self._with_files[:PROBED_VIDEOS],
+            *self._videos_with_images[:PROBED_VIDEOS],
         )
-        self._relocator.probe(map(self._list.load_video, dict.fromkeys(probed)))
-        self._urls = self._relocator.translate_paths(self._list.urls)
-        self._cache = _Cache(store)
+        self._relocator.probe(map(self._source_list.load_video, dict.fromkeys(probed)))
+        self._urls = self._relocator.translate_paths(self._source_list.urls)
+        self._cache = _VerifiedCache(store)
         self._changed: dict[int, ChangedVideo] = {}
-        self._compared = 0
-        self._with_masks: set[int] = set()
+        self._compared_count = 0
+        self._videos_with_masks: set[int] = set()
         self._mask_roots: dict[str, None] = {}
         self._exports = converted_labels.ExportChanges()
 
     def run(self) -> VideoComparison:
-        """Return the result."""
+        """Compare the recorded files, and search for added files if the time limit allows."""
         added = source_arguments.find_added_videos(
             self._store.url, self._store.attributes, self._urls
         )
@@ -97,16 +100,16 @@ class _Check:
         pending = self._list_pending(touched)
         for number in chain.from_iterable(self._limit.split(pending, "of its videos")):
             self._compare_video(number, touched.get(number, ""))
-        if self._compared == len(pending):
+        if self._compared_count == len(pending):
             self._find_first_masks()
         self._cache.save()
         changed = [self._changed[number] for number in sorted(self._changed)]
-        if self._compared == len(pending):
+        if self._compared_count == len(pending):
             rediscovery = Rediscovery(self._store, self._urls, self._load_video, self._limit)
             changed += rediscovery.compare_patterns()
             changed += rediscovery.compare_frames(added, self._choose_masks)
-            known = self._with_masks | self._changed.keys()
-            changed += rediscovery.find_nearby_masks(known, self._mask_roots)
+            handled_videos = self._videos_with_masks | self._changed.keys()
+            changed += rediscovery.find_nearby_masks(handled_videos, self._mask_roots)
         return VideoComparison(list(self._mask_roots), changed, added, self._exports.outdated)
 
     def _choose_masks(self, name: str) -> str | None:
@@ -115,9 +118,9 @@ class _Check:
         return next(roots, None)
 
     def _find_touched(self) -> dict[int, str]:
-        """Return the videos whose file has another stamp than the recorded one, with both."""
+        """Return video number -> "RECORDED CURRENT" stamps, for video files whose stamp differs."""
         touched = {}
-        recorded = self._list.stamps
+        recorded = self._source_list.stamps
         parts = self._limit.split(range(len(recorded)), "video files", STAMPS_PER_STEP)
         for number in chain.from_iterable(parts):
             stamp = fingerprints.read_time_stamp(self._urls[number])
@@ -134,38 +137,48 @@ class _Check:
             for number, version in touched.items()
             if not verified.get(names[number], "").startswith(f"{version}/")
         }
-        start = bisect_right(self._with_files, self._cache.last)
-        new: list[int] = []
-        known: list[int] = []
-        for number in self._with_files[start:] + self._with_files[:start]:
-            if number not in suspects:
-                (known if names[number] in verified else new).append(number)
-        return [*suspects, *new, *known]
+        start = bisect_right(self._videos_with_images, self._cache.last)
+        unverified_videos = []
+        verified_videos = []
+        for number in self._videos_with_images[start:] + self._videos_with_images[:start]:
+            if number in suspects:
+                continue
+            if names[number] in verified:
+                verified_videos.append(number)
+            else:
+                unverified_videos.append(number)
+        return [*suspects, *unverified_videos, *verified_videos]
 
     def _load_video(self, number: int) -> VideoSources:
-        (video,) = self._relocator.translate_videos([self._list.load_video(number)])
+        (video,) = self._relocator.translate_videos([self._source_list.load_video(number)])
         return VideoSources(video)
 
     def _compare_video(self, number: int, version: str) -> None:
-        self._compared += 1
+        """Compare a video by content, unless the cache has verified its files with these stamps.
+
+        `version` is the video's entry from `_find_touched`, or empty.
+        """
+        self._compared_count += 1
         video = self._load_video(number)
         if video.has_masks:
-            self._with_masks.add(number)
+            self._videos_with_masks.add(number)
         if video.mask_root is not None:
             self._mask_roots[video.mask_root] = None
         if video.converted is not None:
             self._exports.add_video(video.converted)
         paths = video.list_paths()
         stamps = _read_stamps(paths)
-        state = self._list.get_entry(number) + json.dumps([paths, stamps]).encode()
+        state = self._source_list.get_entry(number) + json.dumps([paths, stamps]).encode()
         entry = f"{version}/{hashlib.sha256(state).hexdigest()[:16]}"
         name = self._store.videos[number]
-        is_known = self._cache.verified.pop(name, None) == entry
-        if is_known:
+        is_verified = self._cache.verified.pop(name, None) == entry
+        if is_verified:
             self._cache.last = number
-        if not is_known and (change := video.compare(self._store, number)):
+        change = None if is_verified else video.compare(self._store, number)
+        change_times = stamps[1::2]
+        if change:
             self._changed[number] = change
-        elif max(stamps[1::2]) < self._settled_ns:  # else another change may keep these stamps
+        elif max(change_times) < self._settled_ns:  # a fresh file may change within one clock tick
             self._cache.verified[name] = entry
 
     def _find_first_masks(self) -> None:
@@ -177,7 +190,9 @@ class _Check:
                     folders.setdefault(name, []).append(os.path.join(root, name))
         names = self._store.videos
         numbers = [
-            n for n, name in enumerate(names) if name in folders and n not in self._with_masks
+            n
+            for n, name in enumerate(names)
+            if name in folders and n not in self._videos_with_masks
         ]
         for number in chain.from_iterable(self._limit.split(numbers, "of its videos")):
             video = self._load_video(number)
@@ -189,15 +204,15 @@ class _Check:
                 )
 
 
-class _Cache:
+class _VerifiedCache:
     """The states in which the videos of a store were found unchanged."""
 
     def __init__(self, store: Store) -> None:
-        place = hashlib.sha256(os.fsencode(os.path.abspath(store.url))).hexdigest()[:32]
-        self._file = fingerprints.locate_cache() / "sources" / f"{place}.json"
+        path_hash = hashlib.sha256(os.fsencode(os.path.abspath(store.url))).hexdigest()[:32]
+        self._file = fingerprints.locate_cache() / "sources" / f"{path_hash}.json"
         self._names = store.videos
         self.verified: dict[str, str] = {}
-        """By the name of the video."""
+        """Video name -> "VERSION/HASH" of the stamps with which its content was unchanged."""
         self.last = -1
         """The number of the video whose state was last confirmed."""
         with suppress(DataError, KeyError, TypeError, ValueError):
@@ -221,7 +236,7 @@ class _Cache:
 
 
 def _read_stamps(paths: Sequence[str]) -> list[int]:
-    """Return the size and the time of the last change of each path; zeros if it is not here."""
+    """Return a flat list [size, change time, size, ...] for `paths`; zeros for a missing path."""
     stamps = []
     for path in paths:
         try:

@@ -38,14 +38,18 @@ def discover_sources(
 
 
 def rediscover(argument: str) -> list[FoundVideo]:
-    """Return the videos that an argument of an earlier `pack` has now; none if it is unreadable."""
+    """Return the videos that an argument of an earlier `pack` names now; empty if unreadable."""
     with suppress(DataError, UsageError):
         return discover_sources([argument], Path(), SilentReporter()).videos
     return []
 
 
 def locate_argument(url: str, pattern: str = "") -> str:
-    """Return what names a video to `pack`, given its `FoundVideo.url` and `FoundVideo.pattern`."""
+    """Return the argument with which `pack` finds a video again.
+
+    `url` and `pattern` are those of its `FoundVideo`. If several videos share a folder of images,
+    the URL is the first frame, and the argument is the Roboflow export or the flat dataset.
+    """
     if pattern or "://" in url or not is_image_file(url):
         return pattern or url
     first_frame = Path(url)
@@ -57,5 +61,7 @@ def locate_argument(url: str, pattern: str = "") -> str:
 
 def is_archive(name: str) -> bool:
     """Return whether an argument is or matches an archive, which discovery unpacks."""
-    files = map(Path, [name, *(glob.glob(name, recursive=True) if "://" not in name else ())])
-    return any(archive.is_archive(file) and file.is_file() for file in files)
+    paths = [name]
+    if "://" not in name:
+        paths += glob.glob(name, recursive=True)
+    return any(archive.is_archive(file) and file.is_file() for file in map(Path, paths))

@@ -165,7 +165,7 @@ def _has_current_flow(folder: Path) -> bool:
         source = open_source(folder.name, data=folder.parent)
         (split,) = source.manifest.datasets
         return not (
-            current.find_flow_fault(split, source.root) or changes.compare_flow(source, split)
+            current.find_flow_fault(split, source.root) or changes.find_stale_flow(source, split)
         )
     return False
 
@@ -210,7 +210,7 @@ def _add_manifest(status: Status, file: Path) -> None:
     flow: list[str] = []
     try:
         source = open_source(file)
-        if change := changes.compare_lists(source):
+        if change := changes.find_changed_list(source):
             return status.add("manifest", file, about, change.reason, change.commands)
         local = [s for s in source.manifest.datasets if "://" not in source.of(s).location]
         for split in local:

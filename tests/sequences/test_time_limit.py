@@ -54,7 +54,7 @@ def pack_videos(names="abc", command=PACK):
 
 def check():
     warnings = []
-    return changes.compare_chain(Store("s.zarr"), warnings.append), warnings
+    return changes.find_earliest_change(Store("s.zarr"), warnings.append), warnings
 
 
 def list_faults(path="s.zarr"):

@@ -44,38 +44,50 @@ class Compute:
 def add_features(
     store: Store, encoder: nn.Module, data: Data, compute: Compute, reporter: Reporter
 ) -> features.FeatureLayout:
-    """Compute the features that a stage with `data` reads, unless stored, and open them in `store`.
+    """Compute the missing features that a training stage reads, and open them in `store`.
 
-    `encoder` is left on the CPU. Raises the errors of `encode_frames`, and DataError for a store
-    that is damaged or cannot be written.
+    Args:
+        store: A zarr store.
+        encoder: The frozen encoder. It is left on the CPU.
+        data: The data section of the stage's recipe, which has the normalisation.
+        compute: The device and the cluster.
+        reporter: Gets the progress.
+
+    Raises:
+        DataError: If the store is damaged or cannot be written. See also `encode_frames`.
     """
     frames = _select_frames(store, data)
     device = compute.device if compute.cluster is None else "cpu"
     try:
         encoder.to(device).eval()
-        (first,) = encoder_worker.encode_frames(encoder, store, frames[:1], data, device)
-        origin = {
+        (first_features,) = encoder_worker.encode_frames(encoder, store, frames[:1], data, device)
+        encoder_description = {
             **frozen.describe_encoder(encoder),
             "mean": list(data.mean),
             "std": list(data.std),
         }
-        lay_out = partial(_lay_out_features, store, origin, frames, first.shape)
-        layout = lay_out(len(store))
-        by_shard: dict[int, list[int]] = {}
+        make_layout = partial(
+            _lay_out_features, store, encoder_description, frames, first_features.shape
+        )
+        layout = make_layout(len(store))
+        frames_by_shard: dict[int, list[int]] = {}
         for frame in frames:
-            by_shard.setdefault(frame // layout.shard_frames, []).append(frame)
-        sizes = {number: _count_bytes(layout, len(part)) for number, part in by_shard.items()}
+            frames_by_shard.setdefault(frame // layout.shard_frames, []).append(frame)
+        shard_bytes = {
+            number: _count_bytes(layout, len(shard_frames))
+            for number, shard_frames in frames_by_shard.items()
+        }
         writer = encoder_worker.FeatureWriter(store, layout, encoder, data, device)
         is_local = "://" not in store.url
         with locks.hold_lock(Path(store.url), reporter.say) if is_local else nullcontext():
             output = OutputFolder(store.url)
-            outgrown_features.adopt_features(output, lay_out, len(store), by_shard)
-            missing = _find_missing(writer, by_shard, sizes, reporter)
-            _write_shards(writer, missing, len(frames), compute, reporter)
+            outgrown_features.adopt_features(output, make_layout, len(store), frames_by_shard)
+            missing_shards = _find_missing(writer, frames_by_shard, shard_bytes, reporter)
+            _write_shards(writer, missing_shards, len(frames), compute, reporter)
             register_array(output, layout.name, layout.encode_metadata())
     finally:
         encoder.cpu()
-    store.open_features(layout, sizes)
+    store.open_features(layout, shard_bytes)
     return layout
 
 
@@ -87,16 +99,21 @@ def _select_frames(store: Store, data: Data) -> list[int]:
 
 
 def _lay_out_features(
-    store: Store, origin: dict[str, Any], frames: list[int], shape: tuple[int, ...], count: int
+    store: Store,
+    encoder_description: dict[str, Any],
+    frames: list[int],
+    shape: tuple[int, ...],
+    count: int,
 ) -> features.FeatureLayout:
-    """Return the array with the features of `frames`, for the first `count` frames of `store`.
+    """Return the layout of a feature array for the first `count` frames of `store`.
 
-    `origin` describes the encoder and its normalisation.
+    `frames` are the indices that get features. A `count` below the length of the store gives the
+    layout from before videos were appended, by which `outgrown_features` recognises an old array.
     """
     frames = [frame for frame in frames if frame < count]
     selection = hashlib.sha256(json.dumps(frames).encode()).hexdigest()[:16]
     provenance = {
-        **origin,
+        **encoder_description,
         "images": fingerprint_images(store.checksums("img")[:count]),
         "frames": "all" if len(frames) == count else f"annotated, {selection}",
     }
@@ -111,8 +128,8 @@ def _count_bytes(layout: features.FeatureLayout, frames: int) -> int:
 
 def _find_missing(
     writer: encoder_worker.FeatureWriter,
-    by_shard: dict[int, list[int]],
-    sizes: dict[int, int],
+    frames_by_shard: dict[int, list[int]],
+    shard_bytes: dict[int, int],
     reporter: Reporter,
 ) -> list[list[int]]:
     """Return the frames of each shard that has to be written.
@@ -124,39 +141,47 @@ def _find_missing(
     layout = writer.layout
     output = OutputFolder(store.url)
     files = set(output.list_files(layout.name))
-    stored = [number for number in by_shard if layout.shard_file(number) in files]
-    if damaged := _find_damaged(writer, {n: by_shard[n] for n in stored}, sizes):
+    stored_shards = [number for number in frames_by_shard if layout.shard_file(number) in files]
+    if damaged := _find_damaged(
+        writer, {n: frames_by_shard[n] for n in stored_shards}, shard_bytes
+    ):
         reporter.say(f"note: {store.url} has {counted(len(damaged), 'damaged shard')} of features.")
         output.remove(map(layout.shard_file, damaged))
-        stored = [number for number in stored if number not in damaged]
-    if stored:
-        frames = by_shard[stored[0]][:1]
+        stored_shards = [number for number in stored_shards if number not in damaged]
+    if stored_shards:
+        frames = frames_by_shard[stored_shards[0]][:1]
         fresh = encoder_worker.encode_frames(
             writer.encoder, store, frames, writer.data, writer.device
         ).astype(np.float32)
         cached = np.empty(fresh.shape, np.float16)
-        Store(store.url).open_features(layout, sizes).read_into(frames, cached)
+        Store(store.url).open_features(layout, shard_bytes).read_into(frames, cached)
         if np.linalg.norm(fresh - cached) > TOLERANCE * np.linalg.norm(fresh):
             reporter.say(f"{store.url}: the encoder gives other features than it did before.")
             # the compared shard last, so that an interruption here is noticed in the same way
-            output.remove([layout.shard_file(number) for number in stored[1:]])
-            output.remove([layout.shard_file(stored[0])])
-            stored = []
-    return [by_shard[number] for number in sorted(by_shard.keys() - stored)]
+            output.remove([layout.shard_file(number) for number in stored_shards[1:]])
+            output.remove([layout.shard_file(stored_shards[0])])
+            stored_shards = []
+    return [frames_by_shard[number] for number in sorted(frames_by_shard.keys() - stored_shards)]
 
 
 def _find_damaged(
-    writer: encoder_worker.FeatureWriter, by_shard: dict[int, list[int]], sizes: dict[int, int]
+    writer: encoder_worker.FeatureWriter,
+    frames_by_shard: dict[int, list[int]],
+    shard_bytes: dict[int, int],
 ) -> set[int]:
     """Return the damaged shards: on a disk by their checksums, at a URL by their sizes."""
-    if not by_shard:
+    if not frames_by_shard:
         return set()
     output = OutputFolder(writer.store.url)
     if not output.is_local:
         actual = output.measure_files()
-        return {n for n in by_shard if actual[writer.layout.shard_file(n)] not in (None, sizes[n])}
-    array = Store(output.url).open_features(writer.layout, sizes)
-    return {number for number, frames in by_shard.items() if not array.is_intact(frames)}
+        return {
+            n
+            for n in frames_by_shard
+            if actual[writer.layout.shard_file(n)] not in (None, shard_bytes[n])
+        }
+    array = Store(output.url).open_features(writer.layout, shard_bytes)
+    return {number for number, frames in frames_by_shard.items() if not array.is_intact(frames)}
 
 
 def _write_shards(

@@ -98,15 +98,15 @@ class RemoteFeatureWriter:
 
 
 def serialize_encoder(encoder: nn.Module) -> bytes:
-    """Return an encoder for a worker, with the code of classes from the user's own file."""
-    names = {type(module).__module__ for module in encoder.modules()}
-    own = [sys.modules[name] for name in names if own_code.is_own_module(name)]
-    for module in own:
+    """Pickle an encoder. Classes from the user's files go by value, as workers lack these files."""
+    module_names = {type(module).__module__ for module in encoder.modules()}
+    user_modules = [sys.modules[name] for name in module_names if own_code.is_own_module(name)]
+    for module in user_modules:
         cloudpickle.register_pickle_by_value(module)
     try:
         return bytes(cloudpickle.dumps(encoder))
     finally:
-        for module in own:
+        for module in user_modules:
             cloudpickle.unregister_pickle_by_value(module)
 
 

@@ -1,4 +1,9 @@
-"""Which feature arrays a zarr store has: its consolidated metadata lists the finished ones."""
+"""Listing and registering the arrays of cached encoder features in a zarr store.
+
+An array counts as finished once the consolidated metadata in the store's root lists it. Every
+update of the store rewrites that metadata, so `pack` registers the surviving arrays again
+afterwards.
+"""
 
 import hashlib
 import json
@@ -16,7 +21,7 @@ from vsodpipe.store.features import PREFIX
 
 METADATA = "zarr.json"
 OUTGROWN = "outgrown.json"
-"""Replaces the metadata of an array when the frames of its store change."""
+"""Replaces the metadata of an array when its store gets other frames; see `outgrown_features`."""
 
 
 def fingerprint_images(checksums: NDArray[np.uint32]) -> str:
@@ -25,7 +30,9 @@ def fingerprint_images(checksums: NDArray[np.uint32]) -> str:
 
 
 def list_arrays(store: OutputFolder) -> dict[str, dict[str, Any]]:
-    """Return the zarr metadata of each finished feature array; empty for what is no zarr store."""
+    """Return the zarr metadata of each finished feature array; empty if `store` is no zarr
+    store.
+    """
     try:
         arrays = json.loads(store.read(METADATA) or b"")["consolidated_metadata"]["metadata"]
         return {
@@ -52,25 +59,27 @@ def register_array(store: OutputFolder, name: str, metadata: bytes) -> None:
     store.write(METADATA, json.dumps(root, indent=2).encode())
 
 
-def register_kept_arrays(store: OutputFolder, before: Iterable[str]) -> None:
-    """List those arrays of `before` again whose files outlived a rewrite of the metadata."""
-    for name in before:
+def register_kept_arrays(store: OutputFolder, earlier_arrays: Iterable[str]) -> None:
+    """After an update of the store, register the `earlier_arrays` that are still valid."""
+    for name in earlier_arrays:
         metadata = store.read(f"{name}/{METADATA}")
         if metadata is not None:
             register_array(store, name, metadata)
 
 
-def report_dropped_arrays(store: OutputFolder, before: Iterable[str], reporter: Reporter) -> None:
-    """Report the feature arrays that a store had `before` a pack and has no longer."""
-    ended = [name for name in before if store.read(f"{name}/{METADATA}") is None]
-    dropped = [name for name in ended if store.read(f"{name}/{OUTGROWN}") is None]
-    if len(dropped) < len(ended):
+def report_dropped_arrays(
+    store: OutputFolder, earlier_arrays: Iterable[str], reporter: Reporter
+) -> None:
+    """Tell the user which of the `earlier_arrays` an update has made incomplete, or deleted."""
+    invalid_arrays = [name for name in earlier_arrays if store.read(f"{name}/{METADATA}") is None]
+    deleted_arrays = [name for name in invalid_arrays if store.read(f"{name}/{OUTGROWN}") is None]
+    if len(deleted_arrays) < len(invalid_arrays):
         reporter.say(
             f"note: {store.url} has no cached features for its new content yet. The next train, or "
             "pack --for, adds those that are missing."
         )
-    if dropped:
+    if deleted_arrays:
         reporter.warn(
-            f"{store.url}: its cached features ({', '.join(dropped)}) were deleted with the old "
-            "content. The next train, or pack --for, computes them again for all frames."
+            f"{store.url}: its cached features ({', '.join(deleted_arrays)}) were deleted with "
+            "the old content. The next train, or pack --for, computes them again for all frames."
         )

@@ -37,13 +37,13 @@ def pack_features(
     model = own_file.register_network(network)
     pretrained = checkpoint.locate_pretrained(stage)
     if pretrained is not None:
-        built = checkpoint.build(checkpoint.read(pretrained, model))
+        module = checkpoint.build(checkpoint.read(pretrained, model))
     else:
         torch.manual_seed(stage.seed)  # as in training, in case the encoder has random weights
-        built = models.load(model).build(stage.network)
+        module = models.load(model).build(stage.network)
     if compute.cluster is None:
         compute = Compute(devices.resolve_device(compute.device))
-    encoder = frozen.require_encoder(built)
+    encoder = frozen.require_encoder(module)
     return add_features(Store(url), encoder, stage.data, compute, reporter).name
 
 

@@ -1,8 +1,12 @@
-"""Cached features of a store whose videos have changed: those of the others are kept.
+"""Keeping the cached features of unchanged videos when a store is updated.
 
-A feature array must cover all frames, so it is invalid once videos are added, changed or removed.
-Its shards stay in its folder, where `outgrown.json` replaces `zarr.json`. When the same encoder
-caches its features again, they go into the new array.
+A feature array must cover all frames, so it is *outgrown* once videos are added, changed or
+removed. Two steps save its features:
+
+1. At the commit, `plan_survival` keeps the shards of the array, and replaces its `zarr.json` by
+`outgrown.json`, which maps the new frame indices to the old rows.
+2. When the same encoder caches features again, `adopt_features` moves or copies these rows into the
+new array.
 """
 
 import json
@@ -36,15 +40,18 @@ class OutgrownArray:
     shape: Sequence[int] = ()
     provenance: Mapping[str, Any] = field(default_factory=dict)
     runs: Sequence[tuple[NonNegativeInt, NonNegativeInt, NonNegativeInt]] | None = None
-    """First frame in the store, first row in the array and length of each series of frames that it
-    has; None if the store begins with all of them."""
+    """(first frame in the store, first row in the array, length) of each run of consecutive frames.
 
-    def locate_rows(self, frames: int) -> NDArray[np.int64]:
-        """Return the row of each of the store's `frames` in the array, -1 if it has none."""
-        rows = np.full(frames, -1, np.int64)
-        for start, row, length in [(0, 0, self.frames)] if self.runs is None else self.runs:
-            part = rows[start : start + length]
-            part[:] = np.arange(row, row + len(part))
+    None if videos were only appended, so that frame i is row i.
+    """
+
+    def locate_rows(self, frame_count: int) -> NDArray[np.int64]:
+        """Return the row in this array for each frame of the store, -1 for a frame without one."""
+        rows = np.full(frame_count, -1, np.int64)
+        runs = [(0, 0, self.frames)] if self.runs is None else self.runs
+        for first_frame, first_row, length in runs:
+            run_rows = rows[first_frame : first_frame + length]
+            run_rows[:] = np.arange(first_row, first_row + len(run_rows))
         return rows
 
 
@@ -54,80 +61,108 @@ _OUTGROWN_ARRAY = TypeAdapter(OutgrownArray)
 def plan_survival(
     output: OutputFolder,
     files: Collection[str],
-    old: Store | None,
+    old_store: Store | None,
     videos: Sequence[str],
     tables: schema.Tables,
 ) -> tuple[set[str], dict[str, bytes]]:
-    """Return the files of cached features that stay, and new files that mark arrays as outgrown.
+    """Decide which cached features outlive an update of the store in `output`.
 
-    `files` are those of the store `old`; `videos` and `tables` describe its new content.
+    `files` are the files of `old_store`. `videos` and `tables` describe the new content.
+
+    Returns:
+        The feature files to keep, and the name and content of each `outgrown.json` to write.
     """
-    cached = [name for name in files if name.startswith(PREFIX)]
-    if old is None or not cached:
+    feature_files = [name for name in files if name.startswith(PREFIX)]
+    if old_store is None or not feature_files:
         return set(), {}
     checksums = tables["stored_crc32c"][:, 0]
-    if np.array_equal(old.checksums("img"), checksums):
-        return set(cached), {}
-    origins = _find_origins(old, videos, tables["video_offset"], checksums)
+    if np.array_equal(old_store.checksums("img"), checksums):
+        return set(feature_files), {}
+    old_indices = _find_old_indices(old_store, videos, tables["video_offset"], checksums)
     markers = {}
-    arrays = _read_arrays(output, cached, OUTGROWN) | _read_arrays(output, cached, METADATA)
+    arrays = _read_arrays(output, feature_files, OUTGROWN) | _read_arrays(
+        output, feature_files, METADATA
+    )
     for folder, array in arrays.items():
-        rows = np.where(origins < 0, -1, array.locate_rows(len(old))[origins])
+        rows = np.where(old_indices < 0, -1, array.locate_rows(len(old_store))[old_indices])
         if runs := _find_runs(rows):
             marker = json.dumps(asdict(replace(array, runs=runs)))
             markers[f"{folder}/{OUTGROWN}"] = marker.encode()
     folders = tuple(f"{name.partition('/')[0]}/c/" for name in markers)
-    return {name for name in cached if name.startswith(folders)}, markers
+    return {name for name in feature_files if name.startswith(folders)}, markers
 
 
-def _find_origins(
-    old: Store, videos: Sequence[str], offsets: NDArray[np.int64], checksums: NDArray[np.uint32]
+def _find_old_indices(
+    old_store: Store,
+    videos: Sequence[str],
+    offsets: NDArray[np.int64],
+    checksums: NDArray[np.uint32],
 ) -> NDArray[np.int64]:
-    """Return the index in `old` of each new frame whose video is unchanged, -1 for the others."""
-    origins = np.full(len(checksums), -1, np.int64)
-    old_checksums = old.checksums("img")
-    spans = dict(zip(old.videos, map(range, old.offsets, old.offsets[1:]), strict=True))
+    """Return the index in `old_store` of each new frame; -1 if its video is new or changed."""
+    old_indices = np.full(len(checksums), -1, np.int64)
+    old_checksums = old_store.checksums("img")
+    spans = dict(
+        zip(old_store.videos, map(range, old_store.offsets, old_store.offsets[1:]), strict=True)
+    )
     for name, start, stop in zip(videos, offsets, offsets[1:], strict=False):
         span = spans.get(name, range(0))
         if np.array_equal(old_checksums[span.start : span.stop], checksums[start:stop]):
-            origins[start:stop] = np.arange(span.start, span.stop)
-    return origins
+            old_indices[start:stop] = np.arange(span.start, span.stop)
+    return old_indices
 
 
 def _find_runs(rows: NDArray[np.int64]) -> list[tuple[int, int, int]]:
-    """Return the `runs` of an array in which the frames of a store have these `rows`."""
-    steps = np.where(rows < 0, -2 * len(rows), rows - np.arange(len(rows)))
-    edges = [0, *(np.flatnonzero(np.diff(steps)) + 1).tolist(), len(rows)]
-    return [(a, int(rows[a]), b - a) for a, b in pairwise(edges) if rows[a] >= 0]
+    """Return `OutgrownArray.runs`, given the row of each frame. This inverts `locate_rows`."""
+    # Within a run, row minus frame is constant. Frames without a row get an impossible shift.
+    shifts = np.where(rows < 0, -2 * len(rows), rows - np.arange(len(rows)))
+    run_starts = (np.flatnonzero(np.diff(shifts)) + 1).tolist()
+    runs = []
+    for start, stop in pairwise([0, *run_starts, len(rows)]):
+        if rows[start] >= 0:
+            runs.append((start, int(rows[start]), stop - start))
+    return runs
 
 
 def adopt_features(
     output: OutputFolder,
-    lay_out: Callable[[int], FeatureLayout],
-    frames: int,
-    by_shard: Mapping[int, list[int]],
+    make_layout: Callable[[int], FeatureLayout],
+    frame_count: int,
+    frames_by_shard: Mapping[int, list[int]],
 ) -> None:
-    """Give a new array the shards that outgrown ones of its encoder have all frames of.
+    """Fill the shards of a new feature array from outgrown arrays of the same encoder.
 
-    These are then deleted, their marker last, so an interrupted call can be repeated. `lay_out`
-    returns the array for the first so many of the store's `frames`, and `by_shard` has the frames
-    that need features.
+    The outgrown arrays are then deleted, `outgrown.json` last, so an interrupted call can be
+    repeated.
+
+    Args:
+        output: The folder of the store.
+        make_layout: Returns the layout of the array for the first N frames of the store.
+        frame_count: The length of the store.
+        frames_by_shard: The frames that need features, by the number of their new shard.
     """
-    new = lay_out(frames)
-    for folder, array in _read_arrays(output, output.match_files(f"{PREFIX}*/*"), OUTGROWN).items():
+    new_layout = make_layout(frame_count)
+    outgrown_arrays = _read_arrays(output, output.match_files(f"{PREFIX}*/*"), OUTGROWN)
+    for folder, array in outgrown_arrays.items():
         files = set(output.list_files(folder))
-        old = FeatureLayout(array.provenance, array.frames, tuple(array.shape))
-        if array.frames <= frames and lay_out(array.frames).name == folder:  # only appended to
-            old = lay_out(array.frames)
-            for number, part in by_shard.items():
-                if part[-1] < old.frames and old.shard_file(number) in files and old != new:
-                    output.move(old.shard_file(number), new.shard_file(number))
-        elif _describe_encoder(old) == _describe_encoder(new):
-            _copy_shards(output, old, new, array.locate_rows(frames), by_shard)
+        old_layout = FeatureLayout(array.provenance, array.frames, tuple(array.shape))
+        if array.frames <= frame_count and make_layout(array.frames).name == folder:
+            # Videos were only appended, so whole shards keep their numbers.
+            old_layout = make_layout(array.frames)
+            for number, shard_frames in frames_by_shard.items():
+                if (
+                    shard_frames[-1] < old_layout.frames
+                    and old_layout.shard_file(number) in files
+                    and old_layout != new_layout
+                ):
+                    output.move(old_layout.shard_file(number), new_layout.shard_file(number))
+        elif _describe_encoder(old_layout) == _describe_encoder(new_layout):
+            _copy_shards(
+                output, old_layout, new_layout, array.locate_rows(frame_count), frames_by_shard
+            )
         else:
             continue
         marker = f"{folder}/{OUTGROWN}"
-        if folder != new.name:  # else the store has its earlier frames again
+        if folder != new_layout.name:  # else the store has its earlier frames again
             output.remove(sorted(files - {marker}))
         output.remove([marker])
         output.remove_empty_folders()
@@ -140,17 +175,17 @@ def _describe_encoder(layout: FeatureLayout) -> tuple[dict[str, Any], tuple[int,
 
 def _copy_shards(
     output: OutputFolder,
-    old: FeatureLayout,
-    new: FeatureLayout,
+    old_layout: FeatureLayout,
+    new_layout: FeatureLayout,
     rows: NDArray[np.int64],
-    by_shard: Mapping[int, list[int]],
+    frames_by_shard: Mapping[int, list[int]],
 ) -> None:
-    """Write each shard of `new` whose frames all have features in `old`, at these `rows`."""
-    capacity = new.shard_frames
+    """Write each new shard whose frames all have features in the old array, at these `rows`."""
+    capacity = new_layout.shard_frames
 
     @lru_cache(maxsize=2)
     def read_chunks(number: int) -> dict[int, bytes]:
-        data = output.read(old.shard_file(number)) or b""
+        data = output.read(old_layout.shard_file(number)) or b""
         try:
             index = shards.parse_index(data[-shards.count_index_bytes(capacity) :], "", len(data))
         except DataError:  # its features are computed again
@@ -161,14 +196,14 @@ def _copy_shards(
             if start != shards.ABSENT
         }
 
-    for number, frames in by_shard.items():
+    for number, frames in frames_by_shard.items():
         if (rows[frames] < 0).any():
             continue
         chunks: list[bytes | None] = [None] * capacity
         for frame, row in zip(frames, rows[frames].tolist(), strict=True):
             chunks[frame % capacity] = read_chunks(row // capacity).get(row)
         if sum(chunk is not None for chunk in chunks) == len(frames):
-            output.write(new.shard_file(number), shards.build_shard(chunks, capacity))
+            output.write(new_layout.shard_file(number), shards.build_shard(chunks, capacity))
 
 
 def _read_arrays(

@@ -11,7 +11,7 @@ from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import remote
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.maintenance import damage
-from vsodpipe.pack.sources.source_check import Originals, SourceComparison
+from vsodpipe.pack.sources.source_check import SourceChecker, SourceComparison
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.runtime.background import map_in_threads
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
@@ -19,7 +19,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
 FRAMES_PER_TASK = 32
-"""Frames that a thread checks in one go, so that all threads share a long video."""
+"""Frames in one task of the thread pool, so that all threads share a long video."""
 
 
 @dataclass
@@ -46,13 +46,13 @@ def check_store(store: Store, root: Path, reporter: Reporter) -> tuple[CheckResu
     are noted in the store, for the next `pack`.
     """
     result = CheckResult()
-    originals = None if store.is_from_arrays else Originals(store, root, reporter)
+    source_checker = None if store.is_from_arrays else SourceChecker(store, root, reporter)
     damaged: set[str] = set()
     pixels = max(math.prod(store.size(number)) for number in range(len(store.videos)))
     threads = choose_threads(THREAD_BYTES_PER_PIXEL * pixels)
     with (
         reporter.task(f"check {store.url}", len(store), "frame") as counter,
-        map_in_threads(call, _list_tasks(store, originals), threads) as parts,
+        map_in_threads(call, _list_tasks(store, source_checker), threads) as parts,
     ):
         for part in parts:
             result.sources += part.sources
@@ -64,19 +64,21 @@ def check_store(store: Store, root: Path, reporter: Reporter) -> tuple[CheckResu
     return result, _prepare_repair(store, damaged, reporter) if result.faults else ""
 
 
-def _list_tasks(store: Store, originals: Originals | None) -> Iterator[Callable[[], _CheckedPart]]:
+def _list_tasks(
+    store: Store, source_checker: SourceChecker | None
+) -> Iterator[Callable[[], _CheckedPart]]:
     """Yield the comparison of each video with its sources, and the checks of its frames."""
     for number in range(len(store.videos)):
-        if originals is not None:
-            yield partial(_compare_video, originals, number)
+        if source_checker is not None:
+            yield partial(_compare_video, source_checker, number)
         indices = range(store.offsets[number], store.offsets[number + 1])
         for start in range(0, len(indices), FRAMES_PER_TASK):
             yield partial(_check_frames, store, indices[start : start + FRAMES_PER_TASK])
 
 
-def _compare_video(originals: Originals, number: int) -> _CheckedPart:
+def _compare_video(source_checker: SourceChecker, number: int) -> _CheckedPart:
     part = _CheckedPart()
-    originals.compare_video(number, part)
+    source_checker.compare_video(number, part)
     return part
 
 

@@ -19,14 +19,14 @@ from vsodpipe.store.reader import Store
 
 @dataclass(frozen=True)
 class Damage:
-    """What of a store can neither stay nor be copied."""
+    """The shards of a store that have to be rewritten, and the frames that cannot be copied."""
 
     shards: Collection[str] = frozenset()
     """The keys of the shards with a damaged file."""
     frames: Mapping[str, set[int]] = field(default_factory=dict)
     """For each array, the indices of the frames that cannot be read."""
     videos: Collection[str] = ()
-    """The names of the videos that these belong to."""
+    """The names of the videos with unreadable frames."""
 
     def has_frames(self, array: str, indices: range) -> bool:
         """Return whether `array` is damaged in any of these frames."""
@@ -47,11 +47,14 @@ def name_shard_file(store: Store, index: int, array: str) -> str:
     return zarr_format.name_shard_file(store.groups[group].named(array), number)
 
 
-def find_misfits(
+def find_wrong_sizes(
     attributes: Mapping[str, Any], layout: ShardLayout[Any], sizes: Mapping[str, int | None]
 ) -> set[str]:
-    """Return the shard files that are missing from the `sizes` of all files, or differ there."""
-    misfits = set()
+    """Return the shard files that are missing, or have another size than the metadata says.
+
+    `sizes` has the bytes of each file of the store, or None where the server does not tell.
+    """
+    wrong_size_files = set()
     arrays = layout.arrays
     if SOFT_MASKS in attributes.get("arrays", ()):
         arrays = (*arrays, SOFT_MASKS)
@@ -60,20 +63,24 @@ def find_misfits(
             try:
                 (group,) = (g for g in attributes["groups"] if g["path"] == shard.group.path)
                 if sizes[file] not in (None, group["bytes"][array][shard.number]):
-                    misfits.add(file)
+                    wrong_size_files.add(file)
             except (LookupError, TypeError, ValueError):  # also damaged metadata
-                misfits.add(file)
-    return misfits
+                wrong_size_files.add(file)
+    return wrong_size_files
 
 
 def verify_shards(
-    url: str, layout: ShardLayout[Any], misfits: Collection[str], suspects: Collection[str]
+    url: str,
+    layout: ShardLayout[Any],
+    wrong_size_files: Collection[str],
+    suspect_files: Collection[str],
 ) -> Damage:
-    """Read the shard files that are `misfits` or `suspects`, and return their damage.
+    """Read the doubtful shard files, and return their damage.
 
+    A file of the wrong size is always rewritten, and a suspect file only if a frame is unreadable.
     Raises DataError if the metadata of the store is damaged.
     """
-    if not misfits and not suspects:
+    if not wrong_size_files and not suspect_files:
         return Damage()
     store = Store(url, allow_damage=True)
     keys = set()
@@ -82,9 +89,9 @@ def verify_shards(
     arrays = list_copied_arrays(store, layout.arrays)
     for shard in layout.shards:
         for array, file in zip(arrays, shard.name_files(arrays), strict=True):
-            if file in misfits:
+            if file in wrong_size_files:
                 keys.add(shard.key)
-            elif file not in suspects:
+            elif file not in suspect_files:
                 continue
             for video, indices in _find_unreadable(store, layout, shard, array):
                 keys.add(shard.key)
@@ -96,7 +103,7 @@ def verify_shards(
 def _find_unreadable(
     store: Store, layout: ShardLayout[Any], shard: Shard, array: str
 ) -> Iterator[tuple[str, range]]:
-    """Yield the name and the frames in `shard` of each video that has a damaged one there."""
+    """Yield (video name, frame indices in the store) for each damaged span of `shard`."""
     for span in shard.spans:
         offset = layout.offsets[span.video]
         indices = range(offset + span.start, offset + span.stop)

@@ -1,9 +1,9 @@
-"""Describing and previewing a store."""
+"""The output of `vsodpipe store`: a description as JSON or text, and a contact sheet."""
 
 import json
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, NotRequired, TypedDict
 
 import numpy as np
 
@@ -33,7 +33,39 @@ PREVIEW_ROWS = 24
 """Frames on a contact sheet."""
 
 
-def describe(store: Store) -> dict[str, Any]:
+class StoreDescription(TypedDict):
+    """The result of `vsodpipe store --json`."""
+
+    store: str
+    dataset: str
+    compression: str
+    exact: bool
+    changes: list[str]
+    """How the stored pixels differ from the source files; empty for an exact store."""
+    videos: int
+    frames: int
+    sizes: dict[str, int]
+    """HEIGHTxWIDTH -> the number of frames."""
+    arrays: dict[str, dict[str, Any]]
+    """Array -> its number of `frames`, and its `codec`."""
+    shards: int
+    frames_a_shard: list[int]
+    bytes: int
+    fingerprint: str
+    flow: dict[str, Any] | None
+    flow_error: float | None
+    renders_flow_images: bool
+    cuts: int
+    skipped: list[dict[str, str]]
+    features: dict[str, dict[str, Any]]
+    """Feature array -> the `shape` of a frame, and its `provenance`."""
+    preview: NotRequired[str]
+    """The file of `--preview`."""
+    check: NotRequired[dict[str, Any]]
+    """The `CheckResult` of `--check`."""
+
+
+def describe(store: Store) -> StoreDescription:
     """Return the content of a store as JSON values."""
     counts = {key: int(store.has(key).sum()) for key in store.arrays}
     return {
@@ -62,11 +94,11 @@ def describe(store: Store) -> dict[str, Any]:
     }
 
 
-def format_description(description: dict[str, Any]) -> list[str]:
+def format_description(description: StoreDescription) -> list[str]:
     """Return the result of `describe` as lines of text."""
     counts = sorted(description["sizes"].items(), key=lambda entry: -entry[1])
     sizes = few([f"{count} of {size}" for size, count in counts], LISTED_SIZES)
-    text = [
+    lines = [
         f"{description['store']}: {description['dataset']}, "
         f"{counted(description['videos'], 'video')}, compression {description['compression']}",
         f"{counted(description['frames'], 'frame')} (height x width): {sizes}",
@@ -76,30 +108,33 @@ def format_description(description: dict[str, Any]) -> list[str]:
         gaps = f", missing in {missing} frames" if missing else ""
         if name == SOFT_MASKS:
             gaps = f", the grey levels of {counted(array['frames'], 'mask')}"
-        text.append(f"  {name}: {array['codec']}{gaps}")
+        lines.append(f"  {name}: {array['codec']}{gaps}")
     if description["exact"]:
-        text.append("exact: its images and masks have the pixels of their source")
+        lines.append("exact: its images and masks have the pixels of their source")
     else:
-        text.append(f"not exact: {'; '.join(description['changes'])}")
+        lines.append(f"not exact: {'; '.join(description['changes'])}")
     if (bound := description["flow_error"]) is not None:
-        text.append(f"flow vectors are at most {bound:g} px from the computed ones")
+        lines.append(f"flow vectors are at most {bound:g} px from the computed ones")
     if description["renders_flow_images"]:
-        text.append("flow images are rendered from the vectors")
+        lines.append("flow images are rendered from the vectors")
     for name, array in description["features"].items():
         origin = ", ".join(f"{key} {value}" for key, value in array["provenance"].items())
-        text.append(f"  {name}: float16 {'x'.join(map(str, array['shape']))} ({origin})")
+        lines.append(f"  {name}: float16 {'x'.join(map(str, array['shape']))} ({origin})")
     if description["cuts"]:
-        text.append(f"{counted(description['cuts'], 'cut')} between shots")
-    text += [f"skipped: {bad.get('reason')}" for bad in description["skipped"]]
+        lines.append(f"{counted(description['cuts'], 'cut')} between shots")
+    lines += [f"skipped: {bad.get('reason')}" for bad in description["skipped"]]
     per_frame = description["bytes"] / description["frames"] / 1000
     size = f"{description['bytes'] / 1e6:.0f} MB, {per_frame:.0f} kB per frame"
     shards = f"{counted(description['shards'], 'shard')} per array"
-    text.append(f"{size}, {shards}, fingerprint {description['fingerprint']}")
-    return text
+    lines.append(f"{size}, {shards}, fingerprint {description['fingerprint']}")
+    return lines
 
 
 def has_stored_secrets(store: Store) -> bool:
-    """Return whether a store of decoded videos has the secrets of URLs, as older ones do."""
+    """Return whether the source URLs in a store contain passwords or signatures.
+
+    Earlier versions did not redact them. Only stores of decoded videos record such URLs.
+    """
     if "skipped" not in store.attributes or store.container == "hdf5":
         return False
     texts = [json.dumps(store.attributes["skipped"])]
@@ -128,7 +163,9 @@ def _select_preview_frames(store: Store) -> list[tuple[int, int]]:
     candidates = []
     for video in range(len(store.videos)):
         annotated = store.annotated(video)
-        candidates += [(video, n) for n, has in enumerate(annotated) if has or not any(annotated)]
+        labelled_frames = [frame for frame, has_mask in enumerate(annotated) if has_mask]
+        frames = labelled_frames or range(len(annotated))
+        candidates += [(video, frame) for frame in frames]
     return images.spaced(candidates, PREVIEW_ROWS)
 
 
@@ -136,17 +173,17 @@ def _make_preview_row(store: Store, video: int, frame: int) -> manifest_preview.
     index = int(store.offsets[video]) + frame
     names = sort_names((*store.arrays, "flow_picture"))
     arrays = {name: store.read(video, frame, name) for name in names if store.has(name)[index]}
-    others = {"flow": arrays.get("flow_picture")}
+    panels = {"flow": arrays.get("flow_picture")}
     for array in (array for array in store.maps.values() if array.name in arrays):
-        others[array.title] = array_files.render_array(array, arrays[array.name])
+        panels[array.title] = array_files.render_array(array, arrays[array.name])
     if "flow_backward" in arrays:
-        others["backward flow"] = store.read(video, frame, schema.BACKWARD_IMAGES)
+        panels["backward flow"] = store.read(video, frame, schema.BACKWARD_IMAGES)
     if "occlusion" in arrays:
-        others["occlusion"] = arrays["occlusion"] == 1
+        panels["occlusion"] = arrays["occlusion"] == 1
     if "flow" in arrays and store.name_source("flow_picture") != "flow":
         # int16 (2, H, W) -> pixels (H, W, 2)
         flow = np.moveaxis(arrays["flow"], 0, -1).astype(np.float32) / np.float32(STEPS)
-        others["flow u, v"] = flow_to_picture(flow)
+        panels["flow u, v"] = flow_to_picture(flow)
     label = store.dataset, store.videos[video], store.frames(video)[frame]
     mask = arrays["gt"] == 1 if "gt" in arrays else None
-    return manifest_preview.make_row(label, arrays["img"], mask, others)
+    return manifest_preview.make_row(label, arrays["img"], mask, panels)

@@ -1,10 +1,11 @@
-"""Which stores `train` has made, and which runs need them.
+"""Tracking the stores that `train` packs for itself, so that it can delete the outdated ones.
 
-The ledger lies beside the stores, in `.train/DATASET/`. It has these files:
+A store is deleted once it is superseded and no running or resumable training needs it. The ledger
+is the folder `.train/DATASET/` beside the stores, with these files:
 
     STORE.made          `train` has packed the store, and may replace or delete it
-    STORE.superseded    the same, and a later training has taken another one in its place
-    STORE.TOKEN.run     names a run that needs the store; locked while the run reads it
+    STORE.superseded    as `.made`, but a later training has chosen a newer store
+    STORE.TOKEN.run     the claim of a run that needs the store; locked while the run reads it
 """
 
 import glob
@@ -28,25 +29,27 @@ class Ledger:
     """The entries of the stores of a `dataset` in the local `folder`."""
 
     def __init__(self, folder: str, dataset: str) -> None:
-        self._stores = Path(folder)
-        self._entries = Path(folder, FOLDER, dataset)
+        self._stores_dir = Path(folder)
+        self._ledger_dir = Path(folder, FOLDER, dataset)
 
     @property
     def is_writable(self) -> bool:
         """Whether entries can be added."""
-        places = (self._entries, self._entries.parent, self._stores)
-        return os.access(next((p for p in places if p.exists()), self._stores), os.W_OK)
+        for folder in (self._ledger_dir, self._ledger_dir.parent):
+            if folder.exists():
+                return os.access(folder, os.W_OK)
+        return os.access(self._stores_dir, os.W_OK)
 
     @contextmanager
     def hold(self, say: Callable[[str], None]) -> Iterator[None]:
         """Keep other trainings from choosing, packing and deleting these stores."""
-        self._entries.mkdir(parents=True, exist_ok=True)
-        with locks.hold_lock(self._entries, say):
+        self._ledger_dir.mkdir(parents=True, exist_ok=True)
+        with locks.hold_lock(self._ledger_dir, say):
             yield
 
     def note_made(self, url: str) -> None:
         """Note that `train` packs a store. The ledger has to be held."""
-        (self._entries / f"{Path(url).name}.made").touch()
+        (self._ledger_dir / f"{Path(url).name}.made").touch()
 
     @contextmanager
     def claim(self, url: str, run: Path, result: Path) -> Iterator[None]:
@@ -55,27 +58,28 @@ class Ledger:
         The store supersedes the others of its name and size. The ledger has to be held on entry.
         """
         name = Path(url).name
-        for mark in (file for kind in _MARKS for file in list(self._entries.glob(f"*.{kind}"))):
-            if _name_family(mark.stem) == _name_family(name):
-                mark.replace(mark.with_suffix(".made" if mark.stem == name else ".superseded"))
-        file = self._entries / f"{name}.{secrets.token_hex(8)}.run"
+        for kind in _MARKS:
+            for mark in list(self._ledger_dir.glob(f"*.{kind}")):
+                if _name_family(mark.stem) == _name_family(name):
+                    mark.replace(mark.with_suffix(".made" if mark.stem == name else ".superseded"))
+        file = self._ledger_dir / f"{name}.{secrets.token_hex(8)}.run"
         paths = {"run": run, "result": result}
-        entry = {key: name_in_project(path, self._entries) for key, path in paths.items()}
+        entry = {key: name_in_project(path, self._ledger_dir) for key, path in paths.items()}
         write_bytes(file, json.dumps(entry).encode())
         try:
             with locks.hold_lock(file):
                 self._remove_unneeded()
                 yield
         finally:  # if another training holds the ledger, that one cleans up
-            with suppress(OSError), locks.hold_lock_or_raise(self._entries, BlockingIOError):
+            with suppress(OSError), locks.hold_lock_or_raise(self._ledger_dir, BlockingIOError):
                 self._remove_unneeded()
 
     def _remove_unneeded(self) -> None:
-        for file in list(self._entries.glob("*.run")):
+        for file in list(self._ledger_dir.glob("*.run")):
             if not _is_held(file) and _find_unfinished_run(file) is None:
                 file.unlink()
-        for mark in list(self._entries.glob("*.superseded")):
-            store = self._stores / mark.stem
+        for mark in list(self._ledger_dir.glob("*.superseded")):
+            store = self._stores_dir / mark.stem
             if not is_needed(str(store)):
                 remove(store)
                 mark.unlink()
@@ -98,7 +102,8 @@ def is_needed(url: str) -> bool:
 
 def check_unread(url: str) -> None:
     """Raise UsageError if a running training has claimed a store that is about to change."""
-    for file in filter(_is_held, _list_entries(url, "*.run")):
+    file = next(filter(_is_held, _list_entries(url, "*.run")), None)
+    if file is not None:
         raise UsageError(
             f"{url}: {locks.describe_holder(file)} is training on it. Wait for that, or choose "
             "another store with --out."
@@ -120,6 +125,7 @@ def _list_entries(url: str, pattern: str) -> list[Path]:
 
 
 def _name_family(store: str) -> str:
+    """Return the part of a store's name that all its versions share: dataset and size."""
     match = SIZED_STORE.fullmatch(store)
     return match["family"] if match else store
 

@@ -1,9 +1,10 @@
 """From the options of `vsodpipe pack` to its plans, without writing anything or computing flow.
 
-Besides the sources themselves, only this package knows their kinds.
+Besides the sources themselves, only this package knows their kinds. Read `choose` first.
 
     choose             which kind of source serves the command
     listed, decoded    the plan for what a manifest lists, and for videos that are decoded
+    completion         the plan for a dataset whose flow files are completed first
     memory             the plan for the arrays of `write_store`
     inherit, engine    the settings and the flow engine that are not given
     workload           the flow to compute, for the advice on speed

@@ -1,4 +1,8 @@
-"""What all steps of planning look at: the command, its dataset, and the place of a store."""
+"""The inputs that all steps of the planner share.
+
+`PlanContext` holds the options of one `pack` command, and caches what has been read about its
+dataset. `Target` describes the store that already exists where the command is going to write.
+"""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -27,7 +31,10 @@ from vsodpipe.store.settings import PackSettings
 
 
 class PlanContext:
-    """One command. `reporter` gets the progress of reading. Raises UsageError for a bad size."""
+    """One `pack` command. Raises UsageError for an invalid `--size`.
+
+    `stage` is the training stage of `--for`, if any. `reporter` gets the progress of reading.
+    """
 
     def __init__(self, options: PackOptions, stage: Stage | None, reporter: Reporter) -> None:
         self.options = options
@@ -35,7 +42,7 @@ class PlanContext:
         self.reporter = reporter
         self.root = catalogue.data_root(options.data)
         self.given = plan.list_given(options)
-        """The settings among the options."""
+        """The store settings that the user has given as options."""
 
     @property
     def needs_backward_flow(self) -> bool:
@@ -43,7 +50,7 @@ class PlanContext:
         return self.stage is not None and self.stage.data.takes_backward_flow
 
     def find_named_store(self) -> Store | None:
-        """Open the store that is named; None for anything else."""
+        """Open the argument of the command if it is a store; else return None."""
         name = self.options.name
         if name.lower().endswith(".zip") or listing.is_video_argument(name):
             return None
@@ -51,7 +58,7 @@ class PlanContext:
 
     @cached_property
     def frame_list(self) -> FrameList | None:
-        """The list of frames that is named; None for anything else."""
+        """The argument of the command if it is a txt or CSV list of frames; else None."""
         name = self.options.name
         if self.options.more or not is_list(name) or listing.is_video_argument(name):
             return None
@@ -59,7 +66,7 @@ class PlanContext:
 
     @cached_property
     def screened(self) -> screening.ScreenedDataset:
-        """The videos of the dataset that is named."""
+        """The videos of the command's dataset, without those that `--skip-bad` leaves out."""
         return self.screen_folder(self.options.name, self.root)
 
     def screen_folder(self, name: str, root: Path) -> screening.ScreenedDataset:
@@ -77,8 +84,8 @@ class PlanContext:
 
 
 @dataclass(frozen=True)
-class Place:
-    """Where a store is written, and what is there."""
+class Target:
+    """The path or URL to which a store is written, and the store that is there already."""
 
     url: str
     attributes: Mapping[str, Any]
@@ -92,7 +99,7 @@ class Place:
         return self.attributes.get("flow") is not None
 
 
-def inspect_place(url: str) -> Place:
+def inspect_target(url: str) -> Target:
     """Return what is at a path or URL. Raises DataError for a bad protocol or metadata."""
     url = url.rstrip("/")
     if "://" in url:
@@ -101,5 +108,5 @@ def inspect_place(url: str) -> Place:
         spare_metadata.check_metadata(url)
     attributes = store_record.read_attributes(url) or {}
     with suppress(DataError):
-        return Place(url, attributes, parse_settings(attributes, url))
-    return Place(url, attributes, None)
+        return Target(url, attributes, parse_settings(attributes, url))
+    return Target(url, attributes, None)

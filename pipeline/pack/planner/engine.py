@@ -1,4 +1,8 @@
-"""The flow engine of a store: the given one, else its own, else that of the flow files."""
+"""Choosing and loading the flow engine of a `pack` command.
+
+The engine comes from `--engine`, else from the existing store, else from the dataset's flow files.
+So an update computes the same kind of flow as before, without any option.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -24,22 +28,31 @@ _ADD_ENGINE = "Add --engine, such as dis or raft_large."
 
 
 def choose_engine(
-    context: PlanContext, stored: DecodeSettings | None, url: str
+    context: PlanContext, stored_settings: DecodeSettings | None, url: str
 ) -> tuple[PackOptions, str]:
-    """Return the options with an engine, if there is any to inherit, and where it comes from.
+    """Fill in the engine options that the user has left out.
 
-    Raises UsageError if flow is needed and there is none, or only with a file of the user.
+    `stored_settings` are those of the existing store at `url`, if it was made by decoding.
+
+    Returns:
+        The completed options, and the origin of the engine as the plan prints it.
+
+    Raises:
+        UsageError: If flow is needed, but no engine can be inherited.
     """
     options = context.options
-    if stored is not None and stored.engine and not follows_flow_files(context, stored):
+    if (
+        stored_settings is not None
+        and stored_settings.engine
+        and not follows_flow_files(context, stored_settings)
+    ):
         origin = plan.OPTION if options.engine_arguments else plan.STORE
-        return _inherit_engine(options, stored.engine, url), origin
+        return _inherit_engine(options, stored_settings.engine, url), origin
     if options.engine is not None:
         return options, plan.OPTION
     if options.is_dataset and context.flow_files.engine is not None:
-        return _inherit_engine(
-            options, context.flow_files.engine, options.name
-        ), "as the flow files"
+        options = _inherit_engine(options, context.flow_files.engine, options.name)
+        return options, "as the flow files"
     if options.weights is not None:  # a file selects its network
         return replace(options, engine=DEFAULT_ENGINE), "by --weights"
     if options.needs_engine or context.needs_backward_flow:
@@ -54,21 +67,24 @@ def choose_engine(
     return options, ""
 
 
-def follows_flow_files(context: PlanContext, stored: DecodeSettings) -> bool:
-    """Return whether a store of decoded videos is to get the other flow of its dataset."""
+def follows_flow_files(context: PlanContext, stored_settings: DecodeSettings) -> bool:
+    """Return whether a decoded store is to switch to the engine of its dataset's flow files.
+
+    That happens if the store has no flow yet, or after `--force` without other options.
+    """
     options = context.options
     if not options.is_dataset or options.engine_arguments:
         return False
-    is_asked = stored.engine is None or (options.force and not options.changes_settings)
-    return is_asked and context.flow_files.has_other_images(stored.engine)
+    may_switch = stored_settings.engine is None or (options.force and not options.changes_settings)
+    return may_switch and context.flow_files.has_other_images(stored_settings.engine)
 
 
 def _inherit_engine(
     options: PackOptions, fingerprint: Mapping[str, Any], owner: str
 ) -> PackOptions:
-    """Return `options` with the engine of `owner` and its options, as far as they are not given.
+    """Return `options`, completed from the engine `fingerprint` of the store or dataset `owner`.
 
-    Raises UsageError if that takes a file, which only the user can name.
+    Raises UsageError if the engine or its weights came from a file that the user has to name again.
     """
     recorded = flow_hints.read_engine(fingerprint)
     name = recorded.options.get("engine")
@@ -77,28 +93,31 @@ def _inherit_engine(
     if options.engine is None and "weights" not in recorded.options and options.weights:
         return replace(options, engine=DEFAULT_ENGINE)  # which a file of weights replaces
     flags = {"engine": "--engine FILE.py", "weights": "--weights FILE"}
-    if needed := [flags[key] for key in recorded.missing if key == "engine" or not options.weights]:
-        raise UsageError(f"{owner}: its flow is of {name}, from a file. Add {few(needed)}.")
+    missing_flags = [
+        flags[key] for key in recorded.missing if key == "engine" or not options.weights
+    ]
+    if missing_flags:
+        raise UsageError(f"{owner}: its flow is of {name}, from a file. Add {few(missing_flags)}.")
     return replace(options, **{**recorded.options, **options.engine_arguments})
 
 
 def warn_of_engine(
-    context: PlanContext, options: PackOptions, stored: DecodeSettings | None, url: str
+    context: PlanContext, options: PackOptions, stored_settings: DecodeSettings | None, url: str
 ) -> list[str]:
-    """Return what the computed flow lacks, or how it differs from the dataset's files."""
+    """Return warnings if the store gets no flow, or other flow than the dataset's files have."""
     if options.engine is None:
         return [f"the store gets no flow. {_ADD_ENGINE}"]
     if not options.is_dataset:
         return []
     files = context.flow_files
     warnings = []
-    if rules := files.list_rules():
+    if rules := files.list_flow_only_options():
         words = shell(*flow_hints.format_settings(rules))
         warnings.append(f"the flow is computed without {words}, which the flow files have.")
-    if stored and stored.engine and not context.options.engine_arguments:
-        if follows_flow_files(context, stored):
+    if stored_settings and stored_settings.engine and not context.options.engine_arguments:
+        if follows_flow_files(context, stored_settings):
             warnings.append(f"{url}: gets the engine of the flow files instead of its own.")
-        elif files.has_other_images(stored.engine):
+        elif files.has_other_images(stored_settings.engine):
             plain = PackOptions(options.name, out=options.out, data=options.data, force=True)
             warnings.append(
                 f"{url}: keeps its engine, though the flow files of {options.name} are of "

@@ -1,6 +1,11 @@
-"""The settings of a store that are not given.
+"""Filling in the settings of a store that the user has not given, such as size and compression.
 
-They are those of the store that is at its place, also under `--force`, else those of its source.
+From the lowest priority to the highest, a setting comes from: the default, the source (if that is a
+store), the existing store at the target (also under `--force`), the recipe of `--for`, and the
+option. `choose_settings` stacks these layers, and one function for each kind of source supplies
+them.
+
+The setting `flow` is `picture` for flow images, `raw` for vectors, or `both`.
 """
 
 from collections.abc import Callable, Mapping
@@ -9,7 +14,7 @@ from typing import Any
 from vsodpipe.errors import UsageError
 from vsodpipe.pack import for_stage, plan
 from vsodpipe.pack.plan import Setting
-from vsodpipe.pack.planner.context import Place, PlanContext
+from vsodpipe.pack.planner.context import PlanContext, Target
 from vsodpipe.provenance.records.store_record import DecodeSettings, parse_settings
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
@@ -21,19 +26,19 @@ DECODE_KEYS = ("occlusion", "direction", "stride", "fps")
 
 def choose_file_settings(
     context: PlanContext,
-    place: Place,
-    of_source: Mapping[str, Any],
+    target: Target,
+    source_settings: Mapping[str, Any],
     has_vectors: Callable[[], bool],
 ) -> dict[str, Setting]:
     """Return the settings for listed files; `has_vectors` tells whether there are any to store."""
-    stored = {} if place.settings is None else plan.list_stored(place.settings)
-    if isinstance(place.settings, DecodeSettings) and not has_vectors():
-        del stored["flow"]
+    stored_settings = {} if target.settings is None else plan.list_stored(target.settings)
+    if isinstance(target.settings, DecodeSettings) and not has_vectors():
+        del stored_settings["flow"]
     defaults = plan.list_stored(PackSettings())
-    return choose_settings(context, place, defaults, of_source, stored, has_vectors)
+    return choose_settings(context, target, defaults, source_settings, stored_settings, has_vectors)
 
 
-def choose_copy_settings(context: PlanContext, place: Place, store: Store) -> dict[str, Setting]:
+def choose_copy_settings(context: PlanContext, target: Target, store: Store) -> dict[str, Setting]:
     """Return the settings for a copy of `store`."""
     inherited = plan.list_stored(parse_settings(store.attributes, store.url))
     has_vectors = "flow" in store.arrays
@@ -41,48 +46,55 @@ def choose_copy_settings(context: PlanContext, place: Place, store: Store) -> di
         inherited["flow"] = "picture"
     if context.options.container == "hdf5" and inherited["compression"] != "lossless":
         del inherited["compression"]  # HDF5 has no lossy one
-    renders = schema.is_same_flow(
+    can_render_images = schema.is_same_flow(
         store.attributes["flow"], store.attributes["flow_vectors"]["record"]
     )
-    settings = choose_file_settings(context, place, inherited, lambda: has_vectors and renders)
-    is_native_already = place.settings is not None and place.settings.size is None
+    settings = choose_file_settings(
+        context, target, inherited, lambda: has_vectors and can_render_images
+    )
+    is_native_already = target.settings is not None and target.settings.size is None
     if settings["size"].value is None and not is_native_already:
         settings["size"] = Setting(inherited["size"], plan.SOURCE)  # it has no larger frames
     return settings
 
 
 def choose_decode_settings(
-    context: PlanContext, place: Place, has_flow: bool
+    context: PlanContext, target: Target, has_flow: bool
 ) -> dict[str, Setting]:
-    """Return the settings for videos whose flow, if they have any, comes as vectors."""
-    inherited = {} if place.settings is None else plan.list_stored(place.settings)
-    if has_flow and not place.has_flow:
+    """Return the settings for decoded videos or arrays; `has_flow` says whether they get flow."""
+    inherited = {} if target.settings is None else plan.list_stored(target.settings)
+    if has_flow and not target.has_flow:
         inherited.pop("flow", None)
-    if isinstance(place.settings, DecodeSettings):
-        inherited |= plan.list_stored(place.settings, DECODE_KEYS)
+    if isinstance(target.settings, DecodeSettings):
+        inherited |= plan.list_stored(target.settings, DECODE_KEYS)
     defaults = plan.list_stored(PackSettings(flow="both" if has_flow else "picture"))
-    settings = choose_settings(context, place, defaults, {}, inherited, lambda: has_flow)
+    settings = choose_settings(context, target, defaults, {}, inherited, lambda: has_flow)
     return choose_direction(context, settings)
 
 
 def choose_settings(
     context: PlanContext,
-    place: Place,
+    target: Target,
     defaults: Mapping[str, Any],
-    of_source: Mapping[str, Any],
-    stored: Mapping[str, Any],
+    source_settings: Mapping[str, Any],
+    stored_settings: Mapping[str, Any],
     has_vectors: Callable[[], bool],
 ) -> dict[str, Setting]:
-    """Return the settings that are given, else those of the store, the source, the defaults."""
+    """Merge all layers of settings.
+
+    `has_vectors` may read files, so it is called only if needed.
+    """
     layers: list[plan.Layer] = [
         (plan.DEFAULT, defaults),
-        (plan.SOURCE, of_source),
-        (plan.STORE, stored),
+        (plan.SOURCE, source_settings),
+        (plan.STORE, stored_settings),
     ]
     was_video = plan.merge_layers(layers)["compression"].value == "video"
-    if context.stage is not None and not (place.settings and serves_stage(context, place.settings)):
-        wanted = for_stage.choose_options(context.stage.data)
-        layers.append((plan.RECIPE, plan.list_stored(wanted, ("size", "flow"))))
+    if context.stage is not None and not (
+        target.settings and serves_stage(context, target.settings)
+    ):
+        stage_settings = for_stage.choose_options(context.stage.data)
+        layers.append((plan.RECIPE, plan.list_stored(stage_settings, ("size", "flow"))))
     if context.options.compression == "video" and not was_video and has_vectors():
         layers.append(("with --compression video", {"flow": "raw"}))  # images are rendered
     settings = plan.merge_layers([*layers, (plan.OPTION, context.given)])
@@ -92,9 +104,9 @@ def choose_settings(
 
 
 def choose_direction(context: PlanContext, settings: Mapping[str, Setting]) -> dict[str, Setting]:
-    """Return the `settings` of decoded videos with all that backward flow needs, if they get it.
+    """Add backward flow to `settings` if the recipe needs it, and the vectors that hold it.
 
-    Raises UsageError if the user has ruled out its vectors.
+    Raises UsageError if backward flow is combined with `--flow images`.
     """
     chosen = dict(settings)
     if context.needs_backward_flow and "direction" not in context.given:
@@ -109,18 +121,20 @@ def choose_direction(context: PlanContext, settings: Mapping[str, Setting]) -> d
     return chosen
 
 
-def serves_stage(context: PlanContext, stored: PackSettings) -> bool:
+def serves_stage(context: PlanContext, stored_settings: PackSettings) -> bool:
     """Return whether a store with these settings has what the stage of `--for` reads."""
     assert context.stage is not None
-    wanted = for_stage.choose_options(context.stage.data)
-    if context.needs_backward_flow and isinstance(stored, DecodeSettings):
-        return stored.size == wanted.size and stored.direction is not None
+    stage_settings = for_stage.choose_options(context.stage.data)
+    if context.needs_backward_flow and isinstance(stored_settings, DecodeSettings):
+        return stored_settings.size == stage_settings.size and stored_settings.direction is not None
     # flow images can be rendered from vectors
-    return stored.size == wanted.size and (wanted.flow == "picture" or stored.flow != "picture")
+    return stored_settings.size == stage_settings.size and (
+        stage_settings.flow == "picture" or stored_settings.flow != "picture"
+    )
 
 
 def check_settings(context: PlanContext, settings: PackSettings) -> PackSettings:
-    """Return `settings`. Raises UsageError unless they have vectors for a `--flow-error`."""
+    """Return `settings` unchanged. Raises UsageError if `--flow-error` would have no effect."""
     if context.options.flow_error is not None and settings.compression != "video":
         raise UsageError("--flow-error is for --compression video. Add that, or remove it.")
     if context.options.flow_error is not None and not settings.has_vectors:

@@ -1,10 +1,15 @@
-"""The plans for what a manifest lists: files, or the frames of a store."""
+"""The plans that copy what a manifest lists: image files, or the frames of another store.
+
+`plan_listed` resolves the argument of `pack` to a manifest, and returns one plan for each of its
+datasets. No flow is computed here.
+"""
 
 import os
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 from vsodpipe.datasets import card, catalogue
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
@@ -16,7 +21,7 @@ from vsodpipe.manifest.schema import Manifest, Source, Split, read_manifest
 from vsodpipe.pack import for_stage, plan
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner import parts
-from vsodpipe.pack.planner.context import Place, PlanContext, inspect_place
+from vsodpipe.pack.planner.context import PlanContext, Target, inspect_target
 from vsodpipe.pack.planner.engine import make_device_error
 from vsodpipe.pack.planner.inherit import (
     DECODE_KEYS,
@@ -38,6 +43,15 @@ from vsodpipe.resolve.store_inputs import has_vector_files
 from vsodpipe.store.settings import PackSettings
 
 
+class _Member(NamedTuple):
+    """One dataset of the manifest."""
+
+    source: Source
+    split: Split
+    unreadable: dict[str, BadVideo]
+    """The videos that `--skip-bad` has taken out of `split`, by name."""
+
+
 def plan_listed(context: PlanContext) -> list[PackPlan]:
     """Return a plan for each dataset that is named."""
     options = context.options
@@ -45,8 +59,9 @@ def plan_listed(context: PlanContext) -> list[PackPlan]:
         raise make_device_error()
     members = _list_members(context)
     if context.stage is not None:
-        training = for_stage.select_training_splits(tuple(split for _, split, _ in members))
-        members = [member for member in members if any(member[1] is s for s in training)]
+        splits = tuple(member.split for member in members)
+        training_ids = set(map(id, for_stage.select_training_splits(splits)))
+        members = [member for member in members if id(member.split) in training_ids]
     if options.out and len(members) > 1:
         raise UsageError(
             f"--out names one store, but {options.name} has {len(members)} datasets: "
@@ -66,36 +81,42 @@ def _assign_removals(
     patterns = context.options.remove
     assigned = []
     all_names: list[str] = []
-    for own, split in zip(plans, splits, strict=True):
-        videos = overwrite_check.list_stored_names(inspect_place(own.url).attributes)
+    for store_plan, split in zip(plans, splits, strict=True):
+        videos = overwrite_check.list_stored_names(inspect_target(store_plan.url).attributes)
         videos += [video.name for video in split.videos if video.name not in videos]
         matching = [
-            p for p in patterns if any(map(overwrite_check.Removal([p]).is_removed, videos))
+            pattern
+            for pattern in patterns
+            if any(map(overwrite_check.Removal([pattern]).is_removed, videos))
         ]
-        assigned.append(replace(own, remove=matching))
+        assigned.append(replace(store_plan, remove=matching))
         all_names += videos
-    unmatched = set(patterns).difference(*(own.remove for own in assigned))
+    unmatched = set(patterns).difference(*(store_plan.remove for store_plan in assigned))
     overwrite_check.Removal(unmatched).check_used(context.options.name, all_names)
     return assigned
 
 
-def _list_members(context: PlanContext) -> list[tuple[Source, Split, dict[str, BadVideo]]]:
+def _list_members(context: PlanContext) -> list[_Member]:
     """Return each dataset that is named, without the bad videos that cannot be listed."""
     options = context.options
     if options.skip_bad and (folders := _list_folders(context)):
         return [_open_folder(context, folder) for folder in folders]
-    whole = names.open_source(
+    manifest_source = names.open_source(
         options.name, context.reporter, data=options.data, masks_as=options.masks_as
     )
-    changes.warn_of_changes(whole, None, context.reporter.warn)
+    changes.warn_of_changes(manifest_source, None, context.reporter.warn)
     members = []
-    for split in whole.manifest.datasets:
-        source = whole.of(split)
+    for split in manifest_source.manifest.datasets:
+        source = manifest_source.of(split)
         screened = screening.screen_split(source, split) if options.skip_bad else (split, {})
-        members.append((source, *screened))
-    if str(whole.file).endswith(".json"):
-        readable = whole.manifest.model_copy(update={"datasets": [m[1] for m in members]})
-        current.check_files_are_listed(replace(whole, manifest=readable), context.reporter)
+        members.append(_Member(source, *screened))
+    if str(manifest_source.file).endswith(".json"):
+        readable = manifest_source.manifest.model_copy(
+            update={"datasets": [member.split for member in members]}
+        )
+        current.check_files_are_listed(
+            replace(manifest_source, manifest=readable), context.reporter
+        )
     return members
 
 
@@ -105,17 +126,15 @@ def _list_folders(context: PlanContext) -> list[Path]:
     if context.options.is_dataset:
         return [context.root / name]
     if names.is_in_data_root(name, context.root):
-        has_stores = stores.open_stores(context.root, [name])
-        return (
-            []
-            if has_stores
-            else [context.root / n for n in catalogue.list_group(name, context.root)]
-        )
+        if stores.open_stores(context.root, [name]):
+            return []
+        return [context.root / dataset for dataset in catalogue.list_group(name, context.root)]
     path = Path(os.path.abspath(name))
     return [path] if path.is_dir() and is_single_dataset(path, context.root) else []
 
 
-def _open_folder(context: PlanContext, folder: Path) -> tuple[Source, Split, dict[str, BadVideo]]:
+def _open_folder(context: PlanContext, folder: Path) -> _Member:
+    """Return a dataset folder without its bad videos, for `--skip-bad`."""
     options = context.options
     screened = context.screen_folder(folder.name, folder.parent)
     files = DatasetFlow(screened.dataset)
@@ -124,7 +143,7 @@ def _open_folder(context: PlanContext, folder: Path) -> tuple[Source, Split, dic
         command = options.format_command(name=folder.name, data=folder.parent, **engine)
         raise DataError(f"{folder}: some of its good videos have no flow. Run: {command}")
     split = build.split_of(screened.dataset, folder.parent, context.reporter, options.masks_as)
-    return wrap_split(split, folder.parent, options.name), split, screened.unreadable
+    return _Member(wrap_split(split, folder.parent, options.name), split, screened.unreadable)
 
 
 def wrap_split(split: Split, root: Path, name: str) -> Source:
@@ -138,67 +157,77 @@ def wrap_split(split: Split, root: Path, name: str) -> Source:
 def _plan_member(
     context: PlanContext, source: Source, split: Split, unreadable: dict[str, BadVideo]
 ) -> PackPlan:
+    """Return the plan for one dataset of the manifest."""
     options = context.options
     has_vectors = partial(has_vector_files, split, source.root)
-    place = inspect_place(choose_target(context, source, split, has_vectors))
-    if source.store and os.path.realpath(place.url) == os.path.realpath(source.store[0]):
-        raise UsageError(f"{place.url}: is the store to read from. Name another one with --out.")
-    _protect_whole(context, source, split, place)
+    target = inspect_target(choose_target(context, source, split, has_vectors))
+    if source.store and os.path.realpath(target.url) == os.path.realpath(source.store[0]):
+        raise UsageError(f"{target.url}: is the store to read from. Name another one with --out.")
+    _protect_whole(context, source, split, target)
     warnings = []
-    store = stores.open_store(source, split)
-    if store is None:
-        settings = choose_file_settings(context, place, {}, has_vectors)
+    source_store = stores.open_store(source, split)
+    if source_store is None:
+        settings = choose_file_settings(context, target, {}, has_vectors)
     else:
-        settings = choose_copy_settings(context, place, store)
+        settings = choose_copy_settings(context, target, source_store)
     if context.stage is not None and settings["flow"].origin == plan.RECIPE:
         flow = for_stage.choose_options(context.stage.data, split).flow  # none for still images
         settings["flow"] = plan.Setting(flow, plan.RECIPE)
-    chosen = check_settings(context, PackSettings(**plan.list_values(settings)))
-    if split.flow is None and not chosen.has_vectors:
+    pack_settings = check_settings(context, PackSettings(**plan.list_values(settings)))
+    if split.flow is None and not pack_settings.has_vectors:
         remedy = flow_record.format_remedy(split.original_name, source.root, "", source.local_file)
         warnings.append(f"{split.dataset} has no flow, so its store has none. {remedy}")
     elif options.is_dataset:
         warnings += warn_of_cuts(context)
-    warnings += _warn_of_decoded_store(place, split, chosen)
+    warnings += _warn_of_decoded_store(target, split, pack_settings)
     notes = []
-    if store is None and split.flow is None and chosen.flow == "both":
+    if source_store is None and split.flow is None and pack_settings.flow == "both":
         notes.append(f"{split.dataset} has no flow images; readers render them from the vectors")
-    whole = f"the files of {split.dataset}" if store is None else store.url
-    origin = name_origin(source, split, place.url)
-    has_flow = split.flow is not None or chosen.has_vectors
+    description = f"the files of {split.dataset}" if source_store is None else source_store.url
+    origin = name_origin(source, split, target.url)
+    has_flow = split.flow is not None or pack_settings.has_vectors
+    flow_origin = "from the flow files" if source_store is None else "copied"
     return PackPlan(
-        source=f"a part of {whole}" if store_names.is_part(source, split) else whole,
-        url=place.url,
+        source=f"a part of {description}" if store_names.is_part(source, split) else description,
+        url=target.url,
         settings=settings,
-        flow="" if not has_flow else "from the flow files" if store is None else "copied",
+        flow=flow_origin if has_flow else "",
         open_source=partial(
-            open_listed_source, split, source.root, chosen, options.skip_bad, unreadable, origin
+            open_listed_source,
+            split,
+            source.root,
+            pack_settings,
+            options.skip_bad,
+            unreadable,
+            origin,
         ),
         remove=options.remove,
         notes=notes,
         warnings=warnings,
-        manifest=name_manifest(context, source, place, split.flow is not None),
+        manifest=name_manifest(context, source, target, split.flow is not None),
         weight=split.weight,
         root=None if "://" in source.root else Path(source.root),
         is_disposable=context.stage is not None and options.out is None,
     )
 
 
-def _warn_of_decoded_store(place: Place, split: Split, chosen: PackSettings) -> list[str]:
+def _warn_of_decoded_store(target: Target, split: Split, pack_settings: PackSettings) -> list[str]:
     """Return a warning of what a store of decoded videos loses if listed files replace it."""
-    stored = place.settings
+    stored = target.settings
     if not isinstance(stored, DecodeSettings):
         return []
-    own = {key: value for key, value in plan.list_stored(stored, DECODE_KEYS).items() if value}
-    lost = [shell(*flow_hints.format_settings(own))] if own else []
-    if place.has_flow:
-        has_flow = split.flow is not None or chosen.has_vectors
+    decode_options = {
+        key: value for key, value in plan.list_stored(stored, DECODE_KEYS).items() if value
+    }
+    lost = [shell(*flow_hints.format_settings(decode_options))] if decode_options else []
+    if target.has_flow:
+        has_flow = split.flow is not None or pack_settings.has_vectors
         lost.append("the flow of its engine" if has_flow else "all its flow")
-    if stored.has_vectors and not chosen.has_vectors:
+    if stored.has_vectors and not pack_settings.has_vectors:
         lost.append("its vectors")
     if not lost:
         return []
-    return [f"{place.url}: was made by decoding; replacing it by a copy drops {', '.join(lost)}."]
+    return [f"{target.url}: was made by decoding; replacing it by a copy drops {', '.join(lost)}."]
 
 
 def choose_target(
@@ -212,8 +241,8 @@ def choose_target(
     elif options.container == "hdf5":
         url = f"{store_names.locate_stores(source)}/{name}.h5"
     elif context.stage is not None:
-        nowhere = Place("", {}, None)
-        values = plan.list_values(choose_file_settings(context, nowhere, {}, has_vectors))
+        empty_target = Target("", {}, None)
+        values = plan.list_values(choose_file_settings(context, empty_target, {}, has_vectors))
         url = for_stage.choose_target(source, split, context.stage.data, PackSettings(**values))
     elif source.store is not None:
         raise UsageError(f"{source.file}: is a store already. Name the new one with --out.")
@@ -223,22 +252,22 @@ def choose_target(
     return url
 
 
-def _protect_whole(context: PlanContext, source: Source, split: Split, place: Place) -> None:
-    """Raise UsageError if a part is to go into the store of its whole, also with `--force`."""
-    if place.attributes.get("dataset") != split.original_name:
+def _protect_whole(context: PlanContext, source: Source, split: Split, target: Target) -> None:
+    """Raise UsageError if a selection or split would replace the store of its whole dataset."""
+    if target.attributes.get("dataset") != split.original_name:
         return
     # a store or folder that was made from a selection is all there, and yet a part
     if split.selections or split.origin or store_names.is_part(source, split):
         videos = [video.name for video in split.videos]
         part = parts.DatasetPart(context.options.name, videos, split.frames, split.selections or ())
-        parts.protect_whole(place.url, place.attributes, part)
+        parts.protect_whole(target.url, target.attributes, part)
 
 
 def warn_of_cuts(context: PlanContext) -> list[str]:
     """Return a warning if the flow files of the dataset cross cuts."""
     options = context.options
     files = context.flow_files
-    with_cuts = files.list_cut_videos()
+    with_cuts = files.list_recorded_cut_videos()
     if not with_cuts or files.engine is None:
         return []
     remedy = ""
@@ -248,11 +277,11 @@ def warn_of_cuts(context: PlanContext) -> list[str]:
     return [f"clips will not span the cuts of {few(with_cuts)}, but their flow files do.{remedy}"]
 
 
-def name_manifest(context: PlanContext, source: Source, place: Place, has_flow: bool) -> str:
-    """Return what `--manifest` takes for the files that are packed."""
+def name_manifest(context: PlanContext, source: Source, target: Target, has_flow: bool) -> str:
+    """Return the value of `--manifest` for the training command that `pack` proposes."""
     options = context.options
     if options.out is not None or not (context.stage or has_flow):
-        return place.url
+        return target.url
     if not options.is_dataset:
         return options.name
     group = catalogue.group_in(card.load_cards(context.root), options.name)[0]

@@ -1,4 +1,7 @@
-"""The plan for the arrays of `write_store`."""
+"""The plan for `vsodpipe.write_store`, whose videos are arrays of a Python program.
+
+The flow is either *given* by the user under the key `flow`, or computed by an engine.
+"""
 
 from pathlib import PurePath
 from typing import Any
@@ -8,7 +11,7 @@ from vsodpipe.errors import UsageError, counted
 from vsodpipe.io.text import make_name_key
 from vsodpipe.pack import plan
 from vsodpipe.pack.plan import PackPlan
-from vsodpipe.pack.planner.context import PlanContext, inspect_place
+from vsodpipe.pack.planner.context import PlanContext, inspect_target
 from vsodpipe.pack.planner.engine import attach_engine, choose_engine
 from vsodpipe.pack.planner.inherit import check_settings, choose_decode_settings
 from vsodpipe.pack.source import PackSource
@@ -29,27 +32,29 @@ def plan_arrays(context: PlanContext, videos: Videos) -> PackPlan:
     names = _list_names(videos)
     if not names and not options.remove:
         raise UsageError("videos: expected at least one video, got none.")
-    target = inspect_place(str(options.out))
+    target = inspect_target(str(options.out))
     destination.check_name(target.url, options.container)
-    stored = target.settings if isinstance(target.settings, MemorySettings) else None
+    stored_settings = target.settings if isinstance(target.settings, MemorySettings) else None
 
     has_given_flow = bool(names) and "flow" in list_columns(videos, names[0])
     if has_given_flow and (options.engine is not None or options.needs_engine):
         raise make_two_flows_error(names[0])
-    if stored is not None and not options.force:  # the source refuses videos that differ
-        has_given_flow = stored.has_given_flow
-    options, engine_origin = choose_engine(context, None if has_given_flow else stored, target.url)
+    if stored_settings is not None and not options.force:  # the source refuses videos that differ
+        has_given_flow = stored_settings.has_given_flow
+    options, engine_origin = choose_engine(
+        context, None if has_given_flow else stored_settings, target.url
+    )
     has_engine = options.engine is not None
     has_flow = has_engine or has_given_flow
 
     settings = choose_decode_settings(context, target, has_flow)
-    chosen = MemorySettings(
+    memory_settings = MemorySettings(
         **plan.list_values(settings),
         engine={} if has_engine else None,
         has_given_flow=has_given_flow,
     )
-    check_settings(context, chosen)
-    if has_given_flow and chosen.stride:
+    check_settings(context, memory_settings)
+    if has_given_flow and memory_settings.stride:
         raise UsageError(
             "stride: the given flow would lead to frames that are left out. Pass only the frames "
             "to keep, with the flow between them, and stride=1."
@@ -61,7 +66,7 @@ def plan_arrays(context: PlanContext, videos: Videos) -> PackPlan:
             dataset=dataset,
             split=catalogue.group_in(card.load_cards(context.root), dataset)[1],
             videos=videos,
-            settings=chosen,
+            settings=memory_settings,
             skip_bad=options.skip_bad,
         )
         return attach_engine(source, options, context.reporter) if has_engine else source

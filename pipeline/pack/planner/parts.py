@@ -1,4 +1,8 @@
-"""A part of a dataset, such as a selection or one side of a split, never replaces the whole."""
+"""Protecting the store of a whole dataset from being replaced by a part of the dataset.
+
+A part is a selection (`manifest --where`), one side of a split (`--hold-out`), or some of the
+videos. A store that only skips frames by `--stride` or `--fps` still counts as whole.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
@@ -15,7 +19,7 @@ class DatasetPart:
     """A part of a dataset that is to be packed."""
 
     name: str
-    """What the user calls it."""
+    """The argument of `pack` that names the part, for the error message."""
     videos: Collection[str]
     frames: int
     selections: Sequence[Selection]
@@ -27,13 +31,16 @@ def protect_whole(url: str, attributes: Mapping[str, Any], part: DatasetPart) ->
     The store at `url`, with these `attributes`, is of the same dataset.
     """
     with suppress(DataError, KeyError, TypeError):  # a corrupt store can be replaced
-        marks = inheritance.read_part(attributes, url)
-        steps = marks.selections or ()
-        if marks.origin or not inheritance.is_only_rate(steps):
-            return
-        if steps and part.selections and inheritance.is_only_rate(part.selections):
-            return  # a copy is updated
-        frames = steps[0].of_frames if steps else sum(g["frames"] for g in attributes["groups"])
+        stored_part = inheritance.read_part(attributes, url)
+        stored_selections = stored_part.selections or ()
+        if stored_part.origin or not inheritance.is_only_rate(stored_selections):
+            return  # the store holds a part itself
+        if stored_selections and part.selections and inheritance.is_only_rate(part.selections):
+            return  # both are the whole dataset at a lower frame rate
+        if stored_selections:
+            frames = stored_selections[0].of_frames
+        else:
+            frames = sum(group["frames"] for group in attributes["groups"])
         # earlier versions did not mark the store of a part, which that part may still update
         if frames > part.frames or not set(attributes["videos"]) <= set(part.videos):
             raise UsageError(

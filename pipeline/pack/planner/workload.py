@@ -1,4 +1,8 @@
-"""The flow that a pack computes, as `flows.timing.advice` needs to know it."""
+"""Describing the flow that `pack` is going to compute, so that its duration can be estimated.
+
+A `Workload` has the number of frames by size, and a few shots on which `flows.timing.advice` times
+the engine.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -37,25 +41,28 @@ def describe_source(source: PackSource[Any]) -> Workload:
 
 def describe_tasks(tasks: Sequence[ShardTask], layout: ShardLayout[Any]) -> Workload | None:
     """Return the flow that `tasks`, the missing shards of `layout`, compute; None if none."""
-    readers = [
-        (segment.native, reader)
-        for task in tasks
-        for segment in task.segments
-        for reader in segment.readers
-        if isinstance(reader, ComputedRows) and reader.arrays != ("img",)
-    ]
+    readers: list[tuple[Size, ComputedRows]] = []
+    for task in tasks:
+        for segment in task.segments:
+            for reader in segment.readers:
+                if isinstance(reader, ComputedRows) and reader.arrays != ("img",):
+                    readers.append((segment.native, reader))
     if not readers:
         return None
-    missing: Counter[Size] = Counter()
+    missing_frames: Counter[Size] = Counter()
     for size, reader in readers:
-        missing[size] += sum(part.count for part in reader.parts)
-    total: Counter[Size] = Counter()
+        missing_frames[size] += sum(part.count for part in reader.parts)
+    all_frames: Counter[Size] = Counter()
     for video in layout.videos:
-        total[video.size] += video.count
-    ((usual_size, _),) = missing.most_common(1)
-    sampled = spaced([reader for size, reader in readers if size == usual_size], trials.MAX_CLIPS)
-    shots = [partial(_read_longest_shot, reader) for reader in sampled]
-    return _make_workload(layout.settings, missing, total - missing, usual_size, shots)
+        all_frames[video.size] += video.count
+    ((usual_size, _),) = missing_frames.most_common(1)
+    sampled_readers = spaced(
+        [reader for size, reader in readers if size == usual_size], trials.MAX_CLIPS
+    )
+    shots = [partial(_read_longest_shot, reader) for reader in sampled_readers]
+    return _make_workload(
+        layout.settings, missing_frames, all_frames - missing_frames, usual_size, shots
+    )
 
 
 def _read_longest_shot(reader: ComputedRows) -> Iterator[Image]:

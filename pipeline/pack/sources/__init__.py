@@ -1,15 +1,18 @@
-"""What a store is packed from: `files`, a `copied` store, decoded `videos`, or arrays in `memory`.
+"""What a store is packed from. Read the interface in `pack/source.py` first.
 
-Videos are scanned first, because a dense zarr array needs each video's exact length, which no
-header guarantees. The scan also finds every bad video before any flow is computed. Workers need the
-URLs of the videos and of the store, and nothing else.
+    dataset/        the image, mask and flow files that a manifest lists
+    decoded/        video files and folders of frames, whose flow is computed on the way
+    memory/         the arrays of `write_store`
+    copied          another store
+    remainder       the store itself, without the videos of `--remove`
+    added_maps      any of these, with the maps of `--map`
 
 A new way to name video files needs no new source: see `datasets.discovery`. For frames that come
 from somewhere else:
 
-1. Write a `PackSource` with its `PackVideo` (`pack/source.py`), and a `RowReader` (`pack/writer/rows.py`).
+1. Write a `PackSource` with its `PackVideo`, and a `RowReader` (`pack/writer/rows.py`).
    `remainder.py` is a short example.
-2. Recognise it in `pack/planner/choose.py`, and return its `PackPlan`.
-3. Give it a branch in `originals.py`, which compares a store with its sources.
-4. If it has settings of its own, subclass `PackSettings`, and add the class to `settings.py`.
+2. Recognise the source in `pack/planner/choose.py`, and return its `PackPlan`.
+3. Add a branch to `source_check.py`, which compares a store with its sources.
+4. For further settings, subclass `PackSettings` in `provenance/records/store_record.py`.
 """

@@ -1,7 +1,8 @@
-"""The maps of `--map`, which are added to the videos of any other source.
+"""Adding the maps of `--map KEY=FOLDER`, such as edges or depth, to the videos of any source.
 
-The record of the store names their folders, so that later packs keep and update them. A map whose
-folder is gone stays as it is stored.
+`add_maps` wraps a source in a `MappedSource`, which matches the map files to the frames and passes
+everything else on. The store records the folders, so that later packs keep and update the maps. A
+map whose folder has been deleted stays as it is stored.
 """
 
 import hashlib
@@ -65,9 +66,11 @@ class _VideoMap:
     """One map of one video."""
 
     content: str
+    """A hash of the map files."""
     present: Sequence[bool]
+    """Whether each frame has the map."""
     files: Sequence[str | None] = field(default=(), compare=False)
-    """Those of its frames; none if it can only be copied from the store."""
+    """The file of each frame. Empty if the map can only be copied from the store."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,8 +106,10 @@ class MappedVideo:
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
         """See `PackVideo`."""
         hashes = self.video.hash_arrays(settings)
-        others = {name: hashes[name] for name in hashes if get_array(name).key not in self.keys}
-        return others | {name: own.content for name, own in self.maps.items()}
+        inner_hashes = {
+            name: hashes[name] for name in hashes if get_array(name).key not in self.keys
+        }
+        return inner_hashes | {name: video_map.content for name, video_map in self.maps.items()}
 
     def list_names(self) -> Sequence[str]:
         """See `PackVideo`."""
@@ -127,25 +132,29 @@ class MappedSource:
         reporter: Reporter,
     ) -> None:
         self._source = source
-        self._given = given
-        self._stored = stored
+        self._given_maps = given
+        self._stored_maps = stored
         self._reporter = reporter
-        self._folders: dict[MapName, list[str]] = {}
+        self._paths_by_map: dict[MapName, list[str]] = {}
         """Where each map is looked for, in order."""
-        earlier = {
+        earlier_paths_by_key = {
             get_array(name).key: list(map(relocator.locate_argument, entry.folders))
             for name, entry in stored.items()
         }
         for name, folder in given.items():
-            others = earlier.pop(name.key, [])
-            if patterns.is_pattern(folder):  # it corrects how the same files were read
+            earlier_paths = earlier_paths_by_key.pop(name.key, [])
+            if patterns.is_pattern(folder):  # a pattern replaces earlier readings of its folder
                 base = patterns.locate_base(str(folder))
-                others = [other for other in others if patterns.locate_base(other) != base]
-            folders = dict.fromkeys([str(folder), *others])
-            self._folders[name.inherit_role(stored)] = list(folders)
-        self._folders |= {MapName(key).inherit_role(stored): own for key, own in earlier.items()}
-        self._record: dict[str, StoredMap] = {}
-        self._pairs: dict[str, str] = {}
+                earlier_paths = [
+                    path for path in earlier_paths if patterns.locate_base(path) != base
+                ]
+            folders = dict.fromkeys([str(folder), *earlier_paths])
+            self._paths_by_map[name.inherit_role(stored)] = list(folders)
+        self._paths_by_map |= {
+            MapName(key).inherit_role(stored): paths for key, paths in earlier_paths_by_key.items()
+        }
+        self._new_record: dict[str, StoredMap] = {}
+        self._example_pairs: dict[str, str] = {}
         """For the key of each map: a line that shows one frame with its file."""
         self._doubts: list[str] = []
 
@@ -163,58 +172,60 @@ class MappedSource:
 
     def load_stored(self, url: str) -> list[MappedVideo]:
         store = Store(url, allow_damage=True)
-        keys = {get_array(name).key for name in self._stored}
+        keys = {get_array(name).key for name in self._stored_maps}
         videos = []
         for number, video in enumerate(self._source.load_stored(url)):
             rows = slice(*store.offsets[number : number + 2])
             maps = {
                 name: _VideoMap(entry.videos[video.name], store.has(name)[rows].tolist())
-                for name, entry in self._stored.items()
+                for name, entry in self._stored_maps.items()
                 if video.name in entry.videos
             }
             videos.append(MappedVideo(video, maps, keys))
         return videos
 
     def list_videos(self, context: ListContext[MappedVideo]) -> Listing[MappedVideo]:
-        others = replace(context, stored=[video.video for video in context.stored])
-        listing = self._source.list_videos(others)
+        inner_context = replace(context, stored=[video.video for video in context.stored])
+        listing = self._source.list_videos(inner_context)
         stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
-        maps: list[dict[str, _VideoMap]] = [{} for _ in listing.videos]
         by_name = {video.name: video for video in listing.videos}
         aliases = {video.name: _list_aliases(video) for video in listing.videos}
-        given = set(map(str, self._given.values()))
-        for name, places in self._folders.items():
+        given_paths = set(map(str, self._given_maps.values()))
+
+        maps_by_video: dict[str, dict[str, _VideoMap]] = {name: {} for name in by_name}
+        for name, paths in self._paths_by_map.items():
             folders = [
-                MapFolder(name, Path(place), aliases, lambda video: by_name[video].list_names())
-                for place in places
-                if place in given or source_record.exists(place)
+                MapFolder(name, Path(path), aliases, lambda video: by_name[video].list_names())
+                for path in paths
+                if path in given_paths or source_record.exists(path)
             ]
-            array, found = self._find_map(name, folders, listing.videos, stored)
-            if array is not None and any(found):
-                pairs = [(v.name, own) for v, own in zip(listing.videos, found, strict=True) if own]
-                contents = {video: own.content for video, own in pairs}
-                self._record[array.name] = StoredMap(
-                    folders=places,
-                    videos=contents,
-                    files=self._fingerprint_map(array, places, folders),
-                    aliases={
-                        video: aliases[video] for video in contents if len(aliases[video]) > 1
-                    },
-                )
-                for by_array, own in zip(maps, found, strict=True):
-                    by_array |= {array.name: own} if own else {}
-        keys = {name.key for name in self._folders}
-        videos = [MappedVideo(v, own, keys) for v, own in zip(listing.videos, maps, strict=True)]
-        is_stored = listing.is_stored and self._record == self._stored
+            array, video_maps = self._find_map(name, folders, listing.videos, stored)
+            if array is None or not any(video_maps):
+                continue
+            hashes = {}
+            for video, video_map in zip(listing.videos, video_maps, strict=True):
+                if video_map is not None:
+                    maps_by_video[video.name][array.name] = video_map
+                    hashes[video.name] = video_map.content
+            self._new_record[array.name] = StoredMap(
+                folders=paths,
+                videos=hashes,
+                files=self._fingerprint_map(array, paths, folders),
+                aliases={video: aliases[video] for video in hashes if len(aliases[video]) > 1},
+            )
+
+        keys = {name.key for name in self._paths_by_map}
+        videos = [MappedVideo(video, maps_by_video[video.name], keys) for video in listing.videos]
+        is_stored = listing.is_stored and self._new_record == self._stored_maps
         return Listing(videos, listing.skipped, is_stored, listing.unlisted)
 
     def _fingerprint_map(
-        self, array: Array, places: Sequence[str], folders: Sequence[MapFolder]
+        self, array: Array, paths: Sequence[str], folders: Sequence[MapFolder]
     ) -> str | None:
-        """Return the fingerprint of a map's `folders`; the stored one if some `places` are gone."""
-        if len(folders) == len(places):
+        """Return the fingerprint of a map's `folders`; the stored one if some `paths` are gone."""
+        if len(folders) == len(paths):
             return fingerprint_folders(folders)
-        return self._stored[array.name].files if array.name in self._stored else None
+        return self._stored_maps[array.name].files if array.name in self._stored_maps else None
 
     def _find_map(
         self,
@@ -223,56 +234,70 @@ class MappedSource:
         videos: Sequence[PackVideo],
         stored: Mapping[str, MappedVideo],
     ) -> tuple[Array | None, list[_VideoMap | None]]:
-        """Return the array of a map, and what each video has of it. Raises DataError."""
-        given = next((own for own in self._given if own.key == name.key), None)
-        if given is not None:
+        """Match the files of one map to all videos. Raises DataError if they do not fit.
+
+        Returns:
+            The array that holds the map, and the map of each video, None for a video without it.
+        """
+        is_given = any(given_name.key == name.key for given_name in self._given_maps)
+        if is_given:
             folders[0].require_files(self._reporter)
-        earlier = next((a for a in map(get_array, self._stored) if a.key == name.key), None)
-        array = next((_choose_array(folder) for folder in folders if folder.files), earlier)
-        may_keep = len(folders) < len(self._folders[name]) and array == earlier
-        found: list[_VideoMap | None] = []
+        stored_array = next(
+            (a for a in map(get_array, self._stored_maps) if a.key == name.key), None
+        )
+        array = next((_choose_array(folder) for folder in folders if folder.files), stored_array)
+        has_deleted_folder = len(folders) < len(self._paths_by_map[name])
+        keeps_stored_maps = has_deleted_folder and array == stored_array
+        video_maps: list[_VideoMap | None] = []
         for video in videos:
             files = next((f.files[video.name] for f in folders if video.name in f.files), None)
-            old = stored.get(video.name)
+            stored_video = stored.get(video.name)
             if files is not None:
-                kept = old.maps.get(array.name) if old and array else None
-                found.append(self._match_or_keep(name.key, video, files, kept))
-            elif array and may_keep and old and self._has_same_frames(old, video):
-                found.append(old.maps.get(array.name))
+                stored_map = stored_video.maps.get(array.name) if stored_video and array else None
+                video_maps.append(self._match_or_keep(name.key, video, files, stored_map))
+            elif (
+                array
+                and keeps_stored_maps
+                and stored_video
+                and self._has_same_frames(stored_video, video)
+            ):
+                video_maps.append(stored_video.maps.get(array.name))
             else:
-                found.append(None)
-        if given is not None and array is not None:
-            count = sum(sum(own.present) for own in found if own)
+                video_maps.append(None)
+        if is_given and array is not None:
+            count = sum(sum(video_map.present) for video_map in video_maps if video_map)
             frames = sum(video.count for video in videos)
             self._reporter.say(user_maps.describe_map(array, count, frames, name.role is None))
-        return array, found
+        return array, video_maps
 
     def _has_same_frames(self, old: PackVideo, new: PackVideo) -> bool:
         hashes = {video.hash_arrays(self.context.settings)["img"] for video in (old, new)}
         return len(hashes) == 1 and old.list_names() == new.list_names()
 
     def _match_or_keep(
-        self, key: str, video: PackVideo, files: FileSet, stored: _VideoMap | None
+        self, key: str, video: PackVideo, files: FileSet, stored_map: _VideoMap | None
     ) -> _VideoMap | None:
-        """Return the map of `files`; the `stored` one if they are of a newer version of `video`."""
+        """Match `files` to a video. If they fail because it was edited, keep the `stored_map`."""
         try:
             return self._match_files(key, video, files)
         except DataError:
             is_outdated = isinstance(video, ScannedVideo) and VideoSources(video).has_other_frames()
-            if stored is None or not is_outdated:
+            if stored_map is None or not is_outdated:
                 raise
         self._reporter.say(
             f"note: {video.name} has changed since packing, so its {key} stays as it is stored "
             "until you pack that video again."
         )
-        return stored
+        return stored_map
 
     def _match_files(self, key: str, video: PackVideo, files: FileSet) -> _VideoMap | None:
         """Match the `files` of a map to the frames of a video, as masks are."""
-        place = f"--map {key}, {video.name}"
-        whole = self._source.list_whole_video(video)
-        if isinstance(whole, int) or (whole is not None and not _has_gaps(whole)):
-            match = matching.Matcher(video.name, place, files, f"--map {key}=").match(whole)
+        message_prefix = f"--map {key}, {video.name}"
+        all_frames = self._source.list_whole_video(video)
+        if isinstance(all_frames, int) or (all_frames is not None and not _has_gaps(all_frames)):
+            match = matching.Matcher(video.name, message_prefix, files, f"--map {key}=").match(
+                all_frames
+            )
         elif files.placed:  # the other files are those of frames that are left out
             match, _ = matching.place_files(files.placed, video.list_names())
         else:
@@ -280,9 +305,9 @@ class MappedSource:
             by_name.check_numbers("map")
             match = matching.FrameMatch({n: tuple(map(str, f)) for n, f in by_name.files.items()})
         for note in match.notes:
-            self._reporter.say(f"note: {place}: {note}")
-        if match.files and key not in self._pairs:
-            self._pairs[key] = matching.describe_pair(video.name, match.files, files)
+            self._reporter.say(f"note: {message_prefix}: {note}")
+        if match.files and key not in self._example_pairs:
+            self._example_pairs[key] = matching.describe_pair(video.name, match.files, files)
         self._doubts.append(match.doubt)
         paired = match.require_one_per_frame()
         paths = [str(paired[name]) if name in paired else None for name in video.list_names()]
@@ -300,14 +325,18 @@ class MappedSource:
         self, video: MappedVideo, start: int, stop: int, arrays: Collection[str]
     ) -> list[RowReader]:
         files = {name: video.maps[name].files[start:stop] for name in arrays if name in video.maps}
-        if gone := [name for name, own in files.items() if not own]:
-            key = get_array(gone[0]).key
+        if maps_without_files := [name for name, paths in files.items() if not paths]:
+            key = get_array(maps_without_files[0]).key
             raise DataError(
                 f"{video.name}: its stored {key} is damaged, and its files are gone. Name their "
                 f"new place with --map {key}=FOLDER."
             )
-        others = [name for name in arrays if name not in files]
-        readers = self._source.plan_readers(video.video, start, stop, others) if others else []
+        inner_arrays = [name for name in arrays if name not in files]
+        readers = (
+            self._source.plan_readers(video.video, start, stop, inner_arrays)
+            if inner_arrays
+            else []
+        )
         if files:
             readers = [
                 *readers,
@@ -319,20 +348,20 @@ class MappedSource:
         self._source.check_unchanged(url)
 
     def describe(self, listing: Listing[MappedVideo]) -> Provenance:
-        others = replace(listing, videos=[video.video for video in listing.videos])
-        provenance = self._source.describe(others)
-        made = {key: value for key, value in provenance.record.made.items() if key != RECORD_KEY}
-        if self._record:
-            made[RECORD_KEY] = {
+        inner_listing = replace(listing, videos=[video.video for video in listing.videos])
+        provenance = self._source.describe(inner_listing)
+        details = {key: value for key, value in provenance.record.made.items() if key != RECORD_KEY}
+        if self._new_record:
+            details[RECORD_KEY] = {
                 name: entry.model_dump(exclude=set() if entry.aliases else {"aliases"})
-                for name, entry in self._record.items()
+                for name, entry in self._new_record.items()
             }
-        return replace(provenance, record=replace(provenance.record, made=made))
+        return replace(provenance, record=replace(provenance.record, made=details))
 
     def report_videos(self, videos: Sequence[MappedVideo], reporter: Reporter) -> None:
         self._source.report_videos([video.video for video in videos], reporter)
-        for name in (name for name in self._given if name.key in self._pairs):
-            reporter.say(self._pairs[name.key])
+        for name in (name for name in self._given_maps if name.key in self._example_pairs):
+            reporter.say(self._example_pairs[name.key])
         matching.report_doubts(dict.fromkeys(self._doubts), reporter)
 
     def take_sample(self, frames: int) -> SourceSample:
@@ -340,7 +369,7 @@ class MappedSource:
 
 
 def _list_aliases(video: PackVideo) -> list[str]:
-    """Return what the files of a map may call a video, its own name first."""
+    """Return the names by which map files may refer to a video, its stored name first."""
     if not isinstance(video, ScannedVideo):
         return [video.name]
     path = Path(locations.to_path(video.url))

@@ -1,7 +1,8 @@
-"""A store, or the part of one that a manifest lists, as the source of another store.
+"""An existing store, or the part of it that a manifest lists, as the source of a new store.
 
-The copy has the record of a store of files. Frames that keep their size and codec are copied as
-they are, so that lossy ones do not get worse.
+This serves `pack OLD.zarr --out NEW.zarr`. The copy records the same metadata as a store of image
+files. Frames that keep their size and codec are copied without decoding, so that lossy frames do
+not get worse.
 """
 
 from collections import Counter
@@ -58,9 +59,9 @@ class CopiedSource(FileSource):
 
     @cached_property
     def _store(self) -> Store:
-        place = parse_store_root(self.root)
-        assert place is not None
-        return filesystem.open_store(*place)
+        url_and_fingerprint = parse_store_root(self.root)
+        assert url_and_fingerprint is not None
+        return filesystem.open_store(*url_and_fingerprint)
 
     @cached_property
     def _indices(self) -> dict[str, NDArray[np.int64]]:
@@ -71,16 +72,19 @@ class CopiedSource(FileSource):
 
     @cached_property
     def _arrays(self) -> list[str]:
+        """The arrays of the copy. Its flow images may be rendered from the stored vectors."""
         store = self._store
         if self.settings.has_vectors and "flow" not in store.arrays:
             remedy = "Pack its videos or its dataset with --engine, or use --flow images."
             arguments = schema.WITH_VECTORS if store.holds("flow") else schema.WITH_FLOW
             remedy = store.choose_remedy(remedy, arguments)
             raise DataError(f"{store.url}: has no flow vectors to copy. {remedy}")
-        unwanted = {"picture": VECTOR_ARRAYS, "raw": ("flow_picture",), "both": ()}
+        omitted_by_flow_kind = {"picture": VECTOR_ARRAYS, "raw": ("flow_picture",), "both": ()}
         names = sort_names({*store.arrays, "flow_picture"} - {SOFT_MASKS})
-        wanted = (array for array in names if array not in unwanted[self.settings.flow])
-        return [array for array in wanted if store.name_source(array) in store.arrays]
+        requested_arrays = (
+            array for array in names if array not in omitted_by_flow_kind[self.settings.flow]
+        )
+        return [array for array in requested_arrays if store.name_source(array) in store.arrays]
 
     @cached_property
     def videos(self) -> list[FileVideo]:
@@ -107,7 +111,10 @@ class CopiedSource(FileSource):
     def _scales(self) -> list[float]:
         """The factors by which the sides of the frames grow."""
         pairs = zip(self.videos, self.split.videos, strict=True)
-        sizes = {(self.settings.choose_size(own.size), stored.size) for own, stored in pairs}
+        sizes = {
+            (self.settings.choose_size(video.size), stored_video.size)
+            for video, stored_video in pairs
+        }
         return [new[axis] / old[axis] for new, old in sizes for axis in (0, 1)]
 
     @cached_property
@@ -148,16 +155,18 @@ class CopiedSource(FileSource):
     def describe(self, listing: Listing[FileVideo]) -> Provenance:
         """See `PackSource`."""
         store = self._store
-        error = store.flow_error
+        flow_error = store.flow_error
         if not self._keeps_vectors:
-            error = (error or 0) * max(self._scales) + (self.settings.flow_error or 0) or None
+            scaled_error = (flow_error or 0) * max(self._scales)
+            total_error = scaled_error + (self.settings.flow_error or 0)
+            flow_error = total_error or None  # None stands for exact vectors
         provenance = super().describe(listing)
-        made = {**provenance.record.made, COPY_OF: store.fingerprint}
+        details = {**provenance.record.made, COPY_OF: store.fingerprint}
         return replace(
             provenance,
-            flow_error=error,
+            flow_error=flow_error,
             is_colored_first=is_colored_first(store),
-            record=replace(provenance.record, made=made),
+            record=replace(provenance.record, made=details),
             keeps_soft_masks=not store.may_lack_soft_masks,
             has_lossy_source=store.is_lossy(map(store.name_source, self._arrays)),
         )

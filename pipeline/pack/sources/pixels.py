@@ -1,4 +1,7 @@
-"""Run the check of pixels, `datasets.pixels.pixel_check`, on what was packed."""
+"""After packing, checking on a few videos that frames are in order and masks fit their frames.
+
+File names decide both, and can mislead. `datasets.pixels.pixel_check` does the comparison.
+"""
 
 from functools import partial
 from typing import Any
@@ -17,7 +20,10 @@ from vsodpipe.store.reader import Store
 
 
 def warn_of_pixels(source: PackSource[Any], result: PackResult, reporter: Reporter) -> None:
-    """Warn if a sample of a dataset's files, or else of its local store, shows a fault of names."""
+    """Warn if the pixels contradict the frame order or the mask pairing.
+
+    A dataset is checked on its files, and decoded videos in their store, if that is local.
+    """
     if isinstance(source, MemorySource):  # no name has been interpreted
         return
     if isinstance(source, FileSource):

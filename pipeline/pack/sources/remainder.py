@@ -1,4 +1,8 @@
-"""A store of a dataset's files as its own source, to remove videos without needing the files."""
+"""The source for `pack STORE --remove VIDEO`, if the store was packed from a dataset's files.
+
+It lists the remaining videos with their stored hashes. So the writer copies all frames from the
+store itself, and the original files are not needed.
+"""
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
@@ -35,7 +39,10 @@ class RemainderSource:
     def list_videos(self, context: ListContext[FileVideo]) -> Listing[FileVideo]:
         """See `PackSource`."""
         videos = [video for video in context.stored if not context.is_removed(video.name)]
-        skipped = [BadVideo(b["video"], b["reason"]) for b in context.attributes.get("skipped", ())]
+        skipped = [
+            BadVideo(entry["video"], entry["reason"])
+            for entry in context.attributes.get("skipped", ())
+        ]
         return Listing(videos, skipped, is_stored=len(videos) == len(context.stored))
 
     def list_whole_video(self, video: FileVideo) -> Sequence[str] | None:

@@ -1,4 +1,8 @@
-"""Comparing a store with what it was packed from."""
+"""The part of `store --check` that compares a store with its source files.
+
+`SourceChecker` finds the sources on this machine, computes their checksums again, and compares
+these with the checksums in the store. Sources that are not available are skipped with a note.
+"""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -35,7 +39,7 @@ class SourceComparison:
     faults: list[str] = field(default_factory=list)
 
 
-class Originals:
+class SourceChecker:
     """The sources of a `store` on this machine; `root` is the data root.
 
     Raises DataError if its dataset has other frames by now.
@@ -44,28 +48,27 @@ class Originals:
     def __init__(self, store: Store, root: Path, reporter: Reporter) -> None:
         self._store = store
         self._added_maps = stored_maps.read_stored_maps(store.attributes).keys()
-        self._files: FileSource | None = None
-        self._videos: dict[str, ScannedVideo] = {}
-        if store.is_from_arrays:
-            reporter.say("note: it was written from arrays, so no source files are compared")
-        elif isinstance(parse_settings(store.attributes, store.url), DecodeSettings):
-            self._videos = _find_decoded_videos(store, reporter)
+        self._file_source: FileSource | None = None
+        self._decoded_videos: dict[str, ScannedVideo] = {}
+        if isinstance(parse_settings(store.attributes, store.url), DecodeSettings):
+            self._decoded_videos = _find_decoded_videos(store, reporter)
         elif is_copy(store):
             reporter.say("note: it was packed from another store, so no source files are compared")
         else:
-            self._files = _find_file_source(store, root, reporter)
+            self._file_source = _find_file_source(store, root, reporter)
 
     def compare_video(self, number: int, result: SourceComparison) -> None:
         """Compare the sources of a video of the store with their checksums."""
         store = self._store
         name = store.videos[number]
         files: FrameSources = {}
-        if self._files is not None:
+        if self._file_source is not None:
+            # An array whose files are all gone has to be compared too.
             files = {array: [None] * len(store.frames(number)) for array in store.arrays}
-            files = {**files, **self._files.list_files(name)}
+            files = {**files, **self._file_source.list_files(name)}
             files = {array: files[array] for array in files.keys() - self._added_maps}
-        elif name in self._videos:
-            files = _compare_video(self._videos[name], result)
+        elif name in self._decoded_videos:
+            files = _compare_decoded_video(self._decoded_videos[name], result)
         _compare_frame_sources(store, number, files, result)
 
 
@@ -86,12 +89,12 @@ def _compare_frame_sources(
                 continue
             result.sources += crc != 0
             if crc != checksum:
-                place = f"{store.dataset}/{store.videos[video]}/{name}"
-                result.faults.append(f"{place}: {array} has changed since packing.")
+                frame_path = f"{store.dataset}/{store.videos[video]}/{name}"
+                result.faults.append(f"{frame_path}: {array} has changed since packing.")
 
 
-def _compare_video(video: ScannedVideo, result: SourceComparison) -> FrameSources:
-    """Compare the file or the frames of a decoded video; return its labels on this machine."""
+def _compare_decoded_video(video: ScannedVideo, result: SourceComparison) -> FrameSources:
+    """Compare a video file or its frames, and return the local label files still to compare."""
     frames = [file for _, file in decompress(video.frames.files)] if video.frames.files else []
     try:
         if frames:
@@ -151,7 +154,7 @@ def _find_file_source(store: Store, root: Path, reporter: Reporter) -> FileSourc
 
 
 def _select_stored_frames(split: Split, store: Store) -> Split:
-    """Return those frames of a dataset that the store of a part has; all, if it has none."""
+    """Return `split` with only the frames that `store` has; unchanged if they share no frame."""
     stored = {name: set(store.frames(number)) for number, name in enumerate(store.videos)}
     videos = []
     for video in split.videos:

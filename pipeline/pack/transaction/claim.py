@@ -1,7 +1,10 @@
-"""The claim of a job on a store. A bucket has no locks, so the job that claims it last owns it.
+"""Keeping two jobs from writing one store, also in a bucket, which has no locks.
 
-Every change first reads the claim. An upload may still be under way when the claim is lost, so it
-never replaces a file: what is in its way is deleted by a request of its own, after another look.
+A job claims a store by writing a random token into it, and the last job to do so owns the store.
+Before every change, a job checks that the token is still its own.
+
+An upload may still be under way when the claim is lost. So an upload never overwrites a file: the
+old file is deleted by a separate request, after another check of the token.
 """
 
 import secrets

@@ -1,8 +1,11 @@
-"""Committing the new content of a store.
+"""Making the new content of a store visible, once all shards are written.
 
-Everything that replaces a file of the store is staged first. Once the journal says that all is
-staged, the files are moved into place, the root's metadata last. After an interruption, the next
-job finishes the moves.
+1. `commit_store` builds the metadata from the notes (sizes and checksums) of the shards.
+2. Every file that replaces a file of the store is *staged*: written into the journal folder.
+3. `commit.json` lists the staged files and the obsolete files. This is the point of no return.
+4. `finish_commit` moves the staged files, the root's metadata last, and deletes obsolete files.
+
+If step 4 is interrupted, the next job repeats it.
 """
 
 import json
@@ -30,7 +33,7 @@ from vsodpipe.store.zarr_format import COMMIT, ROOT, STAGED
 
 HDF5_FILE = "store.h5"
 """Name of an HDF5 store while it lies beside the shards that it is assembled from."""
-_OWN_FOLDERS = ("has_", "size_", features.PREFIX)
+_STORE_FOLDER_PREFIXES = ("has_", "size_", features.PREFIX)
 """Prefixes of the folders of a store that the schema does not list."""
 
 
@@ -39,7 +42,7 @@ class Commit:
     """The new content of a store, whose shards are all written."""
 
     journal: PackJournal
-    """With the claim of this job."""
+    """The journal, whose folder carries the claim of this job."""
     layout: ShardLayout[Any]
     provenance: Provenance
     stored: StoredState[Any]
@@ -52,52 +55,75 @@ def commit_store(commit: Commit) -> None:
 
     Raises VsodpipeError if another job has taken over the store.
     """
-    journal = commit.journal
-    output = journal.output
     layout = commit.layout
     stored = commit.stored
-    old = Store(stored.url, allow_damage=True) if stored.layout.videos and stored.occupied else None
-    notes = _collect_notes(journal, layout, stored, old)
-    stored_rows = {} if old is None else _slice_unchanged(old, stored.layout, layout)
+    old_store = None
+    stored_rows = {}
+    if stored.layout.videos and stored.occupied:
+        old_store = Store(stored.url, allow_damage=True)
+        stored_rows = _slice_unchanged(old_store, stored.layout, layout)
+    notes = _collect_notes(commit.journal, layout, stored, old_store)
     attributes, tables = metadata.describe_store(layout, commit.provenance, notes, stored_rows)
     if layout.settings.container == "hdf5":
-        for name, data in soft_masks.build_empty_files(attributes, layout.shards):
-            output.write(name, data)
-        folder = Path(output.url)
-        hdf5_format.assemble(folder / HDF5_FILE, attributes, tables, folder)
-        move_into_place(folder / HDF5_FILE, Path(stored.url))
-        journal.discard()
-        return
-    files = dict(zarr_format.encode_metadata_files(attributes, tables))
-    if old is None or commit.is_resumed or not _is_appended(stored.layout, layout):
-        existing = output.list_files()
-    else:  # no shard becomes obsolete, and listing them all takes the longer the more there are
-        existing = output.match_files(f"{features.PREFIX}*/*")
-    kept, markers = outgrown_features.plan_survival(
-        output, existing, old, attributes["videos"], tables
+        _commit_hdf5(commit, attributes, tables)
+    else:
+        _commit_zarr(commit, attributes, tables, old_store)
+
+
+def _commit_hdf5(commit: Commit, attributes: dict[str, Any], tables: schema.Tables) -> None:
+    """Assemble the shards into one HDF5 file, which replaces the store with one rename."""
+    output = commit.journal.output
+    for name, data in soft_masks.build_empty_files(attributes, commit.layout.shards):
+        output.write(name, data)
+    folder = Path(output.url)
+    hdf5_format.assemble(folder / HDF5_FILE, attributes, tables, folder)
+    move_into_place(folder / HDF5_FILE, Path(commit.stored.url))
+    commit.journal.discard()
+
+
+def _commit_zarr(
+    commit: Commit, attributes: dict[str, Any], tables: schema.Tables, old_store: Store | None
+) -> None:
+    """Stage the metadata, write `commit.json`, and finish the commit."""
+    output = commit.journal.output
+    layout = commit.layout
+    stored = commit.stored
+    if old_store is None or commit.is_resumed or not _is_appended(stored.layout, layout):
+        existing_files = output.list_files()
+    else:  # no shard becomes obsolete, and listing a large store is slow
+        existing_files = output.match_files(f"{features.PREFIX}*/*")
+    kept_files, feature_markers = outgrown_features.plan_survival(
+        output, existing_files, old_store, attributes["videos"], tables
     )
-    files |= commit.provenance.files
-    files[spare_metadata.FILE] = spare_metadata.encode_files(files)
-    files |= markers
-    has_soft_files = old is not None and SOFT_MASKS in old.arrays
-    complete = stored.shards if has_soft_files else {}
-    incomplete = (shard for shard in layout.shards if shard.key not in complete)
-    files.update(soft_masks.build_empty_files(attributes, incomplete))
-    for name, data in files.items():
-        journal.staging.write(name, data)
-    staged = list(files)  # only these: an earlier plan may have staged other shards
-    kept.update(files)
+
+    new_files = dict(zarr_format.encode_metadata_files(attributes, tables))
+    new_files |= commit.provenance.files
+    new_files[spare_metadata.FILE] = spare_metadata.encode_files(new_files)
+    new_files |= feature_markers
+    shards_to_fill = layout.shards
+    if old_store is not None and SOFT_MASKS in old_store.arrays:  # old shards have their file
+        shards_to_fill = [shard for shard in layout.shards if shard.key not in stored.shards]
+    new_files.update(soft_masks.build_empty_files(attributes, shards_to_fill))
+    for name, data in new_files.items():
+        commit.journal.staging.write(name, data)
+
+    # The staged files are listed, because an abandoned plan may have staged other shards.
+    staged_files = list(new_files)
+    kept_files.update(new_files)
     for shard in layout.shards:
-        kept.update(shard.name_files(attributes["arrays"]))
+        shard_files = shard.name_files(attributes["arrays"])
+        kept_files.update(shard_files)
         if shard.key not in stored.shards and stored.is_occupied(shard):
-            staged += shard.name_files(attributes["arrays"])
-    obsolete = [name for name in existing if name not in kept and _is_own_file(name)]
-    output.write(COMMIT, json.dumps({"keep": staged, "delete": obsolete}).encode())
-    finish_commit(journal)
+            staged_files += shard_files
+    obsolete_files = [
+        name for name in existing_files if name not in kept_files and _is_store_file(name)
+    ]
+    output.write(COMMIT, json.dumps({"keep": staged_files, "delete": obsolete_files}).encode())
+    finish_commit(commit.journal)
 
 
 def finish_commit(journal: PackJournal) -> None:
-    """Move the staged files into place and delete the journal, if it says that all are staged."""
+    """Carry out `commit.json` and delete the journal. Without that file, do nothing."""
     output = journal.output
     data = output.read(COMMIT)
     if data is None:
@@ -106,7 +132,7 @@ def finish_commit(journal: PackJournal) -> None:
     staged = set(journal.staging.list_files()) & set(plan["keep"])
     for names in (staged - {ROOT}, staged & {ROOT}):
         output.move_many((f"{STAGED}/{name}", name) for name in sorted(names))
-    output.remove([name for name in plan["delete"] if _is_own_file(name)])
+    output.remove([name for name in plan["delete"] if _is_store_file(name)])
     journal.discard()
 
 
@@ -149,7 +175,7 @@ def _is_appended(old: ShardLayout[Any], new: ShardLayout[Any]) -> bool:
     )
 
 
-def _is_own_file(name: str) -> bool:
+def _is_store_file(name: str) -> bool:
     """Return whether `pack` wrote a file in the store, other than its root and its journal."""
     if name == SOURCES:
         return True
@@ -159,24 +185,29 @@ def _is_own_file(name: str) -> bool:
         return False
     folder, _, rest = name.partition("/")
     is_array = (
-        bool(find_array(folder)) or folder in schema.TABLES or folder.startswith(_OWN_FOLDERS)
+        bool(find_array(folder))
+        or folder in schema.TABLES
+        or folder.startswith(_STORE_FOLDER_PREFIXES)
     )
     return (is_array and bool(rest)) or is_leftover(name)
 
 
 def _is_shard_file(name: str) -> bool:
     array, has_chunks, _ = name.partition("/c/")
-    return bool(has_chunks and _is_own_file(name) and find_array(array.rpartition("/")[2]))
+    return bool(has_chunks and _is_store_file(name) and find_array(array.rpartition("/")[2]))
 
 
 def _collect_notes(
-    journal: PackJournal, layout: ShardLayout[Any], stored: StoredState[Any], old: Store | None
+    journal: PackJournal,
+    layout: ShardLayout[Any],
+    stored: StoredState[Any],
+    old_store: Store | None,
 ) -> Iterator[Note]:
     """Yield the note of each shard: from the store if the shard stays, else from the journal."""
     notes = journal.load_notes(s.key for s in layout.shards if s.key not in stored.shards)
     for shard in layout.shards:
-        if old is not None and shard.key in stored.shards:
-            yield _restore_note(old, stored.layout, stored.shards[shard.key])
+        if old_store is not None and shard.key in stored.shards:
+            yield _restore_note(old_store, stored.layout, stored.shards[shard.key])
         elif (note := next(notes)) is not None:
             yield note
         else:
@@ -187,11 +218,12 @@ def _collect_notes(
 
 
 def _restore_note(store: Store, layout: ShardLayout[Any], shard: Shard) -> Note:
+    """Rebuild the note of an unchanged shard from the tables of its store."""
     starts = [(layout.offsets[span.video], span) for span in shard.spans]
     rows = np.concatenate([np.arange(first + s.start, first + s.stop) for first, s in starts])
     (group,) = (group for group in store.groups if group.path == shard.group.path)
-    note: dict[str, Any] = {"bytes": {}, "stored": {}, "source": {}}
-    note[soft_masks.SOFT_ROWS] = np.flatnonzero(store.has(SOFT_MASKS)[rows]).tolist()
+    note: Note = {"bytes": {}, "stored": {}, "source": {}}
+    note["soft_rows"] = np.flatnonzero(store.has(SOFT_MASKS)[rows]).tolist()
     for column, array in enumerate(store.arrays):
         note["bytes"][array] = group.bytes[array][shard.number]
         note["stored"][array] = store.checksums(array)[rows]

@@ -1,7 +1,8 @@
-"""The place of a store: what is there, and the folder that a job writes to.
+"""Locking the path of a store, and choosing the folder that a job writes to.
 
-An existing zarr store, and any store at a URL, is written in place. A new local store and an HDF5
-file are drafted beside their place, and appear with one rename.
+An existing zarr store, and any store at a URL, is updated in place. A new local store and an HDF5
+file are written into a hidden *draft* folder beside their path, and appear with one rename.
+`hold_destination` is the entry point.
 """
 
 import os
@@ -31,10 +32,10 @@ from vsodpipe.store.zarr_format import ROOT
 
 @dataclass(frozen=True)
 class Destination:
-    """A place that this job holds."""
+    """The store that a job writes, while the job holds its lock."""
 
     name: str
-    """Its path or URL as the user wrote it."""
+    """The path or URL of the store as the user wrote it, for messages."""
     url: str
     """Where workers find the store, until the job ends."""
     output: OutputFolder
@@ -45,11 +46,11 @@ class Destination:
 
         Raises DataError if something else is there.
         """
-        if self.url != self.output.url:
+        if self.url != self.output.url:  # an HDF5 file
             is_new = not os.path.lexists(self.url)
         else:
-            is_ours = any(map(is_journal_file, files)) or all(map(is_leftover, files))
-            is_new = ROOT not in files and (is_ours or is_leftover(Path(self.url).name))
+            is_unfinished_store = any(map(is_journal_file, files)) or all(map(is_leftover, files))
+            is_new = ROOT not in files and (is_unfinished_store or is_leftover(Path(self.url).name))
         attributes = {} if is_new else read_attributes(self.url)
         if attributes is None:
             raise _make_occupied_error(self.name)
@@ -96,7 +97,7 @@ def hold_destination(
                     yield Destination(name, str(draft), OutputFolder(str(draft)))
                     replace_file(draft, path)
                     return
-                remove(draft)
+                remove(draft)  # another job has finished the store while this one waited
         if not path.is_dir():
             raise _make_occupied_error(name)
         with locks.hold_lock(path, say):
@@ -107,7 +108,10 @@ def hold_destination(
 
 @contextmanager
 def _hold_draft(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
-    """Lock the folder beside `path` in which it is made. After an error, an empty one goes."""
+    """Lock and yield the draft folder of `path`.
+
+    After an error, delete the folder if it is empty.
+    """
     with lock_partial_folder(path, say) as draft:
         try:
             yield Path(os.path.abspath(draft))

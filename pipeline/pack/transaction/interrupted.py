@@ -14,18 +14,18 @@ T = TypeVar("T")
 
 
 def open_after_finishing(open_stores: Callable[[], T], say: Callable[[str], None]) -> T:
-    """Return `open_stores()`, after finishing or restoring each store that makes it fail."""
-    finished = set()
+    """Call `open_stores` until it succeeds, and repair each store that makes it fail, once."""
+    repaired_urls = set()
     while True:
         try:
             return open_stores()
         except (UnfinishedUpdateError, DamagedMetadataError) as error:
-            if error.url in finished or remote.is_web_url(error.url):
+            if error.url in repaired_urls or remote.is_web_url(error.url):
                 raise
             url = error.url
-        with destination.hold_destination(url, "zarr", say) as place:
-            if place.output.read(COMMIT) is not None:  # else its own job has finished it meanwhile
-                commit.finish_commit(PackJournal(claim.claim_store(place.output)))
+        with destination.hold_destination(url, "zarr", say) as target:
+            if target.output.read(COMMIT) is not None:  # else its own job has finished it meanwhile
+                commit.finish_commit(PackJournal(claim.claim_store(target.output)))
                 say(f"{url}: finished its interrupted update.")
-            damage.restore_metadata(place.output, say)
-        finished.add(url)
+            damage.restore_metadata(target.output, say)
+        repaired_urls.add(url)

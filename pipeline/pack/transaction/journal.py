@@ -14,7 +14,7 @@ import json
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NotRequired, TypedDict
 
 from vsodpipe.io.files import is_leftover, remove
 from vsodpipe.io.output import OutputFolder
@@ -28,10 +28,18 @@ NOTES = f"{FOLDER}/notes"
 _EARLIER_JOURNAL = (".plan", ".done/")
 """What earlier versions kept while they packed a dataset's files. That work is done again."""
 
-Note = dict[str, Any]
-"""The summary of a finished shard, from which the store's metadata is made. For each array, `bytes`
-is its size; `stored` and `source` list the CRC-32C of each frame and of its source file.
-The module `soft_masks` explains `soft_rows`."""
+
+class Note(TypedDict):
+    """The summary of a finished shard, from which the metadata of the store is built."""
+
+    bytes: dict[str, int]
+    """Array -> the size of its shard file."""
+    stored: dict[str, Any]
+    """Array -> the CRC-32C of each encoded frame, as a list or NumPy array."""
+    source: dict[str, Any]
+    """Array -> the CRC-32C of the source file of each frame."""
+    soft_rows: NotRequired[list[int]]
+    """The positions of the frames with a soft mask. Notes of earlier versions lack this key."""
 
 
 @dataclass(frozen=True)
@@ -42,13 +50,13 @@ class PackJournal:
 
     @property
     def staging(self) -> OutputFolder:
-        """Where files wait that replace those of the store."""
+        """The folder in which new files wait until the commit moves them into the store."""
         return replace(self.output, url=f"{self.output.url}/{STAGED}")
 
     def list_files(self) -> set[str]:
-        """Return the files of the journal and those at the top of its folder.
+        """Return the files of the journal, and the top-level files of the store.
 
-        Only a folder without a finished store is listed whole, as requests would grow with it.
+        Listing all shards takes many requests, so only an unfinished store is listed completely.
         """
         files = set(self.output.match_files("*"))
         if ROOT not in files or any(map(is_journal_file, files)):
@@ -96,7 +104,7 @@ class PackJournal:
     def load_notes(self, keys: Iterable[str]) -> Iterator[Note | None]:
         """Yield the note of each shard, None if it is not finished."""
         for data in self.output.read_many(map(self.name_note, keys)):
-            yield None if data is None else dict(json.loads(data))
+            yield None if data is None else json.loads(data)
 
     def discard(self, shards: Sequence[str] = ()) -> None:
         """Delete the journal, and the files of `shards` that will not be committed.

@@ -1,4 +1,9 @@
-"""From the readers of a shard to its encoded frames. Threads decode ahead, and encode behind."""
+"""Encoding the frames of shards, in a pipeline of three stages that run at the same time.
+
+One thread decodes video frames ahead. The calling thread computes their flow. A pool of threads
+reads files, resizes and compresses. Use `open_encoder`, and then `Encoder.submit_segments` for each
+shard. With the compression `video`, images are encoded in *groups* of consecutive H.264 frames.
+"""
 
 import math
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
@@ -34,7 +39,7 @@ from vsodpipe.store.settings import PackSettings, Size
 DECODED_AHEAD = 8
 """Maximum decoded frames that wait for the engine."""
 TASKS_PER_THREAD = 3
-"""Frames, or groups of them, for each thread that are being encoded or wait for that."""
+"""Maximum pending tasks for each encoding thread, which bounds the memory."""
 
 
 class Chunk(NamedTuple):
@@ -60,7 +65,7 @@ class Segment:
     """The size of its frames before they are resized."""
     readers: Sequence[RowReader]
     stored: Sequence[StoredRows] = ()
-    """Each array is read by one of the `readers`, or copied with one of these."""
+    """The arrays that are copied from the existing store; `readers` read the other arrays."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,14 +121,16 @@ class Encoder:
         fetched = fetch_stored_rows([part for segment in segments for part in segment.stored])
         for segment in segments:
             readers = [*segment.readers, *(fetched[part] for part in segment.stored)]
-            columns = [reader.read_rows(self.context, size, self.decoded) for reader in readers]
-            self._submit_rows(segment.video, columns, size, pending, advance)
+            row_iterators = [
+                reader.read_rows(self.context, size, self.decoded) for reader in readers
+            ]
+            self._submit_rows(segment.video, row_iterators, size, pending, advance)
         return pending
 
     def _submit_rows(
         self,
         video: str,
-        columns: Sequence[Iterator[LazyRow]],
+        row_iterators: Sequence[Iterator[LazyRow]],
         size: Size,
         pending: PendingRows,
         advance: Callable[[], None],
@@ -131,11 +138,11 @@ class Encoder:
         settings = self.context.settings
         limiter = MotionLimiter(video)
         pending.limiters.append(limiter)
-        rows = zip(*columns, strict=True)
+        rows = zip(*row_iterators, strict=True)
         while True:
             group = []
-            for parts in islice(rows, h264.choose_group_frames(size)):
-                group.append(self.submit(partial(_encode_frame, parts, settings, limiter)))
+            for partial_rows in islice(rows, h264.choose_group_frames(size)):
+                group.append(self.submit(partial(_encode_frame, partial_rows, settings, limiter)))
                 advance()
             if not group:
                 return
@@ -168,10 +175,10 @@ def _decode_frames(segments: Iterable[Segment]) -> Generator[Image, None, None]:
 
 
 def _encode_frame(
-    parts: Iterable[LazyRow], settings: PackSettings, limiter: MotionLimiter
+    partial_rows: Iterable[LazyRow], settings: PackSettings, limiter: MotionLimiter
 ) -> _Frame:
     frame = _Frame()
-    for read_part in parts:
+    for read_part in partial_rows:
         for array, cell in read_part().items():
             if isinstance(cell.value, bytes):
                 frame.encoded[array] = _make_chunk(cell.value, cell)

@@ -1,4 +1,9 @@
-"""Assigning the frames of all videos to shards. Nothing here loops over single frames."""
+"""Assigning the frames of all videos to shards.
+
+Videos with the same stored size form a *group*. The frames of a group are concatenated, and cut
+into shards of equal *capacity*. An update keeps each shard whose `key` is unchanged. A store may
+have millions of frames, so nothing here loops over single frames.
+"""
 
 import hashlib
 import json
@@ -24,13 +29,13 @@ class Span(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Shard:
-    """One shard of each array."""
+    """A range of frames of one group. Each array has one file for the range."""
 
     group: schema.SizeGroup
     number: int
     spans: tuple[Span, ...]
     key: str
-    """Hash of its place and of everything that its content depends on."""
+    """A hash of the shard's position, and of everything that its content depends on."""
 
     @property
     def frames(self) -> int:
@@ -43,7 +48,7 @@ class Shard:
 
 
 def read_capacities(groups: Iterable[schema.SizeGroup]) -> dict[Size, int]:
-    """Return the `capacities` of a layout with these groups."""
+    """Return the frames per shard for each stored size of an existing store."""
     return {group.size: group.shard for group in groups}
 
 
@@ -125,8 +130,10 @@ class ShardLayout(Generic[V]):
     def _hash_shard(
         self, settings: str, group: schema.SizeGroup, number: int, spans: tuple[Span, ...]
     ) -> str:
-        videos = [(self.videos[span.video], span) for span in spans]
-        rows = [(v.hash_arrays(self.settings), v.size, span[1:]) for v, span in videos]
+        rows = []
+        for span in spans:
+            video = self.videos[span.video]
+            rows.append((video.hash_arrays(self.settings), video.size, (span.start, span.stop)))
         text = json.dumps(
             [settings, group.path, group.size, group.shard, number, rows], sort_keys=True
         )

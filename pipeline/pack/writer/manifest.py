@@ -1,4 +1,8 @@
-"""The manifest of a store made from videos. Its root is the store, whose frames are its files."""
+"""Writing the manifest of a store that was packed from videos or arrays.
+
+Such a store has no image files to list. So the root of its manifest is the store itself, which
+`store.filesystem` presents as a tree of PNG files.
+"""
 
 import json
 from itertools import chain, count
@@ -19,10 +23,10 @@ MAX_FRAMES = 2_000_000
 
 
 def write_manifest(url: str) -> Path:
-    """Write the manifest of the store at `url`, one video at a time; return its file.
+    """Write the manifest of the store at `url`, one video at a time, and return its path.
 
-    That is `manifests/NAME.json`, or `NAME.zarr.json` if the first belongs to other data, and
-    then `NAME.2.zarr.json` and so on. One of the same content stays: runs have recorded it.
+    The path is `manifests/NAME.json`. If that file describes other data, it is `NAME.zarr.json`,
+    `NAME.2.zarr.json` and so on. An up-to-date file is left untouched, since runs have recorded it.
     """
     store = Store(url)
     name = store.dataset
@@ -42,15 +46,15 @@ def write_manifest(url: str) -> Path:
     }
     # `[:-1]` leaves an object open, so that the videos can be appended one by one
     with (
-        replace_atomically(file) as partial,
-        open(partial, "w", encoding="utf-8", newline="") as opened,
+        replace_atomically(file) as partial_file,
+        open(partial_file, "w", encoding="utf-8", newline="") as stream,
     ):
-        opened.write(
+        stream.write(
             f'{json.dumps(head)[:-1]},\n"datasets": [{_dump_json(split)[:-1]}, "videos": [\n'
         )
         for number, video in enumerate(stores.describe_videos(store)):
-            opened.write((",\n" if number else "") + video.model_dump_json(exclude_none=True))
-        opened.write("\n]}]}\n")
+            stream.write((",\n" if number else "") + video.model_dump_json(exclude_none=True))
+        stream.write("\n]}]}\n")
     return file
 
 

@@ -1,4 +1,9 @@
-"""The attributes and tables of a store, from its videos and the notes of its shards."""
+"""Building the metadata of a store at its commit; see `describe_store`.
+
+The *attributes* are the JSON in the root of the store. The *tables* are arrays with a row for each
+frame or video, such as names and checksums; `store/tables.toml` lists them. Sizes and checksums
+come from the *note* that a worker has written for each shard.
+"""
 
 import hashlib
 import json
@@ -37,41 +42,41 @@ def describe_store(
     `stored_rows` has the result of `Store.slice_tables` for the videos that stay as they are.
     """
     tables = _tabulate_videos(layout, stored_rows)
-    remaining = iter(notes)
+    remaining_notes = iter(notes)
     offsets = layout.offsets
     arrays = soft_masks.add_soft_array(layout.arrays)
-    stored = np.zeros((offsets[-1], len(arrays)), np.uint32)
-    source = stored.copy()
+    stored_crcs = np.zeros((offsets[-1], len(arrays)), np.uint32)
+    source_crcs = stored_crcs.copy()
     is_soft = np.zeros(offsets[-1], bool)
-    sizes: dict[tuple[str, str], list[int]] = defaultdict(list)  # by group and array
+    shard_bytes: dict[tuple[str, str], list[int]] = defaultdict(list)  # by group and array
     for group, videos in layout.groups:
         ranges = [np.arange(offsets[n], offsets[n + 1], dtype=np.int64) for n in videos]
-        order = np.concatenate(ranges)
+        group_frames = np.concatenate(ranges)
         for start in range(0, group.frames, group.shard):
-            note = next(remaining)
-            rows = order[start : start + group.shard]
-            if soft_masks.SOFT_ROWS in note:
-                is_soft[rows[note[soft_masks.SOFT_ROWS]]] = True
+            note = next(remaining_notes)
+            rows = group_frames[start : start + group.shard]
+            if "soft_rows" in note:
+                is_soft[rows[note["soft_rows"]]] = True
             else:  # an earlier version has begun this job
                 provenance = replace(provenance, keeps_soft_masks=False)
             note = soft_masks.complete_note(note, group.shard)
             for column, array in enumerate(arrays):
-                stored[rows, column] = note["stored"][array]
-                source[rows, column] = note["source"][array]
-                sizes[group.path, array].append(note["bytes"][array])
+                stored_crcs[rows, column] = note["stored"][array]
+                source_crcs[rows, column] = note["source"][array]
+                shard_bytes[group.path, array].append(note["bytes"][array])
         if group.path:
-            tables[group.named("order")] = order
+            tables[group.named("order")] = group_frames
     if is_soft.any():
         tables[f"has_{SOFT_MASKS}"] = is_soft
-    else:
+    else:  # no mask has grey levels, so the store gets no array for them
         columns = [arrays.index(array) for array in layout.arrays]
-        stored = stored.take(columns, axis=1)
-        source = source.take(columns, axis=1)
+        stored_crcs = stored_crcs.take(columns, axis=1)
+        source_crcs = source_crcs.take(columns, axis=1)
         arrays = layout.arrays
-    tables |= {"stored_crc32c": stored, "source_crc32c": source}
+    tables |= {"stored_crc32c": stored_crcs, "source_crc32c": source_crcs}
     groups = []
     for group, _ in layout.groups:
-        shard_sizes = {array: tuple(sizes[group.path, array]) for array in arrays}
+        shard_sizes = {array: tuple(shard_bytes[group.path, array]) for array in arrays}
         groups.append(group.model_copy(update={"bytes": shard_sizes}))
     return _list_attributes(layout, arrays, provenance, groups, tables), tables
 
@@ -152,19 +157,25 @@ def _number_frames(names: Sequence[str]) -> list[int]:
 def _tabulate_videos(
     layout: ShardLayout[Any], stored_rows: Mapping[str, schema.Tables]
 ) -> schema.Tables:
-    """Return the tables of the videos, with objects for the frames of one video at a time."""
+    """Return all tables except the checksums. Only one video's names are in memory as strings."""
     videos: Sequence[PackVideo] = layout.videos
-    parts = [stored_rows.get(video.name) or _tabulate_frames(video, layout) for video in videos]
-    count = layout.offsets[-1]
-    width = max(part["frame_name"].shape[1] for part in parts)
-    tables = {f"has_{array}": np.zeros(count, bool) for array in layout.arrays if array != "img"}
-    tables["source_frame"] = np.zeros(count, np.int32)
-    names = np.zeros((count, width), np.uint8)
-    cut = np.zeros(count, bool)
-    for video, part, (start, stop) in zip(videos, parts, pairwise(layout.offsets), strict=True):
-        for name in tables.keys() & part.keys():
-            tables[name][start:stop] = part[name]
-        names[start:stop, : part["frame_name"].shape[1]] = part["frame_name"]
+    tables_by_video = [
+        stored_rows.get(video.name) or _tabulate_frames(video, layout) for video in videos
+    ]
+    frame_count = layout.offsets[-1]
+    name_bytes = max(video_tables["frame_name"].shape[1] for video_tables in tables_by_video)
+    tables = {
+        f"has_{array}": np.zeros(frame_count, bool) for array in layout.arrays if array != "img"
+    }
+    tables["source_frame"] = np.zeros(frame_count, np.int32)
+    names = np.zeros((frame_count, name_bytes), np.uint8)
+    cut = np.zeros(frame_count, bool)
+    for video, video_tables, (start, stop) in zip(
+        videos, tables_by_video, pairwise(layout.offsets), strict=True
+    ):
+        for name in tables.keys() & video_tables.keys():
+            tables[name][start:stop] = video_tables[name]
+        names[start:stop, : video_tables["frame_name"].shape[1]] = video_tables["frame_name"]
         for frame in video.cuts or ():
             cut[start + frame] = True
     while not names[:, -1].any():  # the longest names were those of a video that is gone

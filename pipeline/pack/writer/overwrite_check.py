@@ -1,4 +1,9 @@
-"""Nothing that a store holds is lost without being asked for."""
+"""Checking that an update does not silently drop videos or arrays from a store.
+
+Users may delete their files after packing, so a store can hold the only copy. The writer calls
+these checks before it changes anything. `layout` is always the planned content, `attributes`
+describe the existing store, and `store` is its path for messages.
+"""
 
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -6,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.arrays import SOFT_MASKS, find_array, get_array
+from vsodpipe.arrays import SOFT_MASKS, Array, find_array, get_array
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.removal import Removal as Removal
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
@@ -22,7 +27,7 @@ _FLOW = ("flow", "flow_picture")
 def describe_rewrite(
     store: str, attributes: Mapping[str, Any], removed: Sequence[str], frames: int
 ) -> str:
-    """Return a note that removing videos writes `frames` again, and how to do without."""
+    """Return a note that `--remove` rewrites this many `frames`, with a cheaper alternative."""
     groups = attributes["groups"]
     size = sum(sum(sizes) for group in groups for sizes in group["bytes"].values())
     total = sum(group["frames"] for group in groups)
@@ -43,16 +48,22 @@ def list_stored_names(attributes: Mapping[str, Any]) -> list[str]:
 
 
 def find_dropped(
-    names: Iterable[str], stored: Sequence[PackVideo], layout: ShardLayout[Any]
+    names: Iterable[str], stored_videos: Sequence[PackVideo], layout: ShardLayout[Any]
 ) -> list[str]:
-    """Return those `names` of stored videos that `layout` has under no name."""
-    settings = layout.settings
-    remaining = {video.name for video in layout.videos}
-    dropped = [name for name in names if name not in remaining]
-    if dropped:
-        contents = {video.hash_arrays(settings)["img"] for video in layout.videos}
-        remaining = {v.name for v in stored if v.hash_arrays(settings)["img"] in contents}
-    return [name for name in dropped if name not in remaining]
+    """Return the `names` of stored videos that `layout` lacks. A renamed video is not dropped."""
+    planned_names = {video.name for video in layout.videos}
+    missing_names = [name for name in names if name not in planned_names]
+    if not missing_names:
+        return []
+
+    def hash_frames(video: PackVideo) -> str:
+        return video.hash_arrays(layout.settings)["img"]
+
+    planned_hashes = set(map(hash_frames, layout.videos))
+    surviving_names = {
+        video.name for video in stored_videos if hash_frames(video) in planned_hashes
+    }
+    return [name for name in missing_names if name not in surviving_names]
 
 
 def check_recoverable(store: str, dropped: Sequence[str], dataset: str, root: Path | None) -> None:
@@ -83,32 +94,45 @@ def check_arrays(store: str, stored: ShardLayout[Any], layout: ShardLayout[Any])
 
 
 def _list_lost(names: Iterable[str], layout: ShardLayout[Any]) -> list[str]:
-    """Return the arrays that `layout` lacks; it may have a map with another role.
+    """Return the arrays among `names` that `layout` lacks."""
 
-    Masks that now have one object, no void or no grey levels do not lose these.
-    """
-    kept = {array.key if array.is_map else array.name for array in map(get_array, layout.arrays)}
-    arrays = (a for a in map(get_array, names) if a.origin != "objects" and a.name != SOFT_MASKS)
-    return [name for a in arrays if (name := a.key if a.is_map else a.name) not in kept]
+    def identify(array: Array) -> str:
+        return array.key if array.is_map else array.name  # a map may change its role
+
+    planned_arrays = {identify(get_array(name)) for name in layout.arrays}
+    lost_arrays = []
+    for array in map(get_array, names):
+        # Corrected masks may rightly have no object IDs, void pixels or grey levels any more.
+        follows_from_masks = array.origin == "objects" or array.name == SOFT_MASKS
+        if not follows_from_masks and identify(array) not in planned_arrays:
+            lost_arrays.append(identify(array))
+    return lost_arrays
 
 
 def find_lost_arrays(
-    attributes: Mapping[str, Any], stored: Sequence[PackVideo], layout: ShardLayout[Any]
+    attributes: Mapping[str, Any], stored_videos: Sequence[PackVideo], layout: ShardLayout[Any]
 ) -> list[str]:
-    """Return the arrays from files that a store with `attributes` loses if it is rebuilt.
+    """Return the arrays that `--force` would drop, and that no engine can compute again.
 
-    `stored` are its videos; none if they cannot be read, or are of another kind of source.
+    `stored_videos` is empty if the store is damaged, or was packed from another kind of source.
     """
     names = {video.name for video in layout.videos}
-    if stored:
-        staying = [video for video in stored if video.name in names]
+    if stored_videos:
+        staying = [video for video in stored_videos if video.name in names]
         arrays = ShardLayout(staying, layout.settings).arrays
     else:
-        has_all = names.issuperset(list_stored_names(attributes))
-        listed = attributes.get("arrays")
-        arrays = tuple(listed) if has_all and isinstance(listed, list) else ()
-    found = filter(None, map(find_array, map(str, arrays)))
-    lost = _list_lost([a.name for a in found if a.origin not in ("frames", "engine")], layout)
-    has_flow, gets_flow = (any(a in own for a in _FLOW) for own in (arrays, layout.arrays))
-    loses_flow = has_flow and not gets_flow and not has_computed_flow(attributes)
-    return lost + (["flow"] if loses_flow else [])
+        keeps_all_videos = names.issuperset(list_stored_names(attributes))
+        recorded_arrays = attributes.get("arrays")
+        arrays = (
+            tuple(recorded_arrays) if keeps_all_videos and isinstance(recorded_arrays, list) else ()
+        )
+    known_arrays = filter(None, (find_array(str(name)) for name in arrays))
+    label_arrays = [
+        array.name for array in known_arrays if array.origin not in ("frames", "engine")
+    ]
+    lost_arrays = _list_lost(label_arrays, layout)
+    has_flow = any(name in arrays for name in _FLOW)
+    gets_flow = any(name in layout.arrays for name in _FLOW)
+    if has_flow and not gets_flow and not has_computed_flow(attributes):
+        lost_arrays.append("flow")
+    return lost_arrays

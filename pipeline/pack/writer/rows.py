@@ -1,4 +1,9 @@
-"""Rows: the arrays of one frame at the stored size, on their way into a shard."""
+"""The form in which sources hand frames to the writer.
+
+A *row* has the arrays of one frame at the stored size, and a *cell* is one of these arrays. Sources
+produce rows through a `RowReader`. Frames that an update keeps are copied from the existing store
+without decoding; see `fetch_stored_rows`.
+"""
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
@@ -28,7 +33,7 @@ class Cell(NamedTuple):
 Row = dict[str, Cell]
 """The cells of a frame by array; those that it lacks are left out."""
 LazyRow = Callable[[], Row]
-"""Returns a row. It runs in a thread, so it has all work that need not be done in order."""
+"""A function that returns a row. A thread pool calls it, so it should do most of the work."""
 
 
 @dataclass(frozen=True)
@@ -44,13 +49,19 @@ class RowReader:
     """Reads some arrays of consecutive frames of a video. It travels to a worker."""
 
     def decode_frames(self) -> Iterator[Image]:
-        """Yield what `read_rows` needs decoded in order; a thread does so ahead of it."""
+        """Yield the video frames that `read_rows` needs.
+
+        A thread runs this ahead of `read_rows`.
+        """
         return iter(())
 
     def read_rows(
         self, context: ReadContext, size: Size, decoded: Iterator[Image]
     ) -> Iterator[LazyRow]:
-        """Yield each row at `size`, and take from `decoded` all that `decode_frames` gave."""
+        """Yield a row at `size` for each frame.
+
+        All readers share `decoded`, so take exactly as many frames as `decode_frames` has yielded.
+        """
         raise NotImplementedError
 
 
@@ -88,11 +99,13 @@ def fetch_stored_rows(parts: Sequence[StoredRows]) -> dict[StoredRows, FetchedRo
     if not parts:
         return {}
     store = _open_store(parts[0].url, parts[0].fingerprint)
-    wanted: dict[str, set[int]] = {}
+    indices_by_array: dict[str, set[int]] = {}
     for part in parts:
         for array in list_copied_arrays(store, part.arrays):
-            wanted.setdefault(array, set()).update(part.indices)
-    chunks = store.read_chunks({array: sorted(indices) for array, indices in wanted.items()})
+            indices_by_array.setdefault(array, set()).update(part.indices)
+    chunks = store.read_chunks(
+        {array: sorted(indices) for array, indices in indices_by_array.items()}
+    )
 
     def copy_row(index: int, arrays: Sequence[str]) -> Row:
         return {
@@ -125,7 +138,7 @@ def resize_frame(image: NDArray[Any], size: Size, is_discrete: bool = False) -> 
 
 
 def scale_flow(resized: Flow, native: Size) -> Flow:
-    """Return flow (H, W, 2) that is in pixels of the size `native` in pixels of its own size."""
+    """Convert the vectors of `resized` flow (H, W, 2) from `native` pixels to pixels of (H, W)."""
     scale = np.divide(resized.shape[:2], native, dtype=np.float64)[::-1].astype(np.float32)
     # a row at a time: broadcasting over the last axis of two is several times slower
     rows = resized.reshape(len(resized), -1) * np.tile(scale, resized.shape[1])

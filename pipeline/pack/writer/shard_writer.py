@@ -1,4 +1,8 @@
-"""Writing shards on a worker, which uploads them while it encodes the next."""
+"""Writing shards on a worker, which uploads one shard while it encodes the next.
+
+After the files of a shard, the worker writes its *note*, with sizes and checksums, to the journal.
+The note marks the shard as finished, so that an interrupted job does not write the shard again.
+"""
 
 import math
 from collections.abc import Callable, Sequence
@@ -11,7 +15,7 @@ from vsodpipe.pack.transaction.journal import Note, PackJournal
 from vsodpipe.pack.writer import encode
 from vsodpipe.pack.writer.encode import EncodedRow, PendingRows
 from vsodpipe.pack.writer.rows import ReadContext
-from vsodpipe.pack.writer.soft_masks import SOFT_ROWS, add_soft_array
+from vsodpipe.pack.writer.soft_masks import add_soft_array
 from vsodpipe.pack.writer.tasks import ShardTask
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.store import shards, zarr_format
@@ -30,7 +34,7 @@ class ShardWriter:
     context: ReadContext
     arrays: tuple[str, ...]
     may_run_twice: bool = True
-    """Whether tasks start over on another worker if theirs dies."""
+    """Whether a cluster may repeat a task, because its first worker has died."""
 
     def __call__(self, tasks: Sequence[ShardTask], advance: Callable[[], None]) -> None:
         """Write the shards of `tasks`; `advance` is called for each frame."""
@@ -56,8 +60,9 @@ class ShardWriter:
         """Write the shard of each array; return their note."""
         output = self.journal.staging if task.is_staged else self.journal.output
         note: Note = {"bytes": {}, "stored": {}, "source": {}}
-        note[SOFT_ROWS] = [number for number, row in enumerate(rows) if SOFT_MASKS in row]
-        for array in add_soft_array(self.arrays) if note[SOFT_ROWS] else self.arrays:
+        note["soft_rows"] = [number for number, row in enumerate(rows) if SOFT_MASKS in row]
+        arrays = add_soft_array(self.arrays) if note["soft_rows"] else self.arrays
+        for array in arrays:
             chunks = [row.get(array) for row in rows]
             frames = [None if chunk is None else chunk.data for chunk in chunks]
             parts = shards.list_shard_parts(frames, task.group.shard)

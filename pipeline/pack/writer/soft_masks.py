@@ -14,9 +14,6 @@ from vsodpipe.pack.transaction.journal import Note
 from vsodpipe.pack.writer.layout import Shard
 from vsodpipe.store import shards
 
-SOFT_ROWS = "soft_rows"
-"""Key in the note of a shard: the positions of the frames that have a soft mask."""
-
 
 def add_soft_array(arrays: Collection[str]) -> tuple[str, ...]:
     """Return the names of `arrays`, with the soft masks if the masks are among them."""
@@ -24,11 +21,15 @@ def add_soft_array(arrays: Collection[str]) -> tuple[str, ...]:
 
 
 def complete_note(note: Note, capacity: int) -> Note:
-    """Return the note of a shard of `capacity` frames with an entry for soft masks, maybe empty."""
-    if note.get(SOFT_ROWS):
+    """Return the note of a shard of `capacity` frames, with entries for soft masks in any case."""
+    if note.get("soft_rows"):
         return note
-    empty = {"bytes": shards.count_index_bytes(capacity), "stored": 0, "source": 0}
-    return {key: {**note[key], SOFT_MASKS: value} for key, value in empty.items()}
+    empty_shard_bytes = shards.count_index_bytes(capacity)
+    return Note(
+        bytes={**note["bytes"], SOFT_MASKS: empty_shard_bytes},
+        stored={**note["stored"], SOFT_MASKS: 0},
+        source={**note["source"], SOFT_MASKS: 0},
+    )
 
 
 def build_empty_files(

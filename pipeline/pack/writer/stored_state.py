@@ -1,4 +1,4 @@
-"""The store as it is before a job: what of it can stay, and what can be copied."""
+"""The state of a store before an update, from which the writer learns which shards can stay."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -19,9 +19,9 @@ class StoredState(Generic[V]):
     url: str
     fingerprint: str
     layout: ShardLayout[V]
-    """Without videos if the store is new, or if nothing of it is kept."""
+    """The layout of the existing store. It has no videos if the store is new or is rebuilt."""
     occupied: Mapping[str, int]
-    """Number of shards of each group by its path, which readers use until the commit."""
+    """Path of a size group -> the number of its shards, which readers use until the commit."""
     damage: Damage = Damage()
 
     @cached_property

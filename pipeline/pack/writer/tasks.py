@@ -1,4 +1,8 @@
-"""What a worker needs to write a shard, and no more: a long video has thousands of tasks."""
+"""Turning each missing shard into a task for a worker.
+
+A task says for each video in the shard which arrays are copied from the existing store, and which
+are read from the source. It carries nothing else, since a long video has thousands of tasks.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -43,7 +47,9 @@ class TaskPlanner(Generic[V]):
             for video, offset in zip(stored.layout.videos, stored.layout.offsets, strict=False)
             for array, content in video.hash_arrays(layout.settings).items()
         }
-        """Where the store has an array of a video, whatever its name."""
+        """The first frame of each stored array of a video, by content, so renaming costs
+        nothing.
+        """
 
     def plan_task(self, shard: Shard) -> ShardTask:
         """Return the task of a shard."""
@@ -53,17 +59,18 @@ class TaskPlanner(Generic[V]):
 
     def _plan_segment(self, span: Span) -> Segment:
         video = self._layout.videos[span.video]
-        by_offset: dict[int | None, list[str]] = {}
+        # The offset None collects the arrays that the store lacks, or has only damaged.
+        arrays_by_offset: dict[int | None, list[str]] = {}
         for array, content in video.hash_arrays(self._layout.settings).items():
             offset = self._offsets.get((array, content, video.size, video.count))
             if offset is not None:
                 indices = range(offset + span.start, offset + span.stop)
                 offset = None if self._stored.damage.has_frames(array, indices) else offset
-            by_offset.setdefault(offset, []).append(array)
+            arrays_by_offset.setdefault(offset, []).append(array)
         stored = self._stored
         readers: list[RowReader] = []
         copies = []
-        for offset, arrays in by_offset.items():
+        for offset, arrays in arrays_by_offset.items():
             if offset is None:
                 readers += self._source.plan_readers(video, span.start, span.stop, arrays)
             else:
@@ -72,7 +79,7 @@ class TaskPlanner(Generic[V]):
         return Segment(video.name, video.size, readers, copies)
 
 
-def split_tasks(items: Sequence[T], most: int) -> list[Sequence[T]]:
-    """Split `items` into tasks of at most `most`, and into MIN_TASKS or more if possible."""
-    size = max(1, min(most, len(items) // MIN_TASKS))
+def split_tasks(items: Sequence[T], max_items: int) -> list[Sequence[T]]:
+    """Split `items` into tasks of up to `max_items`, and into at least MIN_TASKS if possible."""
+    size = max(1, min(max_items, len(items) // MIN_TASKS))
     return [items[start : start + size] for start in range(0, len(items), size)]

@@ -1,4 +1,9 @@
-"""Packing a store from any source: hold its place, plan, write the missing shards, commit."""
+"""Creating or updating a store from any source; see `pack_store`.
+
+The steps are in `_StoreUpdate.run`: read the existing store, list the videos of the source, assign
+their frames to shards, check that nothing is lost, write the missing shards, and commit. The
+journal, a hidden folder in the store, lets an interrupted job resume.
+"""
 
 import os
 from collections.abc import Callable, Mapping, Sequence
@@ -45,9 +50,9 @@ class PackRequest(Generic[V]):
     url: str
     force: bool = False
     remove: Sequence[str] = ()
-    """Names of videos to remove; see `losses.Removal`."""
+    """Names of videos to remove; see `datasets.removal`."""
     root: Path | None = None
-    """The data root. A video that its dataset there still has is not lost when it is dropped."""
+    """The data root. A video may be dropped from the store if its dataset there still has it."""
     is_disposable: bool = False
     """Whether the store only speeds up a training, so that it may lose what its source lacks."""
     announce: Callable[[Sequence[ShardTask], ShardLayout[V]], None] | None = None
@@ -65,7 +70,7 @@ class PackResult:
     layout: ShardLayout[Any]
     listing: Listing[Any]
     computed: int
-    """Videos that were not in the store before, or with other frames."""
+    """The number of videos that are new in the store, or have new frames."""
     removed: Sequence[str]
     kept: bool
     """Whether the store was up to date."""
@@ -90,79 +95,84 @@ class PackResult:
 
 
 def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) -> PackResult:
-    """Give a store the videos of its source. Only what it lacks is read, and only once.
+    """Create or update a store, so that it has the videos of its source.
 
-    An interrupted job continues. Raises DataError for a bad video, for a store with other settings
-    unless `force`, for videos that would be lost, and for a place that holds something else.
+    Only the missing frames are read, and an interrupted job continues.
+
+    Raises:
+        DataError: For a bad video, for a store with other settings unless `force`, for videos that
+            would be lost, and for a path that holds something other than a store.
     """
     container = request.source.context.settings.container
-    with destination.hold_destination(request.url.rstrip("/"), container, reporter.say) as place:
-        return _StoreUpdate(request, place, cluster, reporter).run()
+    with destination.hold_destination(request.url.rstrip("/"), container, reporter.say) as target:
+        return _StoreUpdate(request, target, cluster, reporter).run()
 
 
 class _StoreUpdate(Generic[V]):
-    """One job on a place that it holds. It first finishes an interrupted commit."""
+    """One update of a locked store. The constructor finishes an interrupted commit."""
 
     def __init__(
-        self, request: PackRequest[V], place: Destination, cluster: Cluster, reporter: Reporter
+        self, request: PackRequest[V], target: Destination, cluster: Cluster, reporter: Reporter
     ) -> None:
         self._request = request
         self._settings = request.source.context.settings
-        self._place = place
+        self._target = target
         self._cluster = cluster
         self._reporter = reporter
-        self._journal = PackJournal(place.output)
+        self._journal = PackJournal(target.output)
         self._files = self._journal.list_files()
         if COMMIT in self._files:
-            commit.finish_commit(PackJournal(claim.claim_store(place.output)))
+            commit.finish_commit(PackJournal(claim.claim_store(target.output)))
             self._files = self._journal.list_files()
         if request.is_disposable:  # for other stores, the plan has seen to that
-            damage.restore_metadata(place.output, reporter.say)
+            damage.restore_metadata(target.output, reporter.say)
         self._attributes = self._read_attributes()
         self._source = add_maps(
-            request.source, request.maps, place.name, self._attributes, reporter
+            request.source, request.maps, target.name, self._attributes, reporter
         )
         self._removal = overwrite_check.Removal(request.remove)
 
     def run(self) -> PackResult:
-        previous, stored = self._load_stored()
-        names = overwrite_check.list_stored_names(self._attributes)
-        removed = [name for name in names if self._removal.is_removed(name)]
-        listing = self._list_videos(previous, is_rebuilt=not stored.layout.videos)
-        self._removal.check_used(self._place.name, names)
+        stored_videos, stored = self._load_stored()
+        stored_names = overwrite_check.list_stored_names(self._attributes)
+        removed = [name for name in stored_names if self._removal.is_removed(name)]
+        listing = self._list_videos(stored_videos, is_rebuilt=not stored.layout.videos)
+        self._removal.check_used(self._target.name, stored_names)
         layout = self._lay_out(listing, stored)
-        removed += self._check_losses(sorted(set(names) - set(removed)), previous, stored, layout)
+        removed += self._check_dropped_data(
+            sorted(set(stored_names) - set(removed)), stored_videos, stored, layout
+        )
         attributes = self._attributes
         # Listing all shards takes many requests at a URL, which adding videos does without.
-        stored = self._find_damage(stored, listing.is_stored or self._place.output.is_local)
+        stored = self._find_damage(stored, listing.is_stored or self._target.output.is_local)
         has_all_arrays = layout.arrays == stored.layout.arrays  # older stores lack object IDs
-        is_kept = listing.is_stored and has_all_arrays and not stored.damage.shards
-        if not is_kept:
-            ledger.check_unread(self._place.name)
+        is_up_to_date = listing.is_stored and has_all_arrays and not stored.damage.shards
+        if not is_up_to_date:
+            ledger.check_unread(self._target.name)
             if self._request.remove:
                 self._report_rewrite(removed, stored, layout)
             attributes = self._write_store(listing, layout, stored)
         elif any(map(journal_files.is_journal_file, self._files)):  # of an interrupted job
             commit.abandon_work(self._claim_store(), attributes)
-        elif self._place.url == self._place.output.url and self._place.output.is_local:
+        elif self._target.url == self._target.output.url and self._target.output.is_local:
             with suppress(OSError):  # that job may have left empty folders
                 self._journal.discard()
-        before = {(v.name, v.hash_arrays(self._settings)["img"]) for v in stored.layout.videos}
-        after = {(v.name, v.hash_arrays(self._settings)["img"]) for v in layout.videos}
-        computed = len(after - before)
-        path = self._place.name
+        old_videos = {(v.name, v.hash_arrays(self._settings)["img"]) for v in stored.layout.videos}
+        new_videos = {(v.name, v.hash_arrays(self._settings)["img"]) for v in layout.videos}
+        computed = len(new_videos - old_videos)
+        path = self._target.name
         self._source.report_videos(layout.videos, self._reporter)
-        return PackResult(path, attributes, layout, listing, computed, removed, is_kept)
+        return PackResult(path, attributes, layout, listing, computed, removed, is_up_to_date)
 
     def _read_attributes(self) -> dict[str, Any]:
         """Return the attributes of the store; empty if it is new, or has lost them."""
-        place = self._place
+        target = self._target
         try:
-            return place.read_attributes(self._files)
+            return target.read_attributes(self._files)
         except DataError:
-            if not place.has_lost_root():
+            if not target.has_lost_root():
                 raise
-        problem = f"{place.name}: its zarr.json is corrupt, so its videos and settings are unknown"
+        problem = f"{target.name}: its zarr.json is corrupt, so its videos and settings are unknown"
         if not (self._request.force or self._request.is_disposable):
             raise DataError(f"{problem}. Name all of them, and add --force to pack them again.")
         self._reporter.warn(f"{problem}. It gets only those of this command.")
@@ -179,18 +189,23 @@ class _StoreUpdate(Generic[V]):
         if removed and frames and len(shards) > 1:
             self._reporter.say(
                 overwrite_check.describe_rewrite(
-                    self._place.name, self._attributes, removed, frames
+                    self._target.name, self._attributes, removed, frames
                 )
             )
 
     def _load_stored(self) -> tuple[list[V], StoredState[V]]:
-        """Return the videos of the store as far as they are known, and what can be kept of it."""
-        name = self._place.name
-        url = self._place.url
+        """Return the videos of the existing store, and the state that the update builds on.
+
+        With `force`, the state is empty, and the videos only serve to check what would be lost.
+        """
+        name = self._target.name
+        url = self._target.url
         attributes = self._attributes
-        nothing: StoredState[V] = stored_state.describe_stored(url, attributes, [], self._settings)
+        empty_state: StoredState[V] = stored_state.describe_stored(
+            url, attributes, [], self._settings
+        )
         if not attributes:
-            return [], nothing
+            return [], empty_state
         if not self._request.force:
             check_settings(name, attributes, self._source.dataset, self._settings)
         videos: list[V] = []
@@ -203,39 +218,39 @@ class _StoreUpdate(Generic[V]):
                 if not self._source.is_cheap:
                     raise
                 self._reporter.say(f"{name}: recreating it, because it is damaged.")
-        return videos, nothing
+        return videos, empty_state
 
     def _find_damage(self, stored: StoredState[V], compare_sizes: bool) -> StoredState[V]:
         """Return `stored` with its damage; see the module `damage`."""
         if not stored.shards:
             return stored
-        misfits = set()
+        wrong_size_files = set()
         if compare_sizes:
-            sizes = self._place.output.measure_files()
-            misfits = damage.find_misfits(self._attributes, stored.layout, sizes)
+            sizes = self._target.output.measure_files()
+            wrong_size_files = damage.find_wrong_sizes(self._attributes, stored.layout, sizes)
         suspects = self._journal.load_damaged() if journal_files.DAMAGED in self._files else set()
-        faults = damage.verify_shards(stored.url, stored.layout, misfits, suspects)
+        faults = damage.verify_shards(stored.url, stored.layout, wrong_size_files, suspects)
         if faults.shards:
             sources = f" from the sources of {few(list(faults.videos))}" if faults.videos else ""
             shards = counted(len(faults.shards), "damaged shard")
-            self._reporter.say(f"{self._place.name}: rebuilding {shards}{sources}.")
+            self._reporter.say(f"{self._target.name}: rebuilding {shards}{sources}.")
         return replace(stored, damage=faults)
 
     def _claim_store(self) -> PackJournal:
         """Return the journal with a claim. Raises VsodpipeError if another job was faster."""
-        journal = PackJournal(claim.claim_store(self._place.output))
-        if "://" in self._place.url:  # without a lock since this job has read the store
+        journal = PackJournal(claim.claim_store(self._target.output))
+        if "://" in self._target.url:  # without a lock since this job has read the store
             commit.finish_commit(journal)
-            if (store_record.read_attributes(self._place.url) or {}) != self._attributes:
+            if (store_record.read_attributes(self._target.url) or {}) != self._attributes:
                 raise VsodpipeError(
-                    f"{self._place.name}: another process has packed it meanwhile. Run again."
+                    f"{self._target.name}: another process has packed it meanwhile. Run again."
                 )
         return journal
 
-    def _list_videos(self, previous: Sequence[V], is_rebuilt: bool) -> Listing[V]:
+    def _list_videos(self, stored_videos: Sequence[V], is_rebuilt: bool) -> Listing[V]:
         context = ListContext(
             attributes=self._attributes,
-            stored=previous,
+            stored=stored_videos,
             is_rebuilt=is_rebuilt,
             is_removed=self._removal.is_removed,
             journal=self._journal,
@@ -247,7 +262,7 @@ class _StoreUpdate(Generic[V]):
 
     def _lay_out(self, listing: Listing[V], stored: StoredState[V]) -> ShardLayout[V]:
         if not listing.videos:
-            name = self._place.name
+            name = self._target.name
             if listing.skipped:
                 count = counted(len(listing.skipped), "video")
                 raise DataError(f"none of {count} can be packed: {listing.skipped[0].reason}")
@@ -256,45 +271,55 @@ class _StoreUpdate(Generic[V]):
         check_frame_count(layout.offsets[-1])
         return layout
 
-    def _check_losses(
-        self, names: list[str], previous: list[V], stored: StoredState[V], layout: ShardLayout[V]
+    def _check_dropped_data(
+        self,
+        names: list[str],
+        stored_videos: list[V],
+        stored: StoredState[V],
+        layout: ShardLayout[V],
     ) -> list[str]:
-        """Return those `names` of stored videos that `layout` drops, if that loses nothing."""
+        """Return the videos among `names` that `layout` drops. Raises DataError if data is lost."""
         request = self._request
-        dropped = overwrite_check.find_dropped(names, previous, layout)
+        dropped = overwrite_check.find_dropped(names, stored_videos, layout)
         if not request.is_disposable:
             dataset = str(self._attributes.get("dataset"))
             if dropped:
                 root = request.root if request.force or dataset == self._source.dataset else None
-                overwrite_check.check_recoverable(self._place.name, dropped, dataset, root)
+                overwrite_check.check_recoverable(self._target.name, dropped, dataset, root)
             if request.force:
-                self._check_rebuilt_arrays(previous, layout)
+                self._check_rebuilt_arrays(stored_videos, layout)
             else:
-                overwrite_check.check_arrays(self._place.name, stored.layout, layout)
+                overwrite_check.check_arrays(self._target.name, stored.layout, layout)
         return dropped
 
-    def _check_rebuilt_arrays(self, previous: list[V], layout: ShardLayout[V]) -> None:
-        """Warn of what `--force` loses. Raises DataError if it was given for another reason."""
-        name = self._place.name
-        if lost := overwrite_check.find_lost_arrays(self._attributes, previous, layout):
-            what = f"all its {' and '.join(lost)}, whose files are gone"
-            with suppress(DataError):
-                check_settings(name, self._attributes, self._source.dataset, self._settings)
-                self._reporter.warn(f"{name}: loses {what}.")
-                return
-            settings = self._settings
+    def _check_rebuilt_arrays(self, stored_videos: list[V], layout: ShardLayout[V]) -> None:
+        """Warn of the arrays that `--force` drops.
+
+        Raises DataError instead if the settings change too: the user has then given `--force` for
+        the new settings, and has not agreed to the loss.
+        """
+        lost_arrays = overwrite_check.find_lost_arrays(self._attributes, stored_videos, layout)
+        if not lost_arrays:
+            return
+        name = self._target.name
+        settings = self._settings
+        lost_content = f"all its {' and '.join(lost_arrays)}, whose files are gone"
+        try:
+            check_settings(name, self._attributes, self._source.dataset, settings)
+        except DataError:
             options = ("--size", format_size(settings.size), "--compression", settings.compression)
-            copy = shell("vsodpipe", "pack", name, *options, "--out", "NEW.zarr")
+            copy_command = shell("vsodpipe", "pack", name, *options, "--out", "NEW.zarr")
             raise DataError(
-                f"{name}: would lose {what}. Restore them, or give the new settings to a copy of "
-                f"the store: {copy}"
-            )
+                f"{name}: would lose {lost_content}. Restore them, or give the new settings to a "
+                f"copy of the store: {copy_command}"
+            ) from None
+        self._reporter.warn(f"{name}: loses {lost_content}.")
 
     def _write_store(
         self, listing: Listing[V], layout: ShardLayout[V], stored: StoredState[V]
     ) -> dict[str, Any]:
         """Write the missing shards and commit them; return the new attributes."""
-        output = self._place.output
+        output = self._target.output
         provenance = self._source.describe(listing)
         if "gt" in stored.layout.arrays and not self._attributes.get("keeps_soft_masks"):
             provenance = replace(provenance, keeps_soft_masks=False)  # these masks are copied
@@ -302,7 +327,7 @@ class _StoreUpdate(Generic[V]):
             inputs = self._attributes["packed_from"]["inputs"]
             if changed := derived.list_changed_keys(inputs, provenance.record.inputs):
                 self._reporter.say(
-                    f"{self._place.name}: updating it, because the input has changed: "
+                    f"{self._target.name}: updating it, because the input has changed: "
                     f"{few(changed)}."
                 )
         feature_arrays = feature_index.list_arrays(output)
@@ -310,34 +335,36 @@ class _StoreUpdate(Generic[V]):
         journal = self._claim_store()
         try:
             self._write_shards(journal, layout, stored)
-            self._source.check_unchanged(self._place.name)
+            self._source.check_unchanged(self._target.name)
         except DataError:
             if self._source.is_cheap:
                 with suppress(VsodpipeError, OSError):
                     is_zarr = self._settings.container == "zarr"
                     commit.abandon_work(journal, self._attributes if is_zarr else {})
             raise
-        final = commit.Commit(journal, layout, provenance, stored, is_resumed)
+        pending_commit = commit.Commit(journal, layout, provenance, stored, is_resumed)
         if layout.offsets[-1] > MAX_CLIENT_FRAMES:
-            list(self._cluster.map_unordered(commit.commit_store, [final]))
+            list(self._cluster.map_unordered(commit.commit_store, [pending_commit]))
         else:
-            commit.commit_store(final)
+            commit.commit_store(pending_commit)
         feature_index.register_kept_arrays(output, feature_arrays)
-        store = OutputFolder(self._place.name)
+        store = OutputFolder(self._target.name)
         feature_index.report_dropped_arrays(store, feature_arrays, self._reporter)
-        return store_record.read_attributes(self._place.url) or {}
+        return store_record.read_attributes(self._target.url) or {}
 
     def _write_shards(
         self, journal: PackJournal, layout: ShardLayout[V], stored: StoredState[V]
     ) -> None:
         """Write the shards that neither the store nor an interrupted job has."""
-        notes = {journal.name_note(s.key): s for s in layout.shards if s.key not in stored.shards}
-        finished = set(journal.output.list_files(journal_files.NOTES))
-        # those of an earlier plan, whose shards are about to be overwritten
-        if outdated := sorted(finished - notes.keys()):
+        shard_by_note = {
+            journal.name_note(s.key): s for s in layout.shards if s.key not in stored.shards
+        }
+        finished_notes = set(journal.output.list_files(journal_files.NOTES))
+        # A note marks a shard as finished. The shards of an abandoned plan will be overwritten.
+        if outdated := sorted(finished_notes - shard_by_note.keys()):
             journal.output.remove(outdated)
         planner = TaskPlanner(self._source, layout, stored)
-        missing = [shard for note, shard in notes.items() if note not in finished]
+        missing = [shard for note, shard in shard_by_note.items() if note not in finished_notes]
         tasks = [planner.plan_task(shard) for shard in missing]
         if self._request.announce is not None:
             self._request.announce(tasks, layout)

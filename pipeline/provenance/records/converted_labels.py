@@ -23,6 +23,7 @@ from vsodpipe.io.files import (
 )
 
 CONVERTED_FOLDER = Path(UNPACKED_FOLDER, ".labels", annotation_masks.FOLDER)
+"""Where converted masks are kept, relative to the data root."""
 ORIGIN_FILE = ".origin.json"
 
 
@@ -30,11 +31,11 @@ class LabelOrigin(BaseModel):
     """What the masks of a video were converted from; paths may be relative to this file."""
 
     video: str
-    """What names the video to `pack`."""
+    """The argument of `pack` that names the video."""
     masks: str | None
-    """The value of `--masks`; None if they were found beside the video."""
+    """The value of `--masks`; None if the labels were found beside the video."""
     version: str
-    """A hash of the record of the export's files at that time."""
+    """A hash of the export's `.sources.json` at the time of the conversion."""
 
 
 class ExportChanges:
@@ -42,11 +43,15 @@ class ExportChanges:
 
     def __init__(self) -> None:
         self._versions: dict[Path, str | None] = {}
+        """The current version of each export; None if its files were edited after the record."""
         self.outdated: dict[str | None, list[str]] = {}
-        """The value of `--masks` -> what names each of these videos to `pack`."""
+        """The value of `--masks` -> the `pack` argument of each video with outdated masks."""
 
     def add_video(self, folder: Path) -> None:
-        """Compare the video with this result of `find_converted`."""
+        """Add a video to `outdated` if its export has changed.
+
+        `folder` is from `find_converted`.
+        """
         with suppress(DataError, ValidationError):  # it is gone, which is no change
             origin = LabelOrigin.model_validate_json(read_bytes(folder / ORIGIN_FILE))
             if (export := folder.parent) not in self._versions:
@@ -58,7 +63,7 @@ class ExportChanges:
 
 
 def find_converted(mask: str) -> Path | None:
-    """Return the folder that has the origin of a video's `mask`, if it was converted."""
+    """Return the folder EXPORT/VIDEO of a mask file, or None if the mask was not converted."""
     return Path(mask).parents[1] if str(CONVERTED_FOLDER) in mask else None
 
 

@@ -1,6 +1,8 @@
-"""Finding the sources of a store after its project was copied, renamed or moved.
+"""Finding the sources of a store after its project folder was copied, renamed or moved.
 
-A store records absolute paths. The project is the working directory.
+A store records absolute paths, such as `/old/project/clips/cat.mp4`. If the working directory is
+now `/new/project` and has `clips/cat.mp4`, a `Relocator` infers the old project folder from that
+file, and from then on replaces the prefix in all paths.
 """
 
 import os
@@ -14,7 +16,7 @@ from typing import Any
 from vsodpipe.provenance.records.scanned import ScannedVideo, compress, decompress
 
 PROBED_VIDEOS = 100
-"""Videos with labels, and without, whose paths tell whether the project has moved."""
+"""The paths of this many videos, and of as many labelled videos, are tried to detect a move."""
 
 
 class Relocator:
@@ -24,20 +26,23 @@ class Relocator:
         self._project = os.getcwd()
         store = Path(os.path.abspath(url))
         is_inside = "://" not in url and store.is_relative_to(self._project)
-        self._store = store.relative_to(self._project) if is_inside else None
-        self._inside = os.path.join(self._project, "")
-        self._earlier: str | None = None
-        self._outside: set[str] = set()
+        self._relative_store = store.relative_to(self._project) if is_inside else None
+        self._project_prefix = os.path.join(self._project, "")
+        self._old_prefix: str | None = None
+        self._probed_folders: set[str] = set()
 
     def locate(self, path: str) -> str:
-        """Return the place in this project that `path` had in an earlier one; else `path`."""
-        if self._store is None or path.startswith(self._inside) or "://" in path:
+        """Return the current location of a recorded `path`, and detect a move on the way."""
+        if self._relative_store is None or path.startswith(self._project_prefix) or "://" in path:
             return path
-        if self._earlier is None and (folder := os.path.dirname(path)) not in self._outside:
-            self._outside.add(folder)
-            self._earlier = self._find_earlier_project(Path(path), self._store)
-        if self._earlier is not None and path.startswith(self._earlier):
-            return self._inside + path.removeprefix(self._earlier)
+        if (
+            self._old_prefix is None
+            and (folder := os.path.dirname(path)) not in self._probed_folders
+        ):
+            self._probed_folders.add(folder)
+            self._old_prefix = self._find_earlier_project(Path(path), self._relative_store)
+        if self._old_prefix is not None and path.startswith(self._old_prefix):
+            return self._project_prefix + path.removeprefix(self._old_prefix)
         return path
 
     def locate_argument(self, path: str) -> str:
@@ -48,7 +53,9 @@ class Relocator:
         return self.locate(path)
 
     def locate_videos(self, videos: list[ScannedVideo]) -> list[ScannedVideo]:
-        """Return stored `videos` with the places of their files in this project."""
+        """Detect a move from the first `videos`, and return all of them with their current
+        paths.
+        """
         labelled = (video for video in videos if video.labels.files)
         self.probe((*videos[:PROBED_VIDEOS], *islice(labelled, PROBED_VIDEOS)))
         return self.translate_videos(videos)
@@ -59,12 +66,12 @@ class Relocator:
             self._locate_video(video)
 
     def translate_videos(self, videos: list[ScannedVideo]) -> list[ScannedVideo]:
-        """Return `videos` with the places that follow from `probe`."""
-        return videos if self._earlier is None else list(map(self._locate_video, videos))
+        """Return `videos` with their current paths. Call `probe` first."""
+        return videos if self._old_prefix is None else list(map(self._locate_video, videos))
 
     def translate_paths(self, paths: list[str]) -> list[str]:
-        """Return the places of `paths` that follow from `probe`."""
-        return paths if self._earlier is None else list(map(self.locate, paths))
+        """Return the current locations of `paths`. Call `probe` first."""
+        return paths if self._old_prefix is None else list(map(self.locate, paths))
 
     def _locate_video(self, video: ScannedVideo) -> ScannedVideo:
         def locate_files(files: Any) -> Any:
@@ -86,10 +93,13 @@ class Relocator:
         pattern = video.pattern and self.locate_argument(video.pattern)
         return replace(video, url=url, frames=frames, labels=labels, pattern=pattern)
 
-    def _find_earlier_project(self, path: Path, store: Path) -> str | None:
-        """Return the folder above `path` that has moved here, or that this project is a copy of."""
+    def _find_earlier_project(self, path: Path, relative_store: Path) -> str | None:
+        """Return the parent of `path` that was the project folder, with a final slash, or None."""
         for folder in reversed(path.parents[:-1]):
-            if os.path.exists(Path(self._project, path.relative_to(folder))):
-                if os.path.exists(folder / store) or not os.path.exists(path):
-                    return os.path.join(folder, "")
+            if not os.path.exists(Path(self._project, path.relative_to(folder))):
+                continue
+            was_copied = os.path.exists(folder / relative_store)
+            was_moved = not os.path.exists(path)
+            if was_copied or was_moved:
+                return os.path.join(folder, "")
         return None

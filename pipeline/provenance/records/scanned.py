@@ -1,11 +1,19 @@
-"""What a scan finds out about a video. Lists of frames are compressed, as the client keeps all."""
+"""`ScannedVideo`: the frames, cuts and masks that `pack` has found for one source video.
+
+`pack` scans each video before it writes a shard, and the store keeps the results in its
+`source_list`. One process holds the results of up to 200,000 videos, so every list with an entry
+for each frame is kept as compressed text.
+
+A *stamp* is a cheap version of a file, such as its size and modification time. If the stamp is
+unchanged, the file is not read again. A *content* hash covers the bytes themselves.
+"""
 
 import base64
 import json
 import zlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from typing import Any
 
 from pydantic import TypeAdapter
@@ -32,8 +40,8 @@ def inflate(text: str) -> bytes:
 
 
 def compress_numbers(numbers: Sequence[int]) -> str:
-    """Return ascending numbers as text, whose length hardly depends on how many there are."""
-    return compress([b - a for a, b in zip([0, *numbers], numbers, strict=False)])
+    """Return ascending numbers as compressed differences, which are mostly equal."""
+    return compress([number - previous for previous, number in pairwise([0, *numbers])])
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,14 +55,14 @@ class Frames:
     total: int
     """Frames of the whole video, before `--stride` or `--fps`."""
     numbers: str
-    """Their numbers in the video, from `compress_numbers`."""
+    """The number of each stored frame in the video, from `compress_numbers`."""
     cuts: tuple[int, ...]
     """Indices of the stored frames that begin a new shot."""
     seek_points: tuple[SeekPoint, ...] = ()
     files: str = ""
-    """For a folder of frames, name and file of each stored one, compressed."""
+    """For a folder of images: (name, file) of each stored frame, compressed. Else empty."""
     record: str = ""
-    """If these are a part of a dataset, the JSON of their `inheritance.FolderRecord`."""
+    """If the folder is a selection of a dataset: the JSON of its `inheritance.FolderRecord`."""
 
     def list_numbers(self) -> list[int]:
         """Return the number of each stored frame in its video."""
@@ -74,37 +82,42 @@ class Labels:
     stamp: str = ""
     """Hash of the names and versions of all files."""
     content: str = ""
-    """Hash of their content, and of how the masks are read."""
+    """Hash of the content of all files, and of the mask encoding."""
     arrays: tuple[str, ...] = ()
-    """Those of the store; see `labels.complete_arrays`."""
+    """The arrays of the store that these files fill, such as `gt` and `depth`."""
     files: str = ""
     """Kind -> the file of each stored frame or None, compressed."""
     reading: str = ""
-    """How the masks are read; see `masks.MaskEncoding`."""
+    """The `MaskEncoding` of the masks, as text."""
     foreground: float = 0.0
-    """Their mean share of foreground."""
+    """The mean share of foreground pixels in the masks."""
     note: str = ""
-    """What was assumed to match them to the frames."""
+    """What was assumed to match the masks to the frames, for the user."""
     fingerprints: tuple[tuple[str, str], ...] = ()
     """(array, fingerprint) of the files that lie beside the frames, as a manifest has them."""
     left_out: int = 0
-    """Masks of frames that are not stored."""
+    """The number of masks whose frames `--stride` or `--fps` skips."""
     left_out_files: int | None = None
-    """Their files, if objects have files of their own. Earlier versions did not count them."""
+    """The number of skipped files if each object has its own; None otherwise and in old stores."""
     ends: tuple[str, ...] | None = None
-    """If there are such masks: the stored frames that have the video's first or last mask."""
+    """If masks are skipped: the stored frames that have the video's first or last mask."""
     doubtful_levels: tuple[int, ...] = ()
     """See `mask_survey.Survey`."""
     pattern: str = ""
     """The pattern that has named the masks, if any; redacted."""
     object_ids: str = ""
-    """If that has {object}: the ID for each mask of each stored frame, compressed."""
+    """If the pattern has {object}: the ID for each mask of each stored frame, compressed."""
     is_filled: bool = False
     """Whether the frames without a file have an empty mask, by `--unlabelled empty`."""
     has_overlap: bool = False
     """Whether the files of different objects overlap."""
     doubt: str = ""
     """A warning, if the names of the masks can be read in two ways."""
+
+    @property
+    def has_layout_masks(self) -> bool:
+        """Whether the masks came with the frames, as in `VIDEO/GT`, and not from a search."""
+        return "gt" in dict(self.fingerprints)
 
     def list_files(self) -> dict[str, list[str | list[str] | None]]:
         """Return kind -> the file of each stored frame, the masks of its objects, or None."""
@@ -139,7 +152,7 @@ class ScannedVideo:
         return self.frames.cuts
 
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
-        """Return for each of its arrays a hash of all that it depends on, besides `settings`."""
+        """Return for each array a hash of the inputs that decide its content; see `PackVideo`."""
         content = self.frames.content
         if isinstance(settings, DecodeSettings) and settings.fps is not None:
             # a stored video may have other frames than a new scan of the same file selects
@@ -157,11 +170,15 @@ class ScannedVideo:
         if array not in self.labels.arrays:
             return [True] * self.count
         files = self.labels.list_files()
-        own = get_array(array)
-        kinds = {own.kind, "gt" if own.origin == "objects" else own.kind} & files.keys()
+        definition = get_array(array)
+        kinds = {definition.kind}
+        if definition.origin == "objects":  # object IDs and void pixels also follow from masks
+            kinds.add("gt")
+        kinds &= files.keys()
         if self.labels.is_filled and "gt" in kinds:
             return [True] * self.count
-        return list(map(any, zip(*(files[kind] for kind in kinds), strict=True)))
+        columns = [files[kind] for kind in kinds]
+        return [any(frame_files) for frame_files in zip(*columns, strict=True)]
 
 
 VIDEOS = TypeAdapter(list[ScannedVideo])

@@ -1,4 +1,11 @@
-"""The folders, globs and patterns that named the videos of a store, to notice added videos."""
+"""The folders, globs and patterns with which the videos of a store were named.
+
+After `vsodpipe pack clips`, the store records the argument `clips`, so that later commands notice a
+video that was added there. For each argument, it also records the videos that were left out on
+purpose (`--remove`, `--skip-bad`), which must not count as added.
+
+All functions take the `url` and the `attributes` of the store.
+"""
 
 import glob
 import os
@@ -15,71 +22,80 @@ from vsodpipe.io import images
 from vsodpipe.provenance.records.relocation import Relocator
 
 RECORD_KEY = "places"
-"""Their entry in what the record of a store has `made`."""
+"""The key of the arguments in the store attribute `packed_from.made`."""
 
-Places = Mapping[str, Sequence[str] | None]
-"""Folder, glob or pattern -> its videos that the store was packed without; None if unknown."""
+SourceArguments = Mapping[str, Sequence[str] | None]
+"""Folder, glob or pattern -> the videos that were left out; None until `pack` has listed them."""
 _SUFFIXES = tuple(images.VIDEO_SUFFIXES)
 
 
-def choose_places(url: str, attributes: Mapping[str, Any], names: Sequence[str]) -> Places:
-    """Return the places of the store at `url`, and those among the `names` that are packed now."""
-    earlier = read_places(url, attributes)
-    local = (name for name in names if "://" not in name and not os.path.isfile(name))
-    named = [
-        os.path.abspath(name)
-        for name in local
-        if os.path.isdir(name) or glob.has_magic(name) or patterns.is_pattern(name)
-    ]
-    return {**earlier, **dict.fromkeys(named)}
+def merge_arguments(
+    url: str, attributes: Mapping[str, Any], names: Sequence[str]
+) -> SourceArguments:
+    """Return the recorded arguments, and the local folders, globs and patterns among `names`."""
+    arguments: dict[str, Sequence[str] | None] = {**read_arguments(url, attributes)}
+    for name in names:
+        if "://" in name or os.path.isfile(name):
+            continue
+        if os.path.isdir(name) or glob.has_magic(name) or patterns.is_pattern(name):
+            arguments[os.path.abspath(name)] = None
+    return arguments
 
 
-def find_added_videos(url: str, attributes: Mapping[str, Any], urls: Collection[str]) -> list[str]:
-    """Return the video files that have appeared in the places of a store, which has `urls`."""
-    stored = set(urls)
-    added = (
-        file
-        for place, left_out in read_places(url, attributes).items()
-        for file in set(list_unpacked_videos(place, stored)) - set(left_out)
-    )
-    return sorted({file for file in added if not folders.is_mask_or_result(Path(file))})
+def find_added_videos(
+    url: str, attributes: Mapping[str, Any], video_urls: Collection[str]
+) -> list[str]:
+    """Return the new video files in the recorded folders and globs of a store of `video_urls`."""
+    stored_urls = set(video_urls)
+    added_files: set[str] = set()
+    for argument, left_out in read_arguments(url, attributes).items():
+        added_files |= set(list_unpacked_videos(argument, stored_urls)) - set(left_out)
+    return sorted(file for file in added_files if not folders.is_mask_or_result(Path(file)))
 
 
-def replace_with_places(url: str, attributes: Mapping[str, Any], files: Sequence[str]) -> list[str]:
-    """Return video `files` of a store, or their folder or glob if no video of that was left out."""
-    places = []
-    for place, left_out in read_places(url, attributes).items():
-        if not left_out and (covered := set(files).intersection(_list_files(place, files))):
-            places.append(place)
+def replace_with_folders(
+    url: str, attributes: Mapping[str, Any], files: Sequence[str]
+) -> list[str]:
+    """Shorten a list of video `files` by naming their recorded folder or glob instead.
+
+    A folder with videos that were left out is not used, since packing it would add these videos.
+    """
+    arguments = []
+    for argument, left_out in read_arguments(url, attributes).items():
+        if not left_out and (covered := set(files).intersection(_list_files(argument, files))):
+            arguments.append(argument)
             files = [file for file in files if file not in covered]
-    return [*places, *files]
+    return [*arguments, *files]
 
 
-def read_places(url: str, attributes: Mapping[str, Any]) -> dict[str, list[str]]:
-    """Return the `Places` of the store at `url`."""
+def read_arguments(url: str, attributes: Mapping[str, Any]) -> dict[str, list[str]]:
+    """Return each recorded argument with the videos that were left out; empty without a record."""
     try:
         entry = attributes["packed_from"]["made"][RECORD_KEY]
-        places = TypeAdapter(dict[str, list[str]]).validate_python(entry)
+        arguments = TypeAdapter(dict[str, list[str]]).validate_python(entry)
     except (KeyError, TypeError, ValidationError):
         return {}
     locate = Relocator(url).locate_argument
-    return {locate(place): list(map(locate, files)) for place, files in places.items()}
+    return {locate(argument): list(map(locate, files)) for argument, files in arguments.items()}
 
 
-def list_unpacked_videos(place: str, urls: set[str]) -> list[str]:
-    """Return the video files of a place that are not among `urls`."""
-    others = set(_list_files(place, urls)) - urls
-    return sorted(file for file in others if file.lower().endswith(_SUFFIXES))
+def list_unpacked_videos(argument: str, urls: set[str]) -> list[str]:
+    """Return the video files of a folder or glob that are not among the stored `urls`."""
+    other_files = set(_list_files(argument, urls)) - urls
+    return sorted(file for file in other_files if file.lower().endswith(_SUFFIXES))
 
 
-def _list_files(place: str, urls: Collection[str]) -> list[str]:
-    """Return the files of a place. Of the folders below it, only those with some `urls` count."""
-    if not os.path.isdir(place):
-        return glob.glob(place, recursive=True)
+def _list_files(argument: str, urls: Collection[str]) -> list[str]:
+    """Return the files of a glob or folder. A subfolder counts only if it has one of `urls`."""
+    if not os.path.isdir(argument):
+        return glob.glob(argument, recursive=True)
     files = []
-    below = os.path.join(place, "")
-    packed = {url[: url.rfind(os.sep) + 1] for url in urls}
-    for folder in {below, *(folder for folder in packed if folder.startswith(below))}:
+    top_folder = os.path.join(argument, "")
+    packed_folders = {url[: url.rfind(os.sep) + 1] for url in urls}
+    for folder in {
+        top_folder,
+        *(folder for folder in packed_folders if folder.startswith(top_folder)),
+    }:
         with suppress(OSError):
             files += [folder + name for name in os.listdir(folder) if name[0] != "."]
     return files

@@ -1,4 +1,9 @@
-"""The list of sources in a store of decoded videos: writing it, and reading all or a part of it."""
+"""The file in which a store of decoded videos lists its sources, one `ScannedVideo` each.
+
+`encode_videos` gives the content of the file, and `load_videos` parses all of it. The check for
+changed sources has a time limit, so `SourceList` extracts only the URL and the stamp of each video
+with a regular expression, and parses single entries on demand.
+"""
 
 import json
 import re
@@ -15,12 +20,14 @@ from vsodpipe.provenance.records.store_record import DecodeSettings, parse_setti
 from vsodpipe.store.reader import Store
 
 SOURCES = "sources/zarr.json"
-"""In a store of decoded videos, a zarr group whose attributes list them. Only `pack` reads it."""
+"""The path of the list in a store. It is the metadata of a zarr group, so that zarr accepts it."""
 
 _STRING = rb'"[^"\\]*(?:\\.[^"\\]*)*"'
 # JSON escapes the quotes within a string, so no path or name can match these
-_HEAD = re.compile(rb'\{"url": (%b), "name": %b, "stamp": (%b)' % (_STRING, _STRING, _STRING))
-_SOME_FILES = re.compile(rb'"files": "[^"]')
+_ENTRY_START = re.compile(
+    rb'\{"url": (%b), "name": %b, "stamp": (%b)' % (_STRING, _STRING, _STRING)
+)
+_NONEMPTY_FILES = re.compile(rb'"files": "[^"]')
 _RARE_KEYS = {"pattern", "object_ids", "is_filled", "has_overlap", "doubt"}
 """Fields that are written only if they are set, since every check reads the whole list."""
 
@@ -53,15 +60,15 @@ class SourceList:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._data = OutputFolder(store.url).read(SOURCES) or b""
-        if not _HEAD.search(self._data) or not self._data.endswith(b"]}}"):
+        if not _ENTRY_START.search(self._data) or not self._data.endswith(b"]}}"):
             self._data = encode_videos(load_videos(store.url))  # another program has formatted it
-        self._starts: list[int] = []
+        self._entry_offsets: list[int] = []
         urls, stamps = [], []
-        for head in _HEAD.finditer(self._data):
-            self._starts.append(head.start())
+        for head in _ENTRY_START.finditer(self._data):
+            self._entry_offsets.append(head.start())
             urls.append(head[1])
             stamps.append(head[2])
-        self._starts.append(len(self._data) - len(b"]}}"))
+        self._entry_offsets.append(len(self._data) - len(b"]}}"))
         with _report_damage(store.url):
             self.urls: list[str] = json.loads(b"[%b]" % b",".join(urls))
             self.stamps: list[str] = json.loads(b"[%b]" % b",".join(stamps))
@@ -70,15 +77,18 @@ class SourceList:
 
     def list_with_files(self) -> list[int]:
         """Return the numbers of the videos that have image files: frames, masks or maps."""
-        places = [match.start() for match in _SOME_FILES.finditer(self._data)]
-        return [*dict.fromkeys((np.searchsorted(self._starts, places) - 1).tolist())]
+        match_offsets = [match.start() for match in _NONEMPTY_FILES.finditer(self._data)]
+        numbers = np.searchsorted(self._entry_offsets, match_offsets) - 1
+        return list(dict.fromkeys(numbers.tolist()))
 
     def get_entry(self, number: int) -> bytes:
         """Return the JSON of a video, which changes whenever `pack` reads other files for it."""
-        return self._data[self._starts[number] : self._starts[number + 1]].removesuffix(b", ")
+        return self._data[
+            self._entry_offsets[number] : self._entry_offsets[number + 1]
+        ].removesuffix(b", ")
 
     def load_video(self, number: int) -> ScannedVideo:
-        """Return all that the list has of a video."""
+        """Parse and return the entry of one video."""
         with _report_damage(self._store.url):
             (video,) = VIDEOS.validate_python([json.loads(self.get_entry(number))])
             if video.name != self._store.videos[number]:

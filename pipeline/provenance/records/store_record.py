@@ -1,4 +1,11 @@
-"""The settings of decoded videos, and reading those of any store."""
+"""The attribute `packed_from` of a store, which says how the store was made.
+
+    settings    size, compression and so on: a `PackSettings`, or one of its subclasses here
+    inputs      fingerprints of the source files, under keys such as `bear/img`
+    made        further details, such as `COPY_OF` and `ORIGIN`
+
+The class of the settings tells the kind of source. Use `parse_settings` to read them.
+"""
 
 import json
 from collections.abc import Mapping
@@ -20,9 +27,9 @@ from vsodpipe.store.settings import PackSettings
 from vsodpipe.store.zarr_format import ROOT
 
 COPY_OF = "copy_of"
-"""Key in the `made` of a store's record: the fingerprint of the store that it was packed from."""
+"""Key in `packed_from.made`: the fingerprint of the store of which this store is a copy."""
 ORIGIN = "origin"
-"""Another such key: the path of the list, manifest or store that it was packed from."""
+"""Key in `packed_from.made`: the path of the list, manifest or store that was packed."""
 MAX_SHARD_FRAMES = 256
 """Maximum frames per shard of decoded videos, whose flow is computed at the native size."""
 
@@ -62,11 +69,14 @@ class DecodeSettings(PackSettings):
 
     def as_record(self) -> dict[str, Any]:
         """Return the settings as the store's metadata has them."""
-        own = {key: getattr(self, key) for key in ("engine", "occlusion", "stride", "fps")}
-        return super().as_record() | own | ({"direction": self.direction} if self.direction else {})
+        record = super().as_record()
+        record |= {key: getattr(self, key) for key in ("engine", "occlusion", "stride", "fps")}
+        if self.direction:
+            record["direction"] = self.direction
+        return record
 
     def limit_shard(self, frames: int) -> int:
-        """Return the frames per shard, if this many would fit."""
+        """Return the frames per shard, given the number of `frames` that its bytes would allow."""
         return min(MAX_SHARD_FRAMES, frames)
 
     def describe_flow(self, form: str) -> dict[str, Any] | None:
@@ -107,7 +117,7 @@ class MemorySettings(DecodeSettings):
 _MEMORY_SETTINGS = TypeAdapter(MemorySettings)
 _FILE_SETTINGS = TypeAdapter(PackSettings)
 _DECODE_SETTINGS = TypeAdapter(DecodeSettings)
-_ORIGINS = {
+_SOURCE_DESCRIPTIONS = {
     PackSettings: "the files of a dataset",
     DecodeSettings: "videos that were decoded for it",
     MemorySettings: "the arrays of vsodpipe.write_store",
@@ -128,7 +138,7 @@ def parse_settings(attributes: Mapping[str, Any], url: str) -> PackSettings:
 
 
 def has_computed_flow(attributes: Mapping[str, Any]) -> bool:
-    """Return whether an engine has computed the flow for a store, so that it can do so again."""
+    """Return whether `pack` computed the flow of a store itself, instead of reading flow files."""
     with suppress(DataError):
         settings = parse_settings(attributes, "")
         return isinstance(settings, DecodeSettings) and settings.engine is not None
@@ -139,18 +149,22 @@ def check_settings(
     name: str, attributes: Mapping[str, Any], dataset: str, settings: PackSettings
 ) -> None:
     """Raise DataError unless the store `name` was made of `dataset` with `settings`."""
-    stored = parse_settings(attributes, name)
-    if type(stored) is not type(settings):
+    stored_settings = parse_settings(attributes, name)
+    if type(stored_settings) is not type(settings):
+        stored_source = _SOURCE_DESCRIPTIONS[type(stored_settings)]
+        new_source = _SOURCE_DESCRIPTIONS[type(settings)]
         raise DataError(
-            f"{name}: was made with other settings: from {_ORIGINS[type(stored)]}, not from "
-            f"{_ORIGINS[type(settings)]}. Use --force to replace it, or choose another with --out."
+            f"{name}: was made with other settings: from {stored_source}, not from {new_source}. "
+            "Use --force to replace it, or choose another with --out."
         )
     record = derived.parse_record(attributes["packed_from"], name, "Use --force to replace it.")
     # a store of videos is named after its folder, which may have been renamed
-    own_name = record.settings.get("dataset") if isinstance(stored, DecodeSettings) else dataset
+    dataset_name = (
+        record.settings.get("dataset") if isinstance(stored_settings, DecodeSettings) else dataset
+    )
     record = replace(record, inputs={})
-    wanted = replace(record, settings={"dataset": own_name, **settings.as_record()})
-    derived.can_reuse_record(name, record, wanted)
+    requested_record = replace(record, settings={"dataset": dataset_name, **settings.as_record()})
+    derived.can_reuse_record(name, record, requested_record)
 
 
 def is_copy(store: Store) -> bool:

@@ -19,20 +19,20 @@ from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.store.reader import Store
 
 RECORD_KEY = "maps"
-"""Their entry in what the record of a store has `made`."""
+"""The key of the maps in the store attribute `packed_from.made`."""
 
 
 class StoredMap(BaseModel):
     """What a store remembers of a map."""
 
     folders: list[str]
-    """The latest first."""
+    """The folders and patterns that `--map` has named, the latest first."""
     videos: dict[str, str]
-    """A hash of the files of each video that has any."""
+    """Video name -> a hash of its map files, for the videos that have the map."""
     files: str | None = None
     """A fingerprint of all files of the store's videos in its folders, matched or not."""
     aliases: dict[str, list[str]] = {}
-    """What the files may call a video that has got a longer name to tell it from a namesake."""
+    """Video name -> the names that its files may use, as `a` for the renamed video `cat-a`."""
 
 
 def read_stored_maps(attributes: Mapping[str, Any]) -> dict[str, StoredMap]:
@@ -55,19 +55,18 @@ def find_changed_folders(store: Store) -> list[str]:
 
     for array, entry in read_stored_maps(store.attributes).items():
         name = MapName(get_array(array).key)
-        places = list(filter(source_record.exists, map(relocator.locate_argument, entry.folders)))
-        if entry.files is not None and len(places) == len(entry.folders):
-            aliases = {video: entry.aliases.get(video, [video]) for video in store.videos}
-            folders = [MapFolder(name, Path(place), aliases, list_frames) for place in places]
-            if (
-                any(folder.files for folder in folders)
-                and fingerprint_folders(folders) != entry.files
-            ):
-                changed += places
+        paths = [relocator.locate_argument(folder) for folder in entry.folders]
+        if entry.files is None or not all(map(source_record.exists, paths)):
+            continue  # a deleted folder is no change
+        aliases = {video: entry.aliases.get(video, [video]) for video in store.videos}
+        folders = [MapFolder(name, Path(path), aliases, list_frames) for path in paths]
+        if any(folder.files for folder in folders) and fingerprint_folders(folders) != entry.files:
+            changed += paths
     return changed
 
 
 def fingerprint_folders(folders: Sequence[MapFolder]) -> str:
+    """Return one fingerprint of the names and contents of all map files in `folders`."""
     files = {
         f"{number}/{file.relative_to(folder.root).as_posix()}": file
         for number, folder in enumerate(folders)

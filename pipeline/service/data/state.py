@@ -152,10 +152,10 @@ def _list_changes(dataset: Store | Path) -> list[str]:
         if isinstance(dataset, Store):
             found.append(changes.compare_store(dataset))
         elif (store := dataset.with_name(f"{dataset.name}.zarr")).is_dir():
-            found.append(changes.compare_chain(Store(str(store))))
+            found.append(changes.find_earliest_change(Store(str(store))))
         else:
             found.append(changes.compare_dataset(dataset))
-    return [f"{Path(own.place).name}: {own.reason}" for own in found if own is not None]
+    return [f"{Path(own.location).name}: {own.reason}" for own in found if own is not None]
 
 
 def _open_dataset(inventory: Inventory, request: Request) -> tuple[str, Store | Path]:

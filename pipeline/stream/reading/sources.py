@@ -79,7 +79,7 @@ def _open_splits(source: Place | Store) -> list[tuple[str | None, Reader]]:
     if store is not None:
         change = None
         with suppress(DataError):  # its samples do not depend on the list of its sources
-            change = changes.compare_chain(store, log.warning)
+            change = changes.find_earliest_change(store, log.warning)
         if change is not None:
             if change.is_wrong:
                 raise DataError(str(change))

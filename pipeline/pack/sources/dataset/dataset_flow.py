@@ -1,4 +1,8 @@
-"""The flow files of a dataset: what they are, whether they serve a store, and what they lack."""
+"""Inspecting the flow files that `vsodpipe flow` or another program has written for a dataset.
+
+The planner asks `DatasetFlow` whether `pack` can copy these files (`find_misfit`), and which files
+have to be computed first (`plan_completion`). The answers come from the `flow.json` of each video.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -23,7 +27,7 @@ NEEDED_FORMATS = {
     "both": (IMAGE_FORMATS, VECTOR_FORMATS),
 }
 """For each value of `--flow` and each of its arrays, the file formats that can fill it."""
-_RULES = ("gap", "tail", "colour")
+_FLOW_ONLY_OPTIONS = ("gap", "tail", "colour")
 """Options of `vsodpipe flow` that `pack` does not have."""
 
 
@@ -51,9 +55,9 @@ class Completion:
     """The flow that a dataset's files lack."""
 
     jobs: tuple[flow_job.JobOptions, ...]
-    """They compute it, with the settings of the existing files."""
+    """The jobs of `vsodpipe flow` that compute the missing files like the existing ones."""
     videos: int
-    """Videos without flow."""
+    """The number of videos without flow."""
 
 
 class DatasetFlow:
@@ -69,7 +73,9 @@ class DatasetFlow:
 
     @property
     def engine(self) -> Mapping[str, Any] | None:
-        """The fingerprint of their engine; None without flow, and for that of another program."""
+        """The fingerprint of the engine; None if there is no flow, or another program computed
+        it.
+        """
         engine = (self._record or {}).get("engine") or {}
         return None if engine.get("engine", "unknown") == "unknown" else engine
 
@@ -83,9 +89,9 @@ class DatasetFlow:
         """Whether only some videos have flow images."""
         return len({video.has_flow_images for video in self._videos}) > 1
 
-    def list_rules(self) -> dict[str, Any]:
-        """Return their options that `pack` does not have, as far as they are not the defaults."""
-        values = _read_rules(self._record or {})
+    def list_flow_only_options(self) -> dict[str, Any]:
+        """Return the non-default options of the flow files that `pack` cannot reproduce."""
+        values = _read_flow_only_options(self._record or {})
         return {key: value for key, value in values.items() if value != getattr(FlowOptions, key)}
 
     def has_other_images(self, engine: Mapping[str, Any] | None) -> bool:
@@ -95,25 +101,26 @@ class DatasetFlow:
             return any(frame.flow for video in self._videos for frame in video.frames)
         return any(record.get("engine") != engine for record in files.records)
 
-    def list_cut_videos(self) -> list[str]:
+    def list_recorded_cut_videos(self) -> list[str]:
         """Return the videos in which `vsodpipe flow` has found cuts."""
         return [video.name for video in self._videos if flow_record.read_cuts(video)]
 
     def find_cut_videos(self) -> list[str]:
-        """Return the videos that have cuts. Those that no record tells of are read for it."""
+        """Return the videos with cuts. This reads the frames of videos without recorded cuts."""
         names = []
         for video in self._videos:
             cuts = flow_record.read_cuts(video)
-            if find_video_cuts(video) if cuts is None else cuts:
+            has_cuts = bool(find_video_cuts(video) if cuts is None else cuts)
+            if has_cuts:
                 names.append(video.name)
         return names
 
     def find_misfit(self, flow: Flow, engine: Mapping[str, Any]) -> Misfit | None:
         """Return why the files cannot give a store `flow` of this `engine`; None if they can."""
-        for forms in reversed(NEEDED_FORMATS[flow]):
-            files = self._find_files(forms)
+        for formats in reversed(NEEDED_FORMATS[flow]):
+            files = self._find_files(formats)
             if files is None:
-                return Misfit.NO_VECTORS if forms == VECTOR_FORMATS else Misfit.NO_IMAGES
+                return Misfit.NO_VECTORS if formats == VECTOR_FORMATS else Misfit.NO_IMAGES
             if not all(_is_same_engine(r.get("engine", {}), engine) for r in files.records):
                 return Misfit.OTHER_ENGINE
             if any("store" in record for record in files.records):  # resized, and perhaps lossy
@@ -129,29 +136,36 @@ class DatasetFlow:
         """
         jobs: dict[tuple[int, str], flow_job.JobOptions] = {}
         lacking = 0
-        for forms in NEEDED_FORMATS[flow]:
-            files = self._find_files(forms) or FlowFiles(forms[0], [])
+        for formats in NEEDED_FORMATS[flow]:
+            files = self._find_files(formats) or FlowFiles(formats[0], [])
             lacking = max(lacking, len(self._videos) - len(files.records))
-            rules = _read_rules(files.records[0] if files.records else {})
-            job = replace(options, formats=(files.form,), **rules)
+            flow_only_options = _read_flow_only_options(files.records[0] if files.records else {})
+            job = replace(options, formats=(files.form,), **flow_only_options)
             if shared := jobs.get((job.gap, job.tail)):
                 job = replace(shared, formats=(*shared.formats, files.form))
             jobs[job.gap, job.tail] = job
         return Completion(tuple(jobs.values()), lacking)
 
-    def _find_files(self, forms: Sequence[str]) -> FlowFiles | None:
-        """Return the flow in the first of `forms` that any video has."""
-        for name in forms:
+    def _find_files(self, formats: Sequence[str]) -> FlowFiles | None:
+        """Return the flow in the first of `formats` that any video has."""
+        for name in formats:
             form = FLOW_FORMATS[name]
-            places = ((video.flow_beside(form.folder), video.name) for video in self._videos)
-            records = [r for place in places if (r := flow_record.read_metadata(*place))]
+            records = []
+            for video in self._videos:
+                folder = video.flow_beside(form.folder)
+                if record := flow_record.read_metadata(folder, video.name):
+                    records.append(record)
             if any(record.get("format") == form.words for record in records):
                 return FlowFiles(name, records)
         return None
 
 
-def _read_rules(record: Mapping[str, Any]) -> dict[str, Any]:
-    return {key: value for key, value in flow_hints.read_options(record).items() if key in _RULES}
+def _read_flow_only_options(record: Mapping[str, Any]) -> dict[str, Any]:
+    return {
+        key: value
+        for key, value in flow_hints.read_options(record).items()
+        if key in _FLOW_ONLY_OPTIONS
+    }
 
 
 def _is_same_engine(recorded: Mapping[str, Any], engine: Mapping[str, Any]) -> bool:

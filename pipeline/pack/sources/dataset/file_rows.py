@@ -1,4 +1,8 @@
-"""Reading rows from files: frames, masks, flow images, vectors and maps."""
+"""Reading frames, masks, flow and maps from their files, at the size of the store.
+
+`plan_file_rows` creates the reader, which then runs on a worker. It yields one row for each frame:
+a dict from array name to pixels; see `pack.writer.rows`.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -37,7 +41,7 @@ class FileRows(RowReader):
     """Reads arrays that have a file for each frame, or a folder of raw flow for the video."""
 
     files: str
-    """The names of the frames, and array -> the `FrameFile` of each; compressed."""
+    """[frame names, array -> the `FrameFile` of each frame], compressed to keep tasks small."""
     native: Size
     reading: MaskEncoding
     """How masks are read."""
@@ -49,8 +53,8 @@ class FileRows(RowReader):
         names, files = decompress(self.files)
         vectors = VectorFiles(files.get("flow", ()))
         for number, name in enumerate(names):
-            own = {array: urls[number] for array, urls in files.items() if urls[number]}
-            yield partial(self._read_row, name, own, vectors, context, size)
+            frame_files = {array: urls[number] for array, urls in files.items() if urls[number]}
+            yield partial(self._read_row, name, frame_files, vectors, context, size)
 
     def _read_row(
         self,
@@ -61,7 +65,7 @@ class FileRows(RowReader):
         size: Size,
     ) -> Row:
         row = {}
-        joined = None
+        joined_objects = None
         for array, file in files.items():
             if array == "flow":
                 flow, crc = vectors.read_flow(file, name)
@@ -73,9 +77,9 @@ class FileRows(RowReader):
             elif isinstance(file, str):
                 may_copy = context.settings.choose_codec(array) == "jpeg"
                 row[array] = self._read_image(file, array, size, may_copy)
-            else:
-                joined = joined or objects.join_objects(file, self.reading)
-                values = resize_frame(getattr(joined, array), size, is_discrete=True)
+            else:  # `object_ids` and `ignore` both follow from the masks, which are decoded once
+                joined_objects = joined_objects or objects.join_objects(file, self.reading)
+                values = resize_frame(getattr(joined_objects, array), size, is_discrete=True)
                 row[array] = Cell(values, compute_source_crc(array, list(file), name, vectors))
         return row
 
@@ -100,6 +104,7 @@ class FileRows(RowReader):
         return row
 
     def _read_image(self, file: str, array: str, size: Size, may_copy: bool) -> Cell:
+        """Return a resized image or map; with `may_copy`, the bytes of a JPEG file that fits."""
         data = read_bytes(file)
         crc = shards.crc32c(data)
         if may_copy and size == self.native and is_copyable_jpeg(data, size):
@@ -120,5 +125,5 @@ def plan_file_rows(
     native: Size,
     reading: MaskEncoding,
 ) -> FileRows:
-    """Return the reader of the frames with these `names`; `files` has theirs by array."""
+    """Return a reader of the frames `names`. `files` maps each array to the file of each frame."""
     return FileRows(compress([names, files]), native, reading)

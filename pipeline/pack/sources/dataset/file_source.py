@@ -1,6 +1,8 @@
-"""The files that a manifest lists, as the source of a store.
+"""`FileSource`: the image, mask and flow files that a manifest lists, as the source of a store.
 
-The store keeps no list of its sources: its tables and the fingerprints in its record describe them.
+The store records no paths. It records *inputs*: one fingerprint for each video and kind of file,
+under keys such as `bear/img`. An update compares these inputs, and reads only the changed files.
+`pack/source.py` explains the methods that the writer calls.
 """
 
 import hashlib
@@ -62,7 +64,7 @@ class FileVideo:
     inputs: Mapping[str, str]
     """Fingerprints of its files, by `name_input`."""
     shared: Mapping[str, str]
-    """The inputs of its dataset: MASK_READING and FLOW_KIND."""
+    """The inputs that all videos share: the mask encoding and the fingerprint of the flow."""
 
     @property
     def count(self) -> int:
@@ -70,14 +72,16 @@ class FileVideo:
         return len(self.names)
 
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
-        """Return for each of its arrays a hash of all that it depends on, besides `settings`."""
-        hashes = {a: self.inputs.get(name_input(a), f"? {self.name}") for a in self.present}
+        """Return for each array a hash of the inputs that decide its content; see `PackVideo`."""
+        unknown = f"? {self.name}"  # for a store that has recorded no fingerprint
+        hashes = {array: self.inputs.get(name_input(array), unknown) for array in self.present}
         for array, key in (("gt", MASK_READING), ("flow_picture", FLOW_KIND)):
             if array in hashes:
                 hashes[array] += f" {self.shared.get(key)}"
-        for array in (array for array in hashes if get_array(array).origin == "objects"):
-            hashes[array] += f" {hashes.get('gt')}"
-        if "flow" in hashes:  # the fingerprint is that of a folder, in which frames are looked up
+        for array in hashes:
+            if get_array(array).origin == "objects":  # such an array follows from the masks
+                hashes[array] += f" {hashes.get('gt')}"
+        if "flow" in hashes:  # its fingerprint covers a folder, in which frames are found by name
             hashes["flow"] += _hash_json(self.names)
         return hashes
 
@@ -105,7 +109,7 @@ class FileSource:
     unreadable: Mapping[str, BadVideo] = field(default_factory=dict)
     """Videos of the dataset that `split` lacks as they could not even be listed, by name."""
     origin: str | None = None
-    """The list, manifest or store that `split` is read from; see `origin.name_origin`."""
+    """The list, manifest or store that `split` is read from; see `origin_changes`."""
     is_cheap: bool = field(default=True, init=False)
 
     @property
@@ -166,12 +170,12 @@ class FileSource:
     @cached_property
     def _file_arrays(self) -> dict[str, Array]:
         """The array of the store for each kind of file, and for what the masks say of objects."""
-        found = {kind: get_file_array(kind) for kind in self._kinds}
+        array_by_kind = {kind: get_file_array(kind) for kind in self._kinds}
         for array in maps.list_maps(self.split, self._mask_reading).values():
             paths = (f.get_file(array.kind) for video in self.split.videos for f in video.frames)
             files = (f"{self.root}/{path}" for path in paths if path)
-            found[array.kind] = array_files.choose_stored_array(array, files)
-        return found
+            array_by_kind[array.kind] = array_files.choose_stored_array(array, files)
+        return array_by_kind
 
     def _locate_file(self, frame: Frame, array: Array) -> FrameFile:
         if path := frame.get_file(array.kind):
@@ -182,7 +186,7 @@ class FileSource:
     def list_files(
         self, name: str, start: int = 0, stop: int | None = None
     ) -> dict[str, list[FrameFile]]:
-        """Return array -> the file of each frame of a video, for the arrays that these have."""
+        """Return array -> the file of each frame `start` to `stop` of the video `name`."""
         video = self._by_name[name]
         frames = video.frames[start:stop]
         files = {
@@ -218,11 +222,9 @@ class FileSource:
         videos = [video for video in self.videos if not context.is_removed(video.name)]
         stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
         skipped = self._find_bad_videos(videos, stored, context) if self.skip_bad else {}
-        videos = [
-            stored[video.name] if video.name in skipped else video
-            for video in videos
-            if video.name not in skipped or video.name in stored
-        ]
+        # A bad video keeps its stored version, if it has one.
+        videos = [video for video in videos if video.name not in skipped or video.name in stored]
+        videos = [stored[video.name] if video.name in skipped else video for video in videos]
         for position, video in enumerate(stored.values()):
             if video.name in self.unreadable and not context.is_removed(video.name):
                 videos.insert(position, video)
@@ -230,17 +232,19 @@ class FileSource:
         records = [bad.as_record() for bad in skipped.values()]
         is_stored = (
             not context.is_rebuilt
-            and self._summarize(videos) == self._summarize(context.stored)
+            and self._describe_content(videos) == self._describe_content(context.stored)
             and records == context.attributes.get("skipped", [])
-            and self._part == context.attributes.get(inheritance.ATTRIBUTE)
+            and self._part_attribute == context.attributes.get(inheritance.ATTRIBUTE)
         )
         return Listing(videos, list(skipped.values()), is_stored)
 
     @cached_property
-    def _part(self) -> dict[str, Any] | None:
+    def _part_attribute(self) -> dict[str, Any] | None:
+        """The store attribute that marks a selection or split; None for a whole dataset."""
         return inheritance.describe_part(self.split).as_attribute()
 
-    def _summarize(self, videos: Sequence[FileVideo]) -> list[object]:
+    def _describe_content(self, videos: Sequence[FileVideo]) -> list[object]:
+        """Return a value that is equal for two lists of videos if they give the same store."""
         return [list_inputs(videos), [video.cuts or () for video in videos]]
 
     def _find_bad_videos(
@@ -282,15 +286,17 @@ class FileSource:
 
     def list_whole_video(self, video: FileVideo) -> Sequence[str] | None:
         """See `PackSource`."""
-        return None if self._part else video.names
+        return None if self._part_attribute else video.names
 
     def plan_readers(
         self, video: FileVideo, start: int, stop: int, arrays: Collection[str]
     ) -> list[RowReader]:
         """See `PackSource`."""
         files = self.list_files(video.name, start, stop)
-        wanted = {array: urls for array, urls in files.items() if array in arrays}
-        return [plan_file_rows(video.names[start:stop], wanted, video.size, self._mask_reading)]
+        requested_files = {array: urls for array, urls in files.items() if array in arrays}
+        return [
+            plan_file_rows(video.names[start:stop], requested_files, video.size, self._mask_reading)
+        ]
 
     def check_unchanged(self, url: str) -> None:
         """See `PackSource`."""
@@ -310,9 +316,10 @@ class FileSource:
         vectors = self._vector_record
         settings = {"dataset": self.dataset, **self.settings.as_record()}
         at_cuts = self._read_flow_at_cuts().select_videos([video.name for video in listing.videos])
-        is_needed = at_cuts.stops or any(video.cuts for video in listing.videos)
-        made = at_cuts.as_made() if is_needed else {}
-        made |= {ORIGIN: self.origin} if self.origin else {}
+        cuts_matter = at_cuts.stops or any(video.cuts for video in listing.videos)
+        details = at_cuts.as_made() if cuts_matter else {}
+        if self.origin:
+            details[ORIGIN] = self.origin
         return Provenance(
             dataset=self.dataset,
             split=self.split.split,
@@ -320,8 +327,8 @@ class FileSource:
             vectors=vectors,
             flow_error=self.settings.flow_error,
             is_colored_first=True,
-            part=self._part,
-            record=Record("vsodpipe pack", settings, list_inputs(listing.videos), made),
+            part=self._part_attribute,
+            record=Record("vsodpipe pack", settings, list_inputs(listing.videos), details),
             skipped=listing.skipped or None,
         )
 
@@ -366,7 +373,7 @@ class _FileChecker:
 
 
 def is_colored_first(store: Store) -> bool:
-    """Return `Provenance.is_colored_first` of a store."""
+    """Return whether the flow images of a store were rendered before the flow was resized."""
     return "after" not in str(store.attributes.get("resize"))
 
 
@@ -395,17 +402,22 @@ def load_file_videos(store: Store) -> list[FileVideo]:
 
 
 def list_inputs(videos: Sequence[FileVideo]) -> dict[str, str]:
-    """Return the inputs in the record of a store of `videos`."""
+    """Return `packed_from.inputs` for a store of `videos`, with the flow vectors last."""
     names = [(video.name, video.size, video.names) for video in videos]
     inputs = _flatten({video.name: video.inputs for video in videos})
-    vectors = [key for key in inputs if key.endswith(name_input("flow"))]
-    last = {key: inputs.pop(key) for key in vectors}
+    vector_keys = [key for key in inputs if key.endswith(name_input("flow"))]
+    vector_inputs = {key: inputs.pop(key) for key in vector_keys}
     shared = videos[0].shared if videos else {}
-    return {"names of frames": _hash_json(names), **shared, **inputs, **last}
+    return {"names of frames": _hash_json(names), **shared, **inputs, **vector_inputs}
 
 
-def _flatten(inputs: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
-    return {f"{name}/{key}": value for name, own in inputs.items() for key, value in own.items()}
+def _flatten(inputs_by_video: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
+    """Return all fingerprints under keys VIDEO/KIND."""
+    return {
+        f"{video}/{kind}": fingerprint
+        for video, inputs in inputs_by_video.items()
+        for kind, fingerprint in inputs.items()
+    }
 
 
 def _hash_json(values: object) -> str:

@@ -1,4 +1,8 @@
-"""`--skip-bad` for datasets: leaving out the videos that would stop their listing or their flow."""
+"""`pack --skip-bad` for datasets: taking out the videos that would fail before packing begins.
+
+A video with files of different sizes, missing files or a single frame would stop the manifest or
+the flow of the whole dataset. Files that only fail to decode are found later, by `FileSource`.
+"""
 
 import os
 from dataclasses import dataclass, replace
@@ -21,9 +25,13 @@ class ScreenedDataset:
 
 
 def screen_folder(name: str, root: Path, *, skip_bad: bool, gets_flow: bool) -> ScreenedDataset:
-    """Return a dataset of `root`. Raises DataError for a bad video; with `skip_bad`, if all are.
+    """Return the dataset `name` of the data `root`; with `skip_bad`, without its bad videos.
 
-    If it has or `gets_flow`, the videos that lack it are read whole: they may lack it for a reason.
+    If the dataset has flow, or `gets_flow` now, videos without flow are decoded completely: a
+    damaged frame may be why they have none.
+
+    Raises:
+        DataError: For a bad video; with `skip_bad`, only if all videos are bad.
     """
     if not skip_bad:
         return ScreenedDataset(catalogue.find(name, root), {})
@@ -37,7 +45,7 @@ def screen_folder(name: str, root: Path, *, skip_bad: bool, gets_flow: bool) -> 
         except DataError as error:
             faults[video.name] = str(error)
     videos = tuple(video for video in dataset.videos if video.name not in faults)
-    unreadable = _describe_faults(dataset.name, faults, has_others=bool(videos))
+    unreadable = _describe_faults(dataset.name, faults, has_good_videos=bool(videos))
     return ScreenedDataset(replace(dataset, videos=videos), unreadable)
 
 
@@ -52,19 +60,22 @@ def _check_video(video: VideoFiles, gets_flow: bool) -> None:
 
 
 def screen_split(source: Source, split: Split) -> tuple[Split, dict[str, BadVideo]]:
-    """Return a dataset of a manifest without the videos whose local files are gone, and these."""
+    """Return a manifest's dataset without the videos that lack local files, and these by name."""
     faults = {}
-    for video in split.videos if "://" not in source.root else ():
+    local_videos = () if "://" in source.root else split.videos
+    for video in local_videos:
         files = (source.path(path) for frame in video.frames for path in frame.files().values())
         if missing := next((file for file in files if not os.path.isfile(file)), None):
             faults[video.name] = f"{missing}: no such file."
     videos = tuple(video for video in split.videos if video.name not in faults)
-    unreadable = _describe_faults(split.dataset, faults, has_others=bool(videos))
+    unreadable = _describe_faults(split.dataset, faults, has_good_videos=bool(videos))
     return split.model_copy(update={"videos": videos}), unreadable
 
 
-def _describe_faults(dataset: str, faults: dict[str, str], has_others: bool) -> dict[str, BadVideo]:
-    if not has_others:
+def _describe_faults(
+    dataset: str, faults: dict[str, str], has_good_videos: bool
+) -> dict[str, BadVideo]:
+    if not has_good_videos:
         count = counted(len(faults), "video")
         raise DataError(f"none of {count} can be packed: {next(iter(faults.values()))}")
     return {name: BadVideo(f"{dataset}/{name}", reason) for name, reason in faults.items()}

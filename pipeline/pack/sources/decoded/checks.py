@@ -1,4 +1,9 @@
-"""What to refuse or to say when scanned videos join those of a store."""
+"""The errors, warnings and notes of `pack` about scanned videos and their masks.
+
+The `check_` functions stop an update that would lose masks, or give them to the wrong video. The
+`report_` functions only tell the user. Throughout, `videos` are the videos that the store is to
+have, and `stored_videos` are the videos that it has now.
+"""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -19,17 +24,24 @@ _SPLIT = re.compile(
 """The name of a folder that holds a split."""
 
 
-def check_masks(videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) -> None:
-    """Raise DataError if two different videos would get the same masks, or one would lose its."""
-    before = {video.name: video.labels for video in stored}
-    has_new_masks = any(v.labels.arrays and before.get(v.name) != v.labels for v in videos)
-    owners: dict[str, ScannedVideo] = {}
+def check_masks(videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo]) -> None:
+    """Raise DataError if two different videos would share masks, or a video would lose its
+    masks.
+    """
+    stored_labels = {video.name: video.labels for video in stored_videos}
+    has_new_masks = any(v.labels.arrays and stored_labels.get(v.name) != v.labels for v in videos)
+    video_by_first_mask: dict[str, ScannedVideo] = {}
     for video in videos:
         labels = video.labels
         if "gt" not in labels.arrays:
-            old = before.get(video.name)
-            is_own_layout = old is not None and "gt" in dict(old.fingerprints)
-            if old and "gt" in old.arrays and not is_own_layout and not labels.left_out:
+            old_labels = stored_labels.get(video.name)
+            had_layout_masks = old_labels is not None and old_labels.has_layout_masks
+            if (
+                old_labels
+                and "gt" in old_labels.arrays
+                and not had_layout_masks
+                and not labels.left_out
+            ):
                 raise DataError(
                     f"{video.url}: its stored masks would be lost. Name their folder with --masks, "
                     "or first take the video out with --remove."
@@ -37,26 +49,28 @@ def check_masks(videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) 
             continue
         if not has_new_masks:
             continue
-        first = str(next(filter(None, labels.list_files()["gt"])))
-        owner = owners.setdefault(first, video)
-        is_new = any(before.get(v.name) != v.labels for v in (owner, video))
+        first_mask = str(next(filter(None, labels.list_files()["gt"])))
+        owner = video_by_first_mask.setdefault(first_mask, video)
+        is_new = any(stored_labels.get(v.name) != v.labels for v in (owner, video))
         if is_new and owner.frames.content != video.frames.content:
             path = locations.to_path(video.url)
             raise DataError(
                 f"{owner.url} and {video.url} have the same name, and would share the masks "
-                f"({first}). Put masks into folders like those of their videos, such as "
+                f"({first_mask}). Put masks into folders like those of their videos, such as "
                 f"{path.parent.name}/{path.stem}."
             )
 
 
-def check_moved_masks(videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) -> None:
+def check_moved_masks(
+    videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo]
+) -> None:
     """Raise DataError if new masks of a video that has moved would displace stored ones.
 
     The scan merges masks by a video's URL, as it does not know the content yet.
     """
-    before = {video.name: video for video in stored if "gt" in video.labels.arrays}
+    stored_by_name = {video.name: video for video in stored_videos if "gt" in video.labels.arrays}
     for video in videos:
-        old = before.get(video.name)
+        old = stored_by_name.get(video.name)
         if old is None or old.url == video.url or "gt" not in video.labels.arrays:
             continue
         if old.frames.numbers != video.frames.numbers:
@@ -70,14 +84,15 @@ def check_moved_masks(videos: Sequence[ScannedVideo], stored: Sequence[ScannedVi
 
 
 def check_reused_names(
-    videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo], reporter: Reporter
+    videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo], reporter: Reporter
 ) -> None:
-    """Warn if a file has new content, but the masks under its name are still the old ones.
+    """Warn if a video file has new content, but its masks are unchanged.
 
-    It may only have been encoded again. Raises DataError if their video is still in the store.
+    The video may only have been encoded again, so this is no error. Raises DataError if the video
+    that these masks belong to is still in the store, under another file name.
     """
-    by_url = {video.url: video for video in stored if "gt" in video.labels.arrays}
-    known_pairs = {(video.frames.content, video.labels.content) for video in stored}
+    by_url = {video.url: video for video in stored_videos if "gt" in video.labels.arrays}
+    known_pairs = {(video.frames.content, video.labels.content) for video in stored_videos}
     by_content = {video.frames.content: video for video in videos}
     changed = []
     for video in videos:
@@ -100,53 +115,53 @@ def check_reused_names(
         )
 
 
-def check_related(url: str, videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo]) -> None:
-    """Raise UsageError unless a listed video lies beside a `stored` one, or is one.
+def check_related(
+    url: str, videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo]
+) -> None:
+    """Raise UsageError if no video shares a folder or its content with the stored videos.
 
-    This is for a store that the user has not named: `train/videos` and `val/videos` lead to one.
+    This guards the default name of a store: `train/videos` and `val/videos` both give
+    `videos.zarr`.
     """
-    if not videos or not stored:
+    if not videos or not stored_videos:
         return
-    folders = {locations.to_path(video.url).parent for video in stored}
-    contents = {video.frames.content for video in stored}
+    folders = {locations.to_path(video.url).parent for video in stored_videos}
+    contents = {video.frames.content for video in stored_videos}
     if any(
         locations.to_path(v.url).parent in folders or v.frames.content in contents for v in videos
     ):
         return
     raise UsageError(
-        f"{url}: holds other videos, such as {stored[0].url}. Name another store with --out, or "
-        f"add these to it with {shell('--out', url)}."
+        f"{url}: holds other videos, such as {stored_videos[0].url}. Name another store with "
+        f"--out, or add these to it with {shell('--out', url)}."
     )
 
 
 def report_changes(
-    videos: Sequence[ScannedVideo], stored: Sequence[ScannedVideo], reporter: Reporter
+    videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo], reporter: Reporter
 ) -> None:
     """Report videos that have moved, new copies of a video, and videos of several splits."""
-    before = {video.name: video for video in stored}
-    moved = [
-        video.name
-        for video in videos
-        if (old := before.get(video.name))
-        and old.url != video.url
-        and old.frames.content == video.frames.content
-    ]
+    stored_by_name = {video.name: video for video in stored_videos}
+    moved = []
+    for video in videos:
+        old = stored_by_name.get(video.name)
+        if old and old.url != video.url and old.frames.content == video.frames.content:
+            moved.append(video.name)
     if moved:
         count = counted(len(moved), "video")
         reporter.say(f"note: {count} moved or renamed, and not stored again: {few(moved)}")
-    originals: dict[str, str] = {}
-    copies = [
-        f"{video.name} of {original}"
-        for video in videos
-        if (original := originals.setdefault(video.frames.content, video.name)) != video.name
-        and video.name not in before
-    ]
+    first_name_by_content: dict[str, str] = {}
+    copies = []
+    for video in videos:
+        original = first_name_by_content.setdefault(video.frames.content, video.name)
+        if original != video.name and video.name not in stored_by_name:
+            copies.append(f"{video.name} of {original}")
     if copies:
         reporter.warn(
             f"the store gets identical copies of videos: {few(copies)}. To keep one, delete the "
             "file of the other, and use --remove."
         )
-    if any(video.name not in before for video in videos):
+    if any(video.name not in stored_by_name for video in videos):
         _warn_of_splits(videos, reporter)
 
 
@@ -174,41 +189,48 @@ def report_left_out(videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
 
 def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
     """Say how the masks of decoded videos were read and matched, and which have none."""
-    labels = [video.labels for video in videos if "gt" in video.labels.arrays]
+    all_labels = [video.labels for video in videos if "gt" in video.labels.arrays]
     surveys = [
         mask_survey.Survey(
-            MaskEncoding.parse(x.reading), x.foreground, 1, False, doubtful_levels=x.doubtful_levels
+            MaskEncoding.parse(labels.reading),
+            labels.foreground,
+            1,
+            False,
+            doubtful_levels=labels.doubtful_levels,
         )
-        for x in labels
+        for labels in all_labels
     ]
     mask_survey.report_surveys(dataset, surveys, reporter)
-    names: dict[str, list[str]] = {}
+    videos_by_note: dict[str, list[str]] = {}
     for video in videos:
         if video.labels.note:
-            names.setdefault(video.labels.note, []).append(video.name)
-    for note in list(names)[:MAX_NOTES]:
-        reporter.say(f"note: {few(names[note])}: {note}")
+            videos_by_note.setdefault(video.labels.note, []).append(video.name)
+    for note in list(videos_by_note)[:MAX_NOTES]:
+        reporter.say(f"note: {few(videos_by_note[note])}: {note}")
     unlabelled = [video.name for video in videos if "gt" not in video.labels.arrays]
-    if labels and unlabelled:
+    if all_labels and unlabelled:
         reporter.warn(f"no masks for {counted(len(unlabelled), 'video')}: {few(unlabelled)}.")
 
 
 def report_pairing(
     videos: Sequence[ScannedVideo],
-    found: Mapping[str, FoundVideo],
+    discovered_by_url: Mapping[str, FoundVideo],
     unlabelled: str | None,
     reporter: Reporter,
 ) -> None:
-    """Show one frame with its mask, and what is doubtful, for the videos `found` now, by URL."""
-    labelled = [
-        (video, masks)
-        for video in videos
-        if "gt" in video.labels.arrays and video.url in found and (masks := found[video.url].masks)
-    ]
-    for video, masks in labelled[:1]:
+    """Show one frame with its mask, and warn of doubtful pairs, for the videos of this command."""
+    labelled = []
+    for video in videos:
+        masks = discovered_by_url[video.url].masks if video.url in discovered_by_url else None
+        if masks and "gt" in video.labels.arrays:
+            labelled.append((video, masks))
+    if labelled:
+        video, masks = labelled[0]
         pairs = zip(video.list_names(), video.labels.list_files()["gt"], strict=True)
-        files_of = {name: [file] if isinstance(file, str) else file for name, file in pairs if file}
-        reporter.say(matching.describe_pair(video.name, files_of, masks))
+        files_by_frame = {
+            name: [file] if isinstance(file, str) else file for name, file in pairs if file
+        }
+        reporter.say(matching.describe_pair(video.name, files_by_frame, masks))
     matching.report_doubts((video.labels.doubt for video, _ in labelled), reporter)
     if overlapping := [video.name for video, _ in labelled if video.labels.has_overlap]:
         reporter.warn(objects.describe_overlap(overlapping))

@@ -1,7 +1,7 @@
-"""Keeping passwords and signatures out of a store and its journal.
+"""Keeping the passwords and signatures of URLs out of a store and its journal.
 
-What is written has redacted URLs. What is read back gets the secrets of this job's arguments, so
-that a video keeps its identity when its URL is signed anew.
+Videos are recorded with redacted URLs. When a job reads them back, `Credentials` inserts the
+secrets from the job's own arguments. So a video keeps its identity when its URL is signed anew.
 """
 
 from collections.abc import Callable, Sequence
@@ -19,22 +19,28 @@ class Credentials:
     def __init__(self, videos: Sequence[FoundVideo]) -> None:
         urls = [video.url for video in videos]
         urls += (video.masks.folder or video.masks.source for video in videos if video.masks)
-        self._urls = {redact(url): url for url in urls if "://" in url}
-        origins = dict.fromkeys(map(_get_origin, self._urls.values()))
-        self._origins = {redact(origin): origin for origin in origins if "@" in origin}
-        self._has_secrets = any(public != url for public, url in self._urls.items())
+        self._url_by_redacted = {redact(url): url for url in urls if "://" in url}
+        origins = dict.fromkeys(map(_get_origin, self._url_by_redacted.values()))
+        self._origin_by_redacted = {redact(origin): origin for origin in origins if "@" in origin}
+        self._has_secrets = any(
+            redacted_url != url for redacted_url, url in self._url_by_redacted.items()
+        )
 
     def restore_url(self, url: str) -> str:
         """Return a stored `url` as this job has it, or with this job's password for its server."""
-        public = redact(url)
-        if public in self._urls:
-            return self._urls[public]
-        origin = _get_origin(public)
-        return self._origins[origin] + public[len(origin) :] if origin in self._origins else url
+        redacted_url = redact(url)
+        if redacted_url in self._url_by_redacted:
+            return self._url_by_redacted[redacted_url]
+        origin = _get_origin(redacted_url)
+        return (
+            self._origin_by_redacted[origin] + redacted_url[len(origin) :]
+            if origin in self._origin_by_redacted
+            else url
+        )
 
     def restore_video(self, video: ScannedVideo) -> ScannedVideo:
         """Return a stored `video` with `restore_url` applied to it and to its masks."""
-        is_affected = self._has_secrets or (self._urls and _may_have_secrets(video))
+        is_affected = self._has_secrets or (self._url_by_redacted and _may_have_secrets(video))
         return _map_urls(video, self.restore_url) if is_affected else video
 
 
@@ -56,9 +62,9 @@ def _get_origin(url: str) -> str:
 
 def _map_urls(video: ScannedVideo, convert: Callable[[str], str]) -> ScannedVideo:
     def convert_all(value: Any) -> Any:
-        return (
-            list(map(convert_all, value)) if isinstance(value, list) else value and convert(value)
-        )
+        if isinstance(value, list):
+            return list(map(convert_all, value))
+        return convert(value) if value else value
 
     labels = video.labels
     files = labels.list_files()

@@ -1,4 +1,8 @@
-"""Reading rows by decoding a video, and computing its flow shot by shot."""
+"""Decoding a range of frames of a video, and computing their flow shot by shot.
+
+`plan_decoding` creates the reader for the frames of one shard, and the reader runs on a worker. It
+yields one row for each frame: a dict from array name to pixels; see `pack.writer.rows`.
+"""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterator, Sequence
@@ -42,9 +46,9 @@ class ShotPart:
 
     count: int
     has_previous: bool
-    """Whether the frame before them is decoded too, for the flow that leads back to it."""
+    """Whether the preceding frame is decoded too, for backward flow."""
     has_next: bool
-    """Whether the frame after them is decoded too; if not, the shot ends with them."""
+    """Whether the following frame is decoded too. False at the end of the shot."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,20 +81,20 @@ class ComputedRows(RowReader):
         row = {"img": Cell(resize_frame(image, size))} if "img" in self.arrays else {}
         if motion is None:
             return row
-        native = image.shape[:2]
-        flow = _restore_size(motion.flow, native, size)
-        computed = flow.shape[:2]
-        resized = resize_frame(flow, size)
+        native_size = image.shape[:2]
+        flow = _restore_size(motion.flow, native_size, size)
+        flow_size = flow.shape[:2]
+        resized_flow = resize_frame(flow, size)
         if "flow" in self.arrays:
-            row["flow"] = Cell(scale_flow(resized, computed))
+            row["flow"] = Cell(scale_flow(resized_flow, flow_size))
         if "flow_picture" in self.arrays:  # before scaling, which would change directions
-            row["flow_picture"] = Cell(flow_to_picture(resized))
+            row["flow_picture"] = Cell(flow_to_picture(resized_flow))
         if motion.backward is not None:
-            backward = _restore_size(motion.backward, native, size)
-            row["flow_backward"] = Cell(scale_flow(resize_frame(backward, size), computed))
+            backward = _restore_size(motion.backward, native_size, size)
+            row["flow_backward"] = Cell(scale_flow(resize_frame(backward, size), flow_size))
         if "occlusion" in self.arrays and motion.reverse is not None:
-            reverse = _restore_size(motion.reverse, native, size)
-            occluded = find_occlusion(flow, reverse, max(computed) / max(native))
+            reverse = _restore_size(motion.reverse, native_size, size)
+            occluded = find_occlusion(flow, reverse, max(flow_size) / max(native_size))
             row["occlusion"] = Cell(resize_frame(occluded.view(np.uint8), size, is_discrete=True))
         return row
 
@@ -120,7 +124,9 @@ class DecodedRows(ComputedRows):
 
 
 def _restore_size(flow: Flow, native: Size, stored: Size) -> Flow:
-    """Return flow that was computed small at its `native` size, unless it is `stored` smaller."""
+    """Upscale the flow of `--max-side` to the `native` size, unless the `stored` size is
+    smaller.
+    """
     is_shrunk = stored[0] < native[0] or stored[1] < native[1]
     return flow if is_shrunk else upscale_flow(flow, native)
 
@@ -155,6 +161,7 @@ def plan_shots(
     for shot in range(bisect_right(edges, start) - 1, bisect_left(edges, stop)):
         first = max(edges[shot], start)
         end = min(edges[shot + 1], stop)
+        # The last frame of a shot has no next frame, and gets its flow to the previous one.
         is_lone_last = first == edges[shot + 1] - 1
         has_previous = first > edges[shot] and (with_backward or is_lone_last)
         parts.append(ShotPart(end - first, has_previous, has_next=end < edges[shot + 1]))

@@ -1,4 +1,10 @@
-"""Video files and folders of frames, which are decoded and get their flow on the way."""
+"""`DecodedSource`: video files and folders of frames, which get their flow while they are packed.
+
+`list_videos` scans the videos of the command for their length, cuts and masks, and merges them with
+the videos of the existing store. A scan is reused if the file's stamp (size and time) is unchanged.
+`plan_readers` then creates the readers that decode the missing shards. `pack/source.py` explains
+the interface.
+"""
 
 import math
 from collections import defaultdict
@@ -68,7 +74,7 @@ class DecodedSource:
     unreadable: Mapping[str, BadVideo] = field(default_factory=dict)
     """Videos of a dataset that could not even be listed, by name."""
     default_url: str | None = None
-    """The store, if it is named after the videos and not by the user."""
+    """The URL of the store if it has its default name; None with `--out`."""
     is_cheap: bool = field(default=False, init=False)
 
     @property
@@ -86,17 +92,18 @@ class DecodedSource:
 
     def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
         """See `PackSource`. A stored video whose file has gone bad stays as it is."""
+        # Earlier versions recorded the passwords of URLs, which an update removes.
         has_secrets = any(redact_video(video) != video for video in context.stored)
         context = replace(
             context, stored=list(map(self._credentials.restore_video, context.stored))
         )
-        removed = {video.url for video in context.stored if context.is_removed(video.name)}
-        listed = [video for video in self.videos if video.url not in removed]
-        good, skipped = self._scan_videos(listed, context, self.skip_bad)
+        removed_urls = {video.url for video in context.stored if context.is_removed(video.name)}
+        named_videos = [video for video in self.videos if video.url not in removed_urls]
+        scanned_videos, skipped = self._scan_videos(named_videos, context, self.skip_bad)
         skipped += self.unreadable.values()
         if self.default_url is not None:
-            checks.check_related(self.default_url, good, context.stored)
-        videos = naming.merge_videos(context.stored, good, self.keep_unlisted)
+            checks.check_related(self.default_url, scanned_videos, context.stored)
+        videos = naming.merge_videos(context.stored, scanned_videos, self.keep_unlisted)
         if not self.keep_unlisted and not context.is_rebuilt:
             bad_urls = {bad.url for bad in skipped}
             videos += [v for v in context.stored if v.url in bad_urls or v.name in self.unreadable]
@@ -105,8 +112,10 @@ class DecodedSource:
             videos = self._rescan_unlisted(videos, context)
         check_video_count(len(videos))
         videos = mask_matching.complete_arrays(videos)
-        if not self.videos and not self.unreadable:
-            skipped = [BadVideo(b["video"], b["reason"]) for b in context.attributes["skipped"]]
+        if not self.videos and not self.unreadable:  # `pack STORE --remove` keeps the old list
+            skipped = [
+                BadVideo(entry["video"], entry["reason"]) for entry in context.attributes["skipped"]
+            ]
         skipped = [BadVideo(redact(bad.url), redact(bad.reason)) for bad in skipped]
         is_stored = (
             not context.is_rebuilt
@@ -122,47 +131,23 @@ class DecodedSource:
             checks.report_changes(videos, context.stored, context.reporter)
             context.journal.save_order([redact(video.url) for video in videos])
         listed_urls = {video.url for video in self.videos}
-        unlisted = sum(video.url not in listed_urls for video in videos)
-        return Listing(videos, skipped, is_stored, unlisted if self.videos else 0)
+        unlisted_count = sum(video.url not in listed_urls for video in videos)
+        return Listing(videos, skipped, is_stored, unlisted_count if self.videos else 0)
 
     def _scan_videos(
-        self, listed: Sequence[FoundVideo], context: ListContext[ScannedVideo], skip_bad: bool
+        self, videos: Sequence[FoundVideo], context: ListContext[ScannedVideo], skip_bad: bool
     ) -> tuple[list[ScannedVideo], list[BadVideo]]:
-        """Return the videos that are good, in the order in which they came, and the bad ones."""
-        if not listed:
+        """Scan `videos` on the cluster. Return the good videos in order, and the bad videos."""
+        if not videos:
             return [], []
         journal = context.journal
-        scans: dict[str, list[ScannedVideo]] = {}
-        saved = scan.load_scans(journal, self.settings, context.files)
-        for video in map(self._credentials.restore_video, saved):
-            scans.setdefault(video.url, []).append(video)
-        stored = {}
-        for video in context.stored:
-            if context.is_rebuilt:  # it only tells where the masks are
-                stored[video.url] = replace(video, labels=replace(video.labels, stamp=""))
-            else:
-                stored[video.url] = video
-                scans.setdefault(video.url, []).append(video)
-        results: dict[str, ScannedVideo | BadVideo] = {}
-        requests = []
-        for source in listed:
-            earlier = scans.get(source.url, [])
-            known = next((old for old in reversed(earlier) if old.stamp == source.stamp), None)
-            old = stored.get(source.url)
-            if old and "gt" in dict(old.labels.fingerprints) and not source.has_masks:
-                source = listing.add_dataset_masks(source)  # it was packed with its dataset
-            has_files = source.masks or source.frames or self.masks.unlabelled
-            own_labels = old.labels if old and old.stamp == source.stamp else Labels()
-            if known and not has_files and known.labels == own_labels:
-                results[source.url] = replace(known, name=source.name, pattern=source.pattern)
-            else:
-                known = known or (earlier[-1] if earlier else None)
-                requests.append(scan.ScanRequest(source, known, old))
+        reused_scans, requests = self._plan_scans(videos, context)
+        results: dict[str, ScannedVideo | BadVideo] = {**reused_scans}
         scanner = scan.Scanner(journal, self.settings, self.masks, skip_bad)
         batches = split_tasks(requests, MAX_VIDEOS_PER_TASK)
         title = f"scan {self.dataset}"
         with (
-            context.reporter.task(title, len(listed), "video", len(results)) as counter,
+            context.reporter.task(title, len(videos), "video", len(results)) as counter,
             closing(
                 context.cluster.map_unordered(
                     scanner,
@@ -178,26 +163,68 @@ class DecodedSource:
                     if isinstance(result, BadVideo) and not skip_bad:
                         raise DataError(f"{result.reason} To go on without bad videos: --skip-bad.")
                     results[result.url] = result
+        # A resumed job keeps its order of videos, so that its finished shards stay valid.
         order = map(self._credentials.restore_url, journal.load_order())
-        planned = {url: place for place, url in enumerate(order)}
-        urls = sorted((video.url for video in listed), key=lambda u: planned.get(u, math.inf))
+        positions = {url: position for position, url in enumerate(order)}
+        urls = [video.url for video in videos]
+        urls.sort(key=lambda url: positions.get(url, math.inf))
         ordered = [results[url] for url in urls]
         good = [result for result in ordered if isinstance(result, ScannedVideo)]
         return good, [result for result in ordered if isinstance(result, BadVideo)]
 
+    def _plan_scans(
+        self, videos: Sequence[FoundVideo], context: ListContext[ScannedVideo]
+    ) -> tuple[dict[str, ScannedVideo], list[scan.ScanRequest]]:
+        """Return the earlier scans that are still valid, by URL, and requests for the others."""
+        scans_by_url: dict[str, list[ScannedVideo]] = {}
+        journal_scans = scan.load_scans(context.journal, self.settings, context.files)
+        for scanned in map(self._credentials.restore_video, journal_scans):
+            scans_by_url.setdefault(scanned.url, []).append(scanned)
+        stored_by_url = {}
+        for scanned in context.stored:
+            if context.is_rebuilt:  # the stored scan only tells where the masks are
+                labels = replace(scanned.labels, stamp="")
+                stored_by_url[scanned.url] = replace(scanned, labels=labels)
+            else:
+                stored_by_url[scanned.url] = scanned
+                scans_by_url.setdefault(scanned.url, []).append(scanned)
+
+        reused_scans = {}
+        requests = []
+        for video in videos:
+            scans = scans_by_url.get(video.url, [])
+            last_scan = next((old for old in reversed(scans) if old.stamp == video.stamp), None)
+            stored_video = stored_by_url.get(video.url)
+            if stored_video and stored_video.labels.has_layout_masks and not video.has_masks:
+                video = listing.add_dataset_masks(video)  # it was packed with its dataset
+            stored_labels = Labels()
+            if stored_video and stored_video.stamp == video.stamp:
+                stored_labels = stored_video.labels
+            may_have_new_labels = video.masks or video.frames or self.masks.unlabelled
+            if last_scan and not may_have_new_labels and last_scan.labels == stored_labels:
+                reused_scans[video.url] = replace(last_scan, name=video.name, pattern=video.pattern)
+                continue
+            if last_scan is None and scans:  # the worker reads the stamp, and compares again
+                last_scan = scans[-1]
+            requests.append(scan.ScanRequest(video, last_scan, stored_video))
+        return reused_scans, requests
+
     def _rescan_unlisted(
         self, videos: Sequence[ScannedVideo], context: ListContext[ScannedVideo]
     ) -> list[ScannedVideo]:
-        """Return `videos` with new scans of those that only the store knows, if they are there."""
-        stored = {id(video) for video in context.stored}
-        unlisted = [video for video in videos if id(video) in stored]
-        listed = list(listing.find_again(unlisted))
-        scans = {video.url: video for video in self._scan_videos(listed, context, True)[0]}
-        return [
-            replace(scans[video.url], name=video.name) if id(video) in stored else video
-            for video in videos
-            if id(video) not in stored or video.url in scans
-        ]
+        """Scan again the stored videos that the command has not named, and drop unreadable ones."""
+        stored_ids = {id(video) for video in context.stored}  # a named video is a new object
+        unlisted_videos = [video for video in videos if id(video) in stored_ids]
+        found_videos = list(listing.find_again(unlisted_videos))
+        scans, _ = self._scan_videos(found_videos, context, skip_bad=True)
+        scan_by_url = {video.url: video for video in scans}
+        remaining_videos = []
+        for video in videos:
+            if id(video) not in stored_ids:
+                remaining_videos.append(video)
+            elif video.url in scan_by_url:
+                remaining_videos.append(replace(scan_by_url[video.url], name=video.name))
+        return remaining_videos
 
     @cached_property
     def _by_url(self) -> dict[str, FoundVideo]:
@@ -229,13 +256,13 @@ class DecodedSource:
         settings = self.settings
         arrays = settings.computed_arrays
         vectors = settings.describe_flow("raw") if "flow" in arrays else None
-        # what lies in a data root, so that readers notice when it changes
-        inputs = {
-            f"{video.name}/{array}": fingerprint
-            for video in listing.videos
-            if video.frames.files
-            for array, fingerprint in (("img", video.frames.content), *video.labels.fingerprints)
-        }
+        # Folders of frames get fingerprints like a dataset's files, so that readers notice edits.
+        inputs = {}
+        for video in listing.videos:
+            if video.frames.files:
+                inputs[f"{video.name}/img"] = video.frames.content
+                for array, fingerprint in video.labels.fingerprints:
+                    inputs[f"{video.name}/{array}"] = fingerprint
         return Provenance(
             dataset=self.dataset,
             split=self.split,
@@ -258,7 +285,7 @@ class DecodedSource:
 
     def take_sample(self, frames: int) -> SourceSample:
         """See `PackSource`. It reads the headers of a few videos, and leaves out masks."""
-        step = -(-len(self.videos) // MEASURED_VIDEOS)
+        step = math.ceil(len(self.videos) / MEASURED_VIDEOS)
         sample = self.videos[::step]
         counts: dict[Size, float] = defaultdict(float)
         measured: list[tuple[Size, RowReader]] = []
@@ -310,16 +337,16 @@ def _plan_labels(
     files = {array: urls[start:stop] for array, urls in sources.items() if array in arrays}
     reading = video.labels.reading
     encoding = MaskEncoding.parse(reading) if reading else WHITE_ON_BLACK
-    of_masks = tuple(name for name in files if get_array(name).origin in ("masks", "objects"))
+    mask_arrays = tuple(name for name in files if get_array(name).origin in ("masks", "objects"))
     readers: list[RowReader] = []
-    if of_masks and video.labels.is_filled:
-        is_missing = {name: [not file for file in files[name]] for name in of_masks}
+    if mask_arrays and video.labels.is_filled:
+        is_missing = {name: [not file for file in files[name]] for name in mask_arrays}
         readers.append(mask_rows.EmptyRows(is_missing))
-    if of_masks and cut_outs.is_lossy(encoding):
+    if mask_arrays and cut_outs.is_lossy(encoding):
         frames = decode.plan_decoding(video, start, stop, ["img"])
         masks = mask_matching.number_masks(video.labels)[start:stop]
-        readers.append(mask_rows.CutOutRows(frames, masks, of_masks, encoding))
-        files = {name: urls for name, urls in files.items() if name not in of_masks}
+        readers.append(mask_rows.CutOutRows(frames, masks, mask_arrays, encoding))
+        files = {name: urls for name, urls in files.items() if name not in mask_arrays}
     # only vectors are looked up by the name of their frame
     return [*readers, plan_file_rows([""] * (stop - start), files, video.size, encoding)]
 
@@ -327,7 +354,11 @@ def _plan_labels(
 def _describe_part(
     videos: Sequence[ScannedVideo], settings: DecodeSettings
 ) -> inheritance.StoredPart:
-    """Return how the frames were selected: before they were unpacked, and by the settings."""
+    """Return which frames of the original videos the store leaves out.
+
+    The folders may be a selection already, and `--stride` or `--fps` select again. `ends` names the
+    stored frames that have a video's first or last mask, which evaluation protocols skip.
+    """
     selections: tuple[Selection, ...] = ()
     ends = {}
     for video in videos:
@@ -344,6 +375,5 @@ def _describe_part(
     return inheritance.StoredPart(selections=selections or None, ends=ends)
 
 
-_list_sources = lru_cache(maxsize=1)(
-    mask_matching.list_sources
-)  # the tasks of a video follow each other
+# The tasks of a video follow each other, so one cached video is enough.
+_list_sources = lru_cache(maxsize=1)(mask_matching.list_sources)

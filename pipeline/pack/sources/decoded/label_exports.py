@@ -1,11 +1,8 @@
-"""Masks that are no folder of images yet: exports of labelling tools, arrays and mask videos.
+"""Finding the masks of videos for `pack`, and keeping the masks that had to be converted.
 
-Discovery converts them. They are kept in the data root, since a store finds its masks again
-when it is updated or checked:
-
-    datasets/.sources/.labels/drawn/EXPORT/.sources.json      the digests of the export's files
-    datasets/.sources/.labels/drawn/EXPORT/VIDEO/.origin.json
-    datasets/.sources/.labels/drawn/EXPORT/VIDEO/cat/00000.png
+Discovery converts exports of labelling tools, arrays and mask videos to images in a temporary
+folder. A store reads its masks again when it is updated or checked, so `find_lasting_masks` copies
+these images into the data root. `provenance.records.converted_labels` describes that folder.
 """
 
 import hashlib
@@ -54,9 +51,13 @@ _VOID_ID = 255
 def find_lasting_masks(
     discovery: search.Discovery, source: str | None, root: Path, *, is_required: bool
 ) -> list[FoundVideo]:
-    """Return the videos with their masks in `source`, as files that outlast this command.
+    """Return the videos with their masks, as files that outlast this command.
 
-    `root` is the data root; see `MaskRequest` for the rest.
+    Args:
+        discovery: The videos of the command.
+        source: The value of `--masks`; None to search near the videos.
+        root: The data root.
+        is_required: Whether a `source` without any mask is an error.
     """
     if source == NO_MASKS:
         return discovery.videos
@@ -68,13 +69,13 @@ def find_lasting_masks(
         for video in videos:
             if video.masks is not None and _needs_folder(video.masks):
                 by_source.setdefault(video.masks.source, []).append((video, video.masks))
-        kept: dict[str, FileSet] = {}
-        for export, labelled in by_source.items():
-            kept |= _keep_export(export, labelled, root)
+        saved_masks: dict[str, FileSet] = {}
+        for export, labelled_videos in by_source.items():
+            saved_masks |= _save_export(export, labelled_videos, root)
     if source is None:
         _note_nearby_masks(videos, discovery.reporter)
-    _warn_of_emptied(videos, by_source, root, discovery.reporter)
-    return [replace(v, masks=kept[v.url]) if v.url in kept else v for v in videos]
+    _warn_of_vanished_masks(videos, by_source, root, discovery.reporter)
+    return [replace(v, masks=saved_masks[v.url]) if v.url in saved_masks else v for v in videos]
 
 
 def _needs_folder(masks: FileSet) -> bool:
@@ -95,10 +96,10 @@ def _note_nearby_masks(videos: Sequence[FoundVideo], reporter: Reporter) -> None
         )
 
 
-def _warn_of_emptied(
+def _warn_of_vanished_masks(
     videos: Sequence[FoundVideo], sources: Collection[str], root: Path, reporter: Reporter
 ) -> None:
-    """Warn of videos without masks that had some in their own folder, or in the only source."""
+    """Warn of videos for which an earlier command has converted masks, but this one finds none."""
     if not (root / CONVERTED_FOLDER).is_dir():
         return
     shared = list(sources) if len(sources) == 1 else []
@@ -106,7 +107,9 @@ def _warn_of_emptied(
         video.name
         for video in videos
         if video.masks is None
-        and any(_locate_kept(source, video, root).is_dir() for source in (video.url, *shared))
+        and any(
+            _locate_mask_folder(source, video, root).is_dir() for source in (video.url, *shared)
+        )
     ]
     if emptied:
         reporter.warn(
@@ -115,35 +118,37 @@ def _warn_of_emptied(
         )
 
 
-def _locate_kept(source: str, video: FoundVideo, root: Path) -> Path:
+def _locate_mask_folder(source: str, video: FoundVideo, root: Path) -> Path:
     """Return the folder for the masks that a `video` has from a `source` of labels."""
     export = root / CONVERTED_FOLDER / _hash_path(source, root)
     return Path(os.path.abspath(export / _hash_path(video.url, root) / video.name))
 
 
-def _keep_export(
-    source: str, labelled: Sequence[tuple[FoundVideo, FileSet]], root: Path
+def _save_export(
+    source: str, labelled_videos: Sequence[tuple[FoundVideo, FileSet]], root: Path
 ) -> dict[str, FileSet]:
-    """Keep the masks that videos have from one `source`; return them by the URL of their video."""
-    targets = {video.url: _locate_kept(source, video, root) for video, _ in labelled}
-    kept = {video.url: _keep_masks(masks, targets[video.url]) for video, masks in labelled}
+    """Save the masks from one `source` of labels with their origin; return them by video URL."""
+    targets = {video.url: _locate_mask_folder(source, video, root) for video, _ in labelled_videos}
+    saved_masks = {
+        video.url: _save_video_masks(masks, targets[video.url]) for video, masks in labelled_videos
+    }
     export = next(iter(targets.values())).parents[1]
-    watched = {path for _, masks in labelled for path in masks.list_sources()}
+    watched = {path for _, masks in labelled_videos for path in masks.list_sources()}
     source_record.record_places(export, sorted(watched))
     version = source_record.hash_record(export)
-    for video, masks in labelled:
+    for video, masks in labelled_videos:
         folder = targets[video.url].parent
         origin = LabelOrigin(
-            video=_name_place(video_search.locate_argument(video.url, video.pattern), folder),
+            video=_make_portable(video_search.locate_argument(video.url, video.pattern), folder),
             masks=name_in_project(source, folder) if masks.is_named else None,
             version=version,
         )
         write_bytes(folder / ORIGIN_FILE, origin.model_dump_json().encode())
-    return kept
+    return saved_masks
 
 
-def _keep_masks(masks: FileSet, folder: Path) -> FileSet:
-    """Put the `masks` of a video into `folder`, and return them as they are there."""
+def _save_video_masks(masks: FileSet, folder: Path) -> FileSet:
+    """Save the `masks` of a video in `folder`, and return them with their new paths."""
     stems = {file: Path(file).stem for file in masks.list_files()}
     if len(set(stems.values())) < len(stems):  # objects have folders of their own
         stems = {file: f"{stem}_{Path(file).parent.name}" for file, stem in stems.items()}
@@ -157,21 +162,22 @@ def _keep_masks(masks: FileSet, folder: Path) -> FileSet:
     return replace(masks, folder=str(folder), files=(), placed=(), origins=origins)
 
 
-def _name_place(place: str, folder: Path) -> str:
-    return redact(place) if "://" in place else name_in_project(place, folder)
+def _make_portable(location: str, folder: Path) -> str:
+    """Return a URL without secrets, or a path that stays valid if the project folder moves."""
+    return redact(location) if "://" in location else name_in_project(location, folder)
 
 
 def _hash_path(path: str | Path, root: Path) -> str:
-    return hashlib.sha256(os.fsencode(_name_place(str(path), root))).hexdigest()[:12]
+    return hashlib.sha256(os.fsencode(_make_portable(str(path), root))).hexdigest()[:12]
 
 
 def _write_masks(
     folder: Path, stems: Mapping[str, str], converted: Collection[str]
 ) -> dict[str, str]:
-    """Give `folder` just the masks in `stems`, under these names; return the new path of each.
+    """Fill `folder` with the masks of `stems` (source file -> new stem), and delete other images.
 
-    The `converted` masks are copied, and the others linked. Unchanged files are left alone, so that
-    a store does not read them again.
+    The `converted` masks are copied, and the others are linked. Unchanged files are left alone, so
+    that a store does not read them again. Returns source file -> new path.
     """
     folder.mkdir(parents=True, exist_ok=True)
     stale = set(folders.list_images(folder))

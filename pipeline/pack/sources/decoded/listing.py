@@ -1,4 +1,8 @@
-"""The videos to pack: which arguments name videos, and what the scan needs of their discovery."""
+"""Recognising the video arguments of `pack`, and preparing discovered videos for their scan.
+
+The scan skips a video whose *stamp* is unchanged. The stamp of a video file is its size and time,
+and `add_stamps` gives a folder of frames the fingerprint of its images.
+"""
 
 import glob
 from collections.abc import Iterator, Sequence
@@ -30,8 +34,8 @@ def is_video_argument(name: str) -> bool:
     if name.rstrip("/").endswith(folders.STORE_SUFFIXES):
         return False
     if "://" in name:
-        is_plain = name.endswith("/") or url_listing.has_wildcards(name) or is_video_file(name)
-        return is_plain or _is_remote_video_folder(name)
+        is_obvious = name.endswith("/") or url_listing.has_wildcards(name) or is_video_file(name)
+        return is_obvious or _is_remote_video_folder(name)
     path = Path(name)
     if path.is_dir():
         if roboflow.list_frames(path):
@@ -68,16 +72,16 @@ def find_again(videos: Sequence[ScannedVideo]) -> Iterator[FoundVideo]:
 
 def add_dataset_masks(video: FoundVideo) -> FoundVideo:
     """Return a folder of frames with the masks that it has as a video of its dataset, if any."""
-    place = catalogue.locate_in_layout(Path(video.url))
-    if place is None:
+    layout_position = catalogue.locate_in_layout(Path(video.url))
+    if layout_position is None:
         return video
-    frames = tuple(map(found.make_absolute, catalogue.read_video(*place).frames))
-    is_whole = [frame.img for frame in frames] == [frame.img for frame in video.frames]
-    return replace(video, frames=frames, masks=None) if is_whole else video
+    frames = tuple(map(found.make_absolute, catalogue.read_video(*layout_position).frames))
+    has_same_frames = [frame.img for frame in frames] == [frame.img for frame in video.frames]
+    return replace(video, frames=frames, masks=None) if has_same_frames else video
 
 
 def add_stamps(videos: Sequence[FoundVideo]) -> list[FoundVideo]:
-    """Return `videos`; those that are image files get the fingerprint of these as their stamp."""
+    """Return `videos`, with a stamp for each video that consists of image files."""
     stamps = iter(_stamp_folders([video for video in videos if video.frames]))
     return [replace(video, stamp=next(stamps)) if video.frames else video for video in videos]
 
@@ -86,7 +90,7 @@ def _stamp_folders(videos: Sequence[FoundVideo]) -> list[str]:
     """Return the fingerprint of the frames of each video."""
     try:
         return compute_fingerprints({str(n): f.img for n, f in enumerate(v.frames)} for v in videos)
-    except DataError:
+    except DataError:  # find the unreadable videos one by one
         if len(videos) == 1:
             return ["unreadable"]  # the scan says why, or skips it
         return [stamp for video in videos for stamp in _stamp_folders([video])]

@@ -1,4 +1,14 @@
-"""Matching the masks of a video to its frames, and checking them, on a worker."""
+"""Deciding which mask and map files belong to the frames of one video; see `scan_labels`.
+
+This runs on a worker, as a part of the scan. A video can have masks from three sources:
+
+- *layout* masks lie beside its frames, as in `VIDEO/GT`;
+- *new* masks come from this command, through `--masks` or a search near the video;
+- *earlier* masks came from a previous command, and the store has recorded their paths.
+
+New masks replace layout masks. A folder of new masks is added to the earlier masks, whereas a
+pattern replaces them. No file is decoded if all stamps (sizes and times) are unchanged.
+"""
 
 import hashlib
 import json
@@ -47,75 +57,133 @@ class MaskSettings:
 def scan_labels(
     source: FoundVideo,
     frames: Frames,
-    masks: MaskSettings,
-    previous: ScannedVideo | None,
-    cached: Labels,
+    settings: MaskSettings,
+    stored_video: ScannedVideo | None,
+    cached_labels: Labels,
 ) -> Labels:
-    """Return the labels of a video: those that the store has of it, `previous`, or `cached` ones.
+    """Return the masks and maps of a video.
 
-    They are read anew if files have changed. Masks of another folder are added to the previous
-    ones, while a pattern replaces these. Raises DataError for masks that match no frame, have
-    another size, cannot be decoded, or are gone and would be lost.
+    Args:
+        source: The video, with the masks that this command has found.
+        frames: The frames that the store gets.
+        settings: How to read masks.
+        stored_video: The video in the existing store, if any.
+        cached_labels: The result of the last scan, which an interrupted job may have made.
+
+    Raises:
+        DataError: If masks match no frame, have another size, cannot be decoded, or have been
+            deleted so that the store would lose them.
     """
-    known = previous.labels if previous else Labels()
-    kinds = sort_names(["gt", *(kind for frame in source.frames for kind in frame.maps)])
-    files: dict[str, dict[str, Any]] = {
-        kind: {f.name: str(file) for f in source.frames if (file := f.files().get(kind))}
-        for kind in kinds
-    }
-    is_filled = masks.unlabelled == "empty" if masks.unlabelled else known.is_filled
-    earlier = _list_matched_masks(previous)
-    mask_set = _choose_masks(source, known, earlier)
-    current = mask_set.read_stamps()
-    if current:
+    stored_labels = stored_video.labels if stored_video else Labels()
+    is_filled = settings.unlabelled == "empty" if settings.unlabelled else stored_labels.is_filled
+
+    # 1. Choose among layout masks, new masks and earlier masks.
+    files = _list_layout_files(source)
+    earlier_masks = _list_matched_masks(stored_video)
+    new_masks = _choose_masks(source, stored_labels, earlier_masks)
+    new_stamps = new_masks.read_stamps()
+    if new_stamps:
         files["gt"] = {}
     elif files["gt"]:
-        earlier = {}
-    stamps = {url: locations.read_stamp(url) for urls in files.values() for url in urls.values()}
-    if not stamps and not current:
-        if not earlier:
+        earlier_masks = {}
+    layout_urls = [url for url_by_frame in files.values() for url in url_by_frame.values()]
+    layout_stamps = {url: locations.read_stamp(url) for url in layout_urls}
+    if not layout_stamps and not new_stamps:
+        if not earlier_masks:
             return Labels()
-        has_same_frames = previous is not None and previous.frames.numbers == frames.numbers
-        if has_same_frames and known.stamp and known.is_filled == is_filled:
-            return known
-    if previous and known.pattern and earlier and not current:
-        mask_set = _recall_pattern(previous, frames)
-        current = mask_set.read_stamps()
-    pattern = redact(mask_set.source) if patterns.is_pattern(mask_set.source) else ""
-    if pattern or known.pattern:
-        earlier = {}
-    current_folders = set(map(get_folder, current))
-    earlier_folders = dict.fromkeys(get_folder(urls[0]) for urls in earlier.values())
-    listings = [locations.list_images(f) for f in earlier_folders if f not in current_folders]
-    listed = {url: stamp for listing in (*listings, current) for url, stamp in listing.items()}
+        has_same_frames = stored_video is not None and stored_video.frames.numbers == frames.numbers
+        if has_same_frames and stored_labels.stamp and stored_labels.is_filled == is_filled:
+            return stored_labels
+    if stored_video and stored_labels.pattern and earlier_masks and not new_stamps:
+        new_masks = _recall_pattern(stored_video, frames)
+        new_stamps = new_masks.read_stamps()
+    pattern = redact(new_masks.source) if patterns.is_pattern(new_masks.source) else ""
+    if pattern or stored_labels.pattern:
+        earlier_masks = {}
 
-    def hash_files(choice: str | None, settings: Sequence[object]) -> str:
-        return _hash_json([stamps, listed, choice, frames.numbers, frames.size, *settings])
+    # 2. Reuse an earlier result if no file and no setting has changed.
+    earlier_listings = _list_earlier_folders(earlier_masks, new_stamps)
+    mask_stamps: dict[str, str] = {}
+    for listing in (*earlier_listings, new_stamps):
+        mask_stamps |= listing
+    inputs = _LabelInputs(layout_stamps, mask_stamps, frames, pattern, is_filled)
+    is_unchanged, settings = _compare_with_stored(inputs, stored_labels, settings)
+    if is_unchanged:
+        return stored_labels
+    stamp = inputs.compute_stamp(settings.choice)
+    if cached_labels.stamp == stamp:
+        return cached_labels
 
-    settings = (pattern, is_filled)
-    for choice in [masks.choice] if masks.choice else [None, *mask_survey.CHOICES]:
-        if known.stamp == hash_files(choice, settings):
-            return known
-        if known.stamp == hash_files(choice, ()):  # by a version without these settings
-            if not any(settings) and not _may_be_misread(known):
-                return known
-            masks = replace(masks, choice=choice)
-    stamp = hash_files(masks.choice, settings)
-    if cached.stamp == stamp:
-        return cached
-    if not mask_set.placed:  # so that its folder is not listed again
-        mask_set = replace(mask_set, folder=None, files=tuple(current))
-    match = _match_with_earlier(source, frames, mask_set, earlier, listings)
-    dropped = _list_matched_masks(previous).keys() - match.files.keys()
-    if dropped and pattern != known.pattern:
+    # 3. Match the masks to the frames, and decode them to check them.
+    if not new_masks.placed:  # so that its folder is not listed again
+        new_masks = replace(new_masks, folder=None, files=tuple(new_stamps))
+    match = _match_with_earlier(source, frames, new_masks, earlier_masks, earlier_listings)
+    dropped = _list_matched_masks(stored_video).keys() - match.files.keys()
+    if dropped and pattern != stored_labels.pattern:
         match.notes.append(f"{counted(len(dropped), 'frame')} lost the mask of earlier --masks")
     files["gt"] |= {name: list(urls) for name, urls in match.files.items()}
     video = ScannedVideo(source.url, source.name, source.stamp or "", frames)
-    labels = _read_labels(files, video, masks, is_matched=bool(listed))
+    labels = _read_labels(files, video, settings, is_matched=bool(mask_stamps))
     if "gt" in labels.arrays:
         labels = _complete_masks(labels, frames, match.object_ids, is_filled)
     note = "; ".join(match.notes)
     return replace(labels, stamp=stamp, note=note, doubt=match.doubt, pattern=pattern)
+
+
+def _list_layout_files(source: FoundVideo) -> dict[str, dict[str, Any]]:
+    """Return kind -> frame name -> file, for the masks and maps that lie beside the frames."""
+    map_kinds = [kind for frame in source.frames for kind in frame.maps]
+    files: dict[str, dict[str, Any]] = {kind: {} for kind in sort_names(["gt", *map_kinds])}
+    for frame in source.frames:
+        for kind, file in frame.files().items():
+            if kind in files and file:
+                files[kind][frame.name] = str(file)
+    return files
+
+
+def _list_earlier_folders(
+    earlier_masks: Mapping[str, Sequence[str]], new_urls: Collection[str]
+) -> list[dict[str, str]]:
+    """Return file -> stamp for each folder of earlier masks that this command does not name."""
+    new_folders = set(map(get_folder, new_urls))
+    folders = dict.fromkeys(get_folder(urls[0]) for urls in earlier_masks.values())
+    return [locations.list_images(folder) for folder in folders if folder not in new_folders]
+
+
+@dataclass(frozen=True)
+class _LabelInputs:
+    """Everything that the labels of a video depend on, except `--masks-as`."""
+
+    layout_stamps: Mapping[str, str]
+    mask_stamps: Mapping[str, str]
+    frames: Frames
+    pattern: str
+    is_filled: bool
+
+    def compute_stamp(self, masks_as: str | None, *, is_legacy: bool = False) -> str:
+        """Return `Labels.stamp`. Legacy stores have no patterns and no `--unlabelled`."""
+        values: list[object] = [self.layout_stamps, self.mask_stamps, masks_as]
+        values += [self.frames.numbers, self.frames.size]
+        if not is_legacy:
+            values += [self.pattern, self.is_filled]
+        return _hash_json(values)
+
+
+def _compare_with_stored(
+    inputs: _LabelInputs, stored_labels: Labels, settings: MaskSettings
+) -> tuple[bool, MaskSettings]:
+    """Return whether the stored labels are still valid, and the settings for a new reading.
+
+    Only the stamp records the earlier `--masks-as`. Without that option, each value is tried.
+    """
+    choices = [settings.choice] if settings.choice else [None, *mask_survey.CHOICES]
+    for choice in choices:
+        if stored_labels.stamp == inputs.compute_stamp(choice):
+            return True, settings
+        if stored_labels.stamp == inputs.compute_stamp(choice, is_legacy=True):
+            is_outdated = inputs.pattern or inputs.is_filled or _may_be_misread(stored_labels)
+            return not is_outdated, replace(settings, choice=choice)
+    return False, settings
 
 
 def _may_be_misread(labels: Labels) -> bool:
@@ -128,28 +196,30 @@ def _match_with_earlier(
     source: FoundVideo,
     frames: Frames,
     masks: FileSet,
-    earlier: Mapping[str, Sequence[str]],
+    earlier_masks: Mapping[str, Sequence[str]],
     listings: Sequence[Collection[str]],
 ) -> FrameMatch:
-    """Match `masks` to the frames. Frames without one keep a mask from an earlier folder.
+    """Match the new `masks` to the frames. Frames without a new mask keep their earlier mask.
 
-    `earlier` has the stored masks by frame, and `listings` the present files of their folders.
-    Raises DataError if a stored mask from another folder would be lost.
+    `earlier_masks` has the stored files by frame, and `listings` the current files of their
+    folders. Raises DataError if a stored mask from another folder would be lost.
     """
     current_folders = set(map(get_folder, masks.list_files()))
     match = _match_masks(source, frames, masks) if current_folders else FrameMatch({})
-    kept: dict[str, tuple[str, ...]] = {}
+    kept_masks: dict[str, tuple[str, ...]] = {}
     for listing in filter(None, listings):
-        kept |= _match_masks(source, frames, FileSet(files=tuple(listing))).files
-    for name, urls in earlier.items():
-        if name in kept and any(urls[0] in listing for listing in listings):
-            kept[name] = tuple(urls)
-        is_lost = name not in kept and name not in match.files
+        kept_masks |= _match_masks(source, frames, FileSet(files=tuple(listing))).files
+    for name, urls in earlier_masks.items():
+        if name in kept_masks and any(urls[0] in listing for listing in listings):
+            kept_masks[name] = tuple(urls)
+        is_lost = name not in kept_masks and name not in match.files
         if is_lost and get_folder(urls[0]) not in current_folders:
             raise _make_loss_error(source.url, urls[0])
-    if current_folders and (others := kept.keys() - match.files.keys()):
-        match.notes.append(f"keeps {counted(len(others), 'mask')} of an earlier --masks folder")
-    return replace(match, files=kept | match.files)
+    if current_folders and (frames_with_kept_mask := kept_masks.keys() - match.files.keys()):
+        match.notes.append(
+            f"keeps {counted(len(frames_with_kept_mask), 'mask')} of an earlier --masks folder"
+        )
+    return replace(match, files=kept_masks | match.files)
 
 
 def _make_loss_error(video: str, mask: str) -> DataError:
@@ -180,7 +250,7 @@ def _complete_masks(
     labels: Labels, frames: Frames, object_ids: Mapping[str, int], is_filled: bool
 ) -> Labels:
     """Return `labels` with what their files alone do not tell: IDs, overlaps and empty frames."""
-    masks = [_wrap(files or ()) for files in labels.list_files()["gt"]]
+    masks = [_to_list(files or ()) for files in labels.list_files()["gt"]]
     encoding = MaskEncoding.parse(labels.reading)
     has_overlap = any(
         objects.have_overlap([np.flatnonzero(read_mask(file, encoding)) for file in files])
@@ -206,16 +276,18 @@ def _complete_masks(
 
 
 def _survey_masks(
-    files: Sequence[str | list[str] | None], video: ScannedVideo, masks: MaskSettings
+    files: Sequence[str | list[str] | None], video: ScannedVideo, settings: MaskSettings
 ) -> mask_survey.Survey:
     """Detect the encoding of the masks of each stored frame, which may be cut out of that frame."""
-    positions = {url: position for position, urls in enumerate(files) for url in _wrap(urls or ())}
+    positions = {
+        url: position for position, urls in enumerate(files) for url in _to_list(urls or ())
+    }
     with tempfile.TemporaryDirectory(prefix="vsodpipe-frames-") as folder:
         return mask_survey.survey_masks(
             list(positions),
-            choice=masks.choice,
-            expected=WHITE_ON_BLACK if masks.is_official else None,
-            official=masks.is_official,
+            choice=settings.choice,
+            expected=WHITE_ON_BLACK if settings.is_official else None,
+            official=settings.is_official,
             image_files=mask_rows.FramesOnDemand(video, list(positions.values()), Path(folder)),
         )
 
@@ -223,69 +295,81 @@ def _survey_masks(
 def _read_labels(
     files: Mapping[str, Mapping[str, Any]],
     video: ScannedVideo,
-    masks: MaskSettings,
+    settings: MaskSettings,
     is_matched: bool,
 ) -> Labels:
-    """Check the `files` of the stored frames: array -> frame -> a file, or a list of masks."""
+    """Decode and check the label files of the stored frames, and return their description.
+
+    `files` maps array -> frame name -> a file, or a list of masks. `is_matched` is False if the
+    masks are layout masks.
+    """
     frames = video.frames
     names = frames.list_names()
-    stored = {array: [_unwrap(urls.get(name)) for name in names] for array, urls in files.items()}
-    stored = {array: urls for array, urls in stored.items() if any(urls)}
-    mask_files = [file for file in stored.get("gt", ()) if file]
-    survey = _survey_masks(stored.get("gt", ()), video, masks)
-    checksums = {
-        array: [
-            file
-            and _unwrap([_check_file(url, array, frames, survey.reading) for url in _wrap(file)])
-            for file in urls
-        ]
-        for array, urls in stored.items()
+    stored_files = {
+        array: [_unpack_single(urls.get(name)) for name in names] for array, urls in files.items()
     }
-    beside = {
-        array: {str(place): url for place, url in enumerate(urls) if url}
-        for array, urls in stored.items()
-        if array != "gt" or not is_matched
-    }
+    stored_files = {array: urls for array, urls in stored_files.items() if any(urls)}
+    mask_files = [file for file in stored_files.get("gt", ()) if file]
+    survey = _survey_masks(stored_files.get("gt", ()), video, settings)
+    checksums: dict[str, list[Any]] = {array: [] for array in stored_files}
+    layout_files = {}
+    for array, urls in stored_files.items():
+        for entry in urls:
+            crcs = [
+                _check_file(url, array, frames, survey.reading) for url in _to_list(entry or ())
+            ]
+            checksums[array].append(_unpack_single(crcs) if entry else entry)
+        if array != "gt" or not is_matched:
+            layout_files[array] = {str(position): url for position, url in enumerate(urls) if url}
+
+    # `--stride` and `--fps` may skip frames that have masks.
     left_out = len(files["gt"]) - len(mask_files)
-    unused = [_wrap(files["gt"][name]) for name in files["gt"].keys() - set(names)]
+    skipped_masks = [_to_list(files["gt"][name]) for name in files["gt"].keys() - set(names)]
     annotated = sorted(files["gt"], key=images.natural_key)
     ends = tuple(name for name in annotated[:1] + annotated[-1:] if name in names)
     return Labels(
         content=_hash_json([checksums, str(survey.reading)]),
-        arrays=tuple(stored),
-        files=compress(stored),
+        arrays=tuple(stored_files),
+        files=compress(stored_files),
         reading=str(survey.reading),
         foreground=survey.foreground,
-        fingerprints=tuple(zip(beside, compute_fingerprints(beside.values()), strict=True)),
+        fingerprints=tuple(
+            zip(layout_files, compute_fingerprints(layout_files.values()), strict=True)
+        ),
         left_out=left_out,
-        left_out_files=sum(map(len, unused)) if any(len(own) > 1 for own in unused) else None,
+        left_out_files=sum(map(len, skipped_masks))
+        if any(len(frame_masks) > 1 for frame_masks in skipped_masks)
+        else None,
         ends=ends if left_out else None,
         doubtful_levels=survey.doubtful_levels,
     )
 
 
 def complete_arrays(videos: Sequence[ScannedVideo]) -> list[ScannedVideo]:
-    """Return `videos` with the arrays that their labels have in a store of all of them.
+    """Return `videos` with the label arrays that they need to share one store.
 
-    If the masks of one video tell objects apart, all masks give objects, and if the depth images
-    of one are in colour, all are stored so. A video whose files are gone stays as it is.
+    If one video has masks with object IDs, all videos with masks get object IDs. If one video has
+    depth images in colour, all depth is stored in colour. A video whose files are gone is
+    unchanged.
     """
-    present = [video for video in videos if video.labels.arrays and _has_files(video.labels)]
-    added = {name for video in videos for name in video.labels.arrays}
-    for labels in (video.labels for video in present):
+    readable_videos = [
+        video for video in videos if video.labels.arrays and _has_files(video.labels)
+    ]
+    store_arrays = {name for video in videos for name in video.labels.arrays}
+    for labels in (video.labels for video in readable_videos):
         if "gt" in labels.arrays:
             if labels.object_ids or any(isinstance(f, list) for f in labels.list_files()["gt"]):
-                added.add("object_ids")  # a file for each object
-            added.update(objects.list_arrays(MaskEncoding.parse(labels.reading)))
+                store_arrays.add("object_ids")  # a file for each object
+            store_arrays.update(objects.list_arrays(MaskEncoding.parse(labels.reading)))
         for kind in set(labels.arrays) - {"gt"}:
             files = (str(file) for file in labels.list_files().get(kind, ()) if file)
-            added.add(array_files.choose_stored_array(get_array(kind), files).name)
-    by_kind = {array.kind: array for array in map(get_array, sort_names(added))}
+            store_arrays.add(array_files.choose_stored_array(get_array(kind), files).name)
+    by_kind = {array.kind: array for array in map(get_array, sort_names(store_arrays))}
     from_masks = [array.name for array in by_kind.values() if array.origin == "objects"]
     completed = {}
-    for video in present:
-        own = [by_kind[get_array(name).kind].name for name in video.labels.arrays]
-        names = sort_names([*own, *(from_masks if "gt" in own else ())])
+    for video in readable_videos:
+        video_arrays = [by_kind[get_array(name).kind].name for name in video.labels.arrays]
+        names = sort_names([*video_arrays, *(from_masks if "gt" in video_arrays else ())])
         completed[id(video)] = replace(video, labels=replace(video.labels, arrays=names))
     return [completed.get(id(video), video) for video in videos]
 
@@ -293,13 +377,13 @@ def complete_arrays(videos: Sequence[ScannedVideo]) -> list[ScannedVideo]:
 def _has_files(labels: Labels) -> bool:
     """Return whether the first file of a video's labels is still there, or at a URL."""
     files = next(iter(labels.list_files().values()))
-    first = _wrap(next(filter(None, files)))[0]
+    first = _to_list(next(filter(None, files)))[0]
     return "://" in first or os.path.exists(first)
 
 
 def number_masks(labels: Labels) -> list[dict[str, int] | None]:
     """Return the masks of each stored frame with the IDs of their objects; see `join_objects`."""
-    masks = [_wrap(files or ()) for files in labels.list_files().get("gt", ())]
+    masks = [_to_list(files or ()) for files in labels.list_files().get("gt", ())]
     if labels.object_ids:
         ids = decompress(labels.object_ids)
     else:
@@ -312,44 +396,46 @@ def number_masks(labels: Labels) -> list[dict[str, int] | None]:
 def list_sources(labels: Labels) -> dict[str, list[FrameFile]]:
     """Return the file of each stored frame, for each array of the `labels`."""
     files = labels.list_files()
-    numbered = number_masks(labels)
+    numbered_masks = number_masks(labels)
     sources: dict[str, list[FrameFile]] = {}
     for array in map(get_array, labels.arrays):
-        own = files.get(array.kind) or [None] * len(numbered)
-        if array.origin == "objects" and numbered:
-            sources[array.name] = [file or mask for file, mask in zip(own, numbered, strict=True)]
+        array_sources = files.get(array.kind) or [None] * len(numbered_masks)
+        if array.origin == "objects" and numbered_masks:
+            sources[array.name] = [
+                file or mask for file, mask in zip(array_sources, numbered_masks, strict=True)
+            ]
         else:
-            sources[array.name] = list(own)
+            sources[array.name] = list(array_sources)
     return sources
 
 
-def _wrap(file: str | Sequence[str]) -> list[str]:
+def _to_list(file: str | Sequence[str]) -> list[str]:
     return [file] if isinstance(file, str) else list(file)
 
 
-def _unwrap(values: Any) -> Any:
+def _unpack_single(values: Any) -> Any:
     """Return the only item of a list, and anything else as it is."""
     return values[0] if isinstance(values, list) and len(values) == 1 else values
 
 
 def _list_matched_masks(video: ScannedVideo | None) -> dict[str, list[str]]:
     """Return frame -> its stored masks, unless these are a part of the video's own layout."""
-    if video is None or "gt" not in video.labels.arrays or "gt" in dict(video.labels.fingerprints):
+    if video is None or "gt" not in video.labels.arrays or video.labels.has_layout_masks:
         return {}
     pairs = zip(video.list_names(), video.labels.list_files()["gt"], strict=True)
-    return {name: _wrap(file) for name, file in pairs if file}
+    return {name: _to_list(file) for name, file in pairs if file}
 
 
 def _choose_masks(
-    source: FoundVideo, known: Labels, earlier: Mapping[str, Sequence[str]]
+    source: FoundVideo, stored_labels: Labels, earlier_masks: Mapping[str, Sequence[str]]
 ) -> FileSet:
-    """Return the masks to match. Those found nearby do not displace the `earlier` ones."""
+    """Return the new masks. Masks that were only found nearby do not displace earlier masks."""
     masks = source.masks
-    if masks is None or (known.pattern and not masks.is_named):
+    if masks is None or (stored_labels.pattern and not masks.is_named):
         return FileSet()
-    if masks.is_named or masks.folder is None or not earlier:
+    if masks.is_named or masks.folder is None or not earlier_masks:
         return masks
-    folders = {get_folder(urls[0]) for urls in earlier.values()}
+    folders = {get_folder(urls[0]) for urls in earlier_masks.values()}
     folders |= set(map(get_folder, folders))  # objects may have folders of their own
     return masks if masks.folder in folders else FileSet()
 

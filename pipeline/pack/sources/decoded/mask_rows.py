@@ -1,9 +1,13 @@
-"""Masks that a file alone does not give: lossy cut-outs, which need their frame, and empty ones."""
+"""Readers for two kinds of masks that cannot be decoded from a file alone.
+
+A *cut-out* is a frame whose background is painted in one colour. In a JPEG cut-out that colour is
+noisy, so `CutOutRows` compares the cut-out with the original frame. `EmptyRows` gives the empty
+masks of `--unlabelled empty`.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from itertools import compress
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +26,10 @@ from vsodpipe.store.settings import Size
 
 
 class FramesOnDemand(Sequence[Path]):
-    """Image files of the stored frames at some `positions`, written to `folder` when asked for."""
+    """A lazy list of image files, for the stored frames at `positions`.
+
+    Detecting cut-outs needs a few frames as files. Each is decoded into `folder` on first access.
+    """
 
     def __init__(self, video: ScannedVideo, positions: Sequence[int], folder: Path) -> None:
         self._video = video
@@ -95,4 +102,9 @@ class EmptyRows(RowReader):
         """See `RowReader`."""
         cells = {name: Cell(np.zeros(size, get_array(name).role.dtype)) for name in self.is_missing}
         for flags in zip(*self.is_missing.values(), strict=True):
-            yield dict(compress(cells.items(), flags)).copy
+            row = {
+                name: cells[name]
+                for name, is_missing in zip(cells, flags, strict=True)
+                if is_missing
+            }
+            yield row.copy  # a `LazyRow` is a function that returns the row

@@ -1,4 +1,8 @@
-"""Matching the listed videos to those in the store, and naming new ones."""
+"""Merging the videos that a `pack` command lists with the videos of the existing store.
+
+A video that was moved, renamed or edited is recognised, so that the store does not get it twice. A
+new video gets a name that is unique in the store.
+"""
 
 import re
 from collections import deque
@@ -21,42 +25,55 @@ _IDENTITIES: tuple[Callable[[ScannedVideo], object], ...] = (
     lambda video: video.url,
     lambda video: (video.pattern, clean_name(video.name)) if video.pattern else video.url,
 )
-"""What makes a listed video a stored one, the most certain first."""
+"""Keys by which a listed video is recognised as a stored video, the most certain key first."""
 
 
 def merge_videos(
-    stored: Sequence[ScannedVideo], listed: Sequence[ScannedVideo], keep_unlisted: bool
+    stored_videos: Sequence[ScannedVideo],
+    listed_videos: Sequence[ScannedVideo],
+    keep_unlisted: bool,
 ) -> list[ScannedVideo]:
-    """Return the videos of the new store: the `stored` ones in their order, then the new ones.
+    """Return the videos of the updated store: the stored videos in their order, then new videos.
 
-    A listed video is a stored one if it has its content, wherever it is now, or else its URL: then
-    it has changed. With `keep_unlisted` it keeps its name, and stored videos that are not listed
-    stay.
+    With `keep_unlisted`, stored videos keep their names, and stay even if they are not listed.
     """
-    pairs: dict[str, ScannedVideo] = {}
-    unmatched = {video.url: video for video in listed}
-    for identify in _IDENTITIES if stored else ():
+    match_by_name, new_videos = _match_videos(stored_videos, listed_videos)
+    videos = []
+    for stored in stored_videos:
+        match = match_by_name.get(stored.name)
+        if match is None:
+            if keep_unlisted:
+                videos.append(stored)
+        elif keep_unlisted:
+            has_moved = match.url != stored.url and match.frames.numbers == stored.frames.numbers
+            labels = stored.labels if has_moved and not match.labels.arrays else match.labels
+            videos.append(replace(match, name=stored.name, labels=labels))
+        else:
+            videos.append(replace(match, name=clean_name(match.name)))
+    used_names = {video.name for video in videos}
+    for video in new_videos:
+        name = _choose_name(video, used_names)
+        videos.append(replace(video, name=name))
+        used_names.add(name)
+    return videos
+
+
+def _match_videos(
+    stored_videos: Sequence[ScannedVideo], listed_videos: Sequence[ScannedVideo]
+) -> tuple[dict[str, ScannedVideo], list[ScannedVideo]]:
+    """Return the listed video for the name of each recognised stored video, and the new videos."""
+    unmatched = {video.url: video for video in listed_videos}
+    if not stored_videos:
+        return {}, list(unmatched.values())
+    match_by_name: dict[str, ScannedVideo] = {}
+    for identify in _IDENTITIES:
         candidates: dict[object, deque[ScannedVideo]] = {}
         for video in unmatched.values():
             candidates.setdefault(identify(video), deque()).append(video)
-        for old in stored:
-            if old.name not in pairs and (queue := candidates.get(identify(old))):
-                pairs[old.name] = unmatched.pop(queue.popleft().url)
-    videos = []
-    for old in stored:
-        if (new := pairs.get(old.name)) is None:
-            videos += [old] if keep_unlisted else []
-        elif keep_unlisted:
-            has_moved = new.url != old.url and new.frames.numbers == old.frames.numbers
-            labels = old.labels if has_moved and not new.labels.arrays else new.labels
-            videos.append(replace(new, name=old.name, labels=labels))
-        else:
-            videos.append(replace(new, name=clean_name(new.name)))
-    used_names = {video.name for video in videos}
-    for video in unmatched.values():
-        videos.append(replace(video, name=_choose_name(video, used_names)))
-        used_names.add(videos[-1].name)
-    return videos
+        for stored in stored_videos:
+            if stored.name not in match_by_name and (queue := candidates.get(identify(stored))):
+                match_by_name[stored.name] = unmatched.pop(queue.popleft().url)
+    return match_by_name, list(unmatched.values())
 
 
 def clean_name(name: str) -> str:

@@ -1,4 +1,8 @@
-"""Scanning videos on a worker: their frames, shot boundaries and masks, or why they are bad."""
+"""The first pass over videos, on a worker: counting frames, and finding cuts and masks.
+
+`Scanner` returns a `ScannedVideo` or a `BadVideo` for each video. It saves its results in the
+journal of the store, so that an interrupted job does not decode the videos again.
+"""
 
 import json
 import math
@@ -46,8 +50,8 @@ class ScanRequest(NamedTuple):
     """A video to scan."""
 
     source: FoundVideo
-    known: ScannedVideo | None
-    """What an earlier scan has found."""
+    last_scan: ScannedVideo | None
+    """The result of an earlier scan, which is reused if the file's size and time are unchanged."""
     stored: ScannedVideo | None
     """The video at this URL in the store."""
 
@@ -74,37 +78,46 @@ class Scanner:
                 if not self.skip_bad:
                     break
             advance()
-        pairs = zip(results, batch, strict=False)
-        fresh = [new for new, old in pairs if isinstance(new, ScannedVideo) and new != old.known]
-        if fresh:
-            data = json.dumps(VIDEOS.dump_python(list(map(redact_video, fresh)))).encode()
+        new_scans = [
+            result
+            for result, request in zip(results, batch, strict=False)
+            if isinstance(result, ScannedVideo) and result != request.last_scan
+        ]
+        if new_scans:
+            data = json.dumps(VIDEOS.dump_python(list(map(redact_video, new_scans)))).encode()
             self.journal.save_scans(_name_selection(self.settings), data)
         return results
 
     def _scan_video(
-        self, source: FoundVideo, known: ScannedVideo | None, stored: ScannedVideo | None
+        self, source: FoundVideo, last_scan: ScannedVideo | None, stored: ScannedVideo | None
     ) -> ScannedVideo:
         stamp = source.stamp or locations.read_stamp(source.url)
-        if known is not None and known.stamp == stamp and _has_same_files(known, source):
-            frames = known.frames
+        if (
+            last_scan is not None
+            and last_scan.stamp == stamp
+            and _has_same_files(last_scan, source)
+        ):
+            frames = last_scan.frames
         elif source.frames:
             frames = _scan_folder(source, self.settings)
         else:
             frames = _scan_file(locations.locate_file(source.url, stamp), self.settings)
         if stored and stored.stamp != stamp and stored.frames.content != frames.content:
             stored = None  # another video has taken its name, but not its masks
-        cached = known.labels if known else Labels()
+        cached = last_scan.labels if last_scan else Labels()
         source = replace(source, stamp=stamp)
         scanned_labels = mask_matching.scan_labels(source, frames, self.masks, stored, cached)
         return ScannedVideo(source.url, source.name, stamp, frames, scanned_labels, source.pattern)
 
 
-def _has_same_files(known: ScannedVideo, source: FoundVideo) -> bool:
+def _has_same_files(last_scan: ScannedVideo, source: FoundVideo) -> bool:
     """Return whether a video and its frames have kept their names, which no stamp covers."""
-    if known.url != source.url:
+    if last_scan.url != source.url:
         return False
     files = {(frame.name, str(frame.img)) for frame in source.frames}
-    return not known.frames.files or files.issuperset(map(tuple, decompress(known.frames.files)))
+    return not last_scan.frames.files or files.issuperset(
+        map(tuple, decompress(last_scan.frames.files))
+    )
 
 
 def list_files(batch: Sequence[ScanRequest]) -> Iterator[object]:
@@ -115,7 +128,9 @@ def list_files(batch: Sequence[ScanRequest]) -> Iterator[object]:
             yield from [source.masks.folder] if source.masks.folder else source.masks.list_files()
         for frame in source.frames:
             yield from frame.files().values()
-        for files in stored.labels.list_files().get("gt", ()) if stored else ():
+        if stored is None:
+            continue
+        for files in stored.labels.list_files().get("gt", ()):
             yield from files if isinstance(files, list) else [files]
 
 
@@ -166,13 +181,15 @@ def _scan_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
         raise DataError(f"{source.name}: {error}") from error
     numbers = select_frames(index.times, settings, source.url)
     files = [(source.frames[n].name, str(source.frames[n].img)) for n in numbers]
-    (content,) = compute_fingerprints([{str(place): file for place, (_, file) in enumerate(files)}])
+    (content,) = compute_fingerprints(
+        [{str(position): file for position, (_, file) in enumerate(files)}]
+    )
     # the frames may be an unpacked selection, whose gaps are cuts
     record = inheritance.read_folder(source.frames[0].img.parent)
     gaps = [n for n, frame in enumerate(source.frames) if n and frame.img.stem in record.cuts]
-    marks = inheritance.FolderRecord(selections=record.selections, ends=record.ends)
+    selection_record = inheritance.FolderRecord(selections=record.selections, ends=record.ends)
     scanned = _describe_frames(content, index, numbers, gaps)
-    return replace(scanned, files=compress(files), record=marks.dump())
+    return replace(scanned, files=compress(files), record=selection_record.dump())
 
 
 def _describe_frames(

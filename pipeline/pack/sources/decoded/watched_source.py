@@ -13,18 +13,25 @@ from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
 from vsodpipe.provenance.records import mask_choices
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.scanned import ScannedVideo
-from vsodpipe.provenance.records.source_arguments import RECORD_KEY, Places, list_unpacked_videos
+from vsodpipe.provenance.records.source_arguments import (
+    RECORD_KEY,
+    SourceArguments,
+    list_unpacked_videos,
+)
 
 
 @dataclass(frozen=True, kw_only=True)
 class WatchedSource(DecodedSource):
-    """Videos to decode, whose store remembers the `places` that name them."""
+    """Videos to decode, whose store records the arguments and mask options of the command."""
 
-    places: Places = field(default_factory=dict)
+    arguments: SourceArguments = field(default_factory=dict)
+    """The folders, globs and patterns of this command and of earlier commands."""
     choices: Sequence[mask_choices.MaskChoice] = ()
+    """The mask options of this command and of earlier commands."""
     has_new_choices: bool = False
-    _removed: list[str] = field(default_factory=list, init=False, compare=False)
-    """The files of the videos that `--remove` takes out, and that stay in their place."""
+    """Whether the store has recorded other `choices`, so that its metadata has to be rewritten."""
+    _removed_files: list[str] = field(default_factory=list, init=False, compare=False)
+    """The files of `--remove` that still exist. They must not count as added videos later."""
 
     def load_stored(self, url: str) -> list[ScannedVideo]:
         """See `PackSource`. In a copy of the project, their files are those of the copy."""
@@ -33,24 +40,26 @@ class WatchedSource(DecodedSource):
     def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
         """See `PackSource`."""
         removed = (video.url for video in context.stored if context.is_removed(video.name))
-        self._removed[:] = filter(os.path.exists, removed)
+        self._removed_files[:] = filter(os.path.exists, removed)
         listing = super().list_videos(context)
         return replace(listing, is_stored=listing.is_stored and not self.has_new_choices)
 
     def describe(self, listing: Listing[ScannedVideo]) -> Provenance:
-        """See `PackSource`."""
+        """Return the metadata of the store, with the arguments and the mask choices."""
         provenance = super().describe(listing)
-        made = dict(provenance.record.made)
-        urls = {video.url for video in listing.videos}
-        unpacked = {v.url for v in self.videos if v.frames or v.pattern} - urls
-        places = {}
-        for place, left_out in self.places.items():
-            if left_out is None:
-                places[place] = sorted(unpacked.union(list_unpacked_videos(place, urls)))
+        details = dict(provenance.record.made)
+        stored_urls = {video.url for video in listing.videos}
+        left_out_urls = {v.url for v in self.videos if v.frames or v.pattern} - stored_urls
+        arguments = {}
+        for argument, left_out in self.arguments.items():
+            if left_out is None:  # an argument of this command
+                arguments[argument] = sorted(
+                    left_out_urls.union(list_unpacked_videos(argument, stored_urls))
+                )
             else:
-                places[place] = [*left_out, *self._removed]
-        if places:
-            made[RECORD_KEY] = places
+                arguments[argument] = [*left_out, *self._removed_files]
+        if arguments:
+            details[RECORD_KEY] = arguments
         if self.choices:
-            made[mask_choices.RECORD_KEY] = [choice.model_dump() for choice in self.choices]
-        return replace(provenance, record=replace(provenance.record, made=made))
+            details[mask_choices.RECORD_KEY] = [choice.model_dump() for choice in self.choices]
+        return replace(provenance, record=replace(provenance.record, made=details))

@@ -1,4 +1,8 @@
-"""The second pass over the user's arrays: the readers that give the rows of a shard."""
+"""The second pass over the arrays of `write_store`: reading the frames of one shard.
+
+`plan_rows` creates the readers. A *column* is what one video has under one key, such as `gt`, and a
+*row* is all arrays of one frame.
+"""
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
@@ -81,7 +85,10 @@ class ColumnRows(RowReader):
         """See `RowReader`."""
         frames = self.part.read_frames()
         for checksum in self.part.checksums:
-            yield dict if checksum == ABSENT else partial(self._make_row, next(frames), size)
+            if checksum == ABSENT:
+                yield lambda: {}
+            else:
+                yield partial(self._make_row, next(frames), size)
 
     def _make_row(self, values: NDArray[Any], size: Size) -> Row:
         resized = resize_frame(values, size, get_array(self.arrays[0]).role.is_discrete)

@@ -1,4 +1,8 @@
-"""The first pass over the user's arrays: it checks every frame, hashes it, and finds the cuts."""
+"""The first pass over the arrays of `write_store`: checking and hashing frames, and finding cuts.
+
+`scan_video` runs before anything is written, so bad input leaves the store unchanged. A *column* is
+what one video has under one key, such as `gt`.
+"""
 
 import hashlib
 from bisect import bisect_left
@@ -103,22 +107,22 @@ def scan_video(
     # Cuts are found among all frames: with a stride, every change would look like a cut.
     changes: list[Change] = []
     all_frames = shots.record_changes(frames.read_frames(range(numbers.stop), size), changes)
-    scanned = {"img": ScannedColumn(frames, _compute_checksums(all_frames)[::stride])}
+    scanned_columns = {"img": ScannedColumn(frames, _compute_checksums(all_frames)[::stride])}
     positions = {bisect_left(numbers, cut) for cut in shots.find_cuts(changes)}
     cuts = tuple(sorted(positions - {len(numbers)}))
 
     for array, column in columns.items():
         if array == "img":
             continue
-        stored = [number for number in column.list_frames(length) if number in numbers]
-        if stored:
+        stored_numbers = [number for number in column.list_frames(length) if number in numbers]
+        if stored_numbers:
             checksums = np.full(len(numbers), ABSENT, np.int64)
-            checksums[np.array(stored) // stride] = _compute_checksums(
-                column.read_frames(stored, size)
+            checksums[np.array(stored_numbers) // stride] = _compute_checksums(
+                column.read_frames(stored_numbers, size)
             )
-            scanned[array] = ScannedColumn(column, checksums)
+            scanned_columns[array] = ScannedColumn(column, checksums)
 
-    by_array = _assign_columns(scanned, settings)
+    by_array = _assign_columns(scanned_columns, settings)
     return MemoryVideo(
         name=clean_name(frames.video),
         size=size,

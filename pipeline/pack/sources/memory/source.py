@@ -29,7 +29,7 @@ from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import Size, check_frame_count, check_video_count
 
 LENGTHS = "video_lengths"
-"""Key in the `made` of the store's record: the frames of each video before a stride."""
+"""Key in the store attribute `packed_from.made`: the length of each video before a stride."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -75,8 +75,9 @@ class MemorySource:
         with context.reporter.task(f"scan {self.dataset}", len(names), "video") as counter:
             for name in names:
                 columns = self._list_columns(name)
-                for column in columns.values() if context.cluster.has_workers else ():
-                    column.check_picklable()
+                if context.cluster.has_workers:
+                    for column in columns.values():
+                        column.check_picklable()
                 try:
                     video = scan.scan_video(columns, self.settings)
                 except DataError as error:
@@ -198,8 +199,8 @@ def _load_video(store: Store, record: derived.Record, number: int) -> MemoryVide
     name = store.videos[number]
     rows = slice(store.offsets[number], store.offsets[number + 1])
     # the maps of `pack --map` have a record of their own
-    others = (array for array in store.arrays if _name_input(name, array) in record.inputs)
-    hashes = {array: record.inputs[_name_input(name, array)] for array in ("img", *others)}
+    recorded_arrays = (array for array in store.arrays if _name_input(name, array) in record.inputs)
+    hashes = {array: record.inputs[_name_input(name, array)] for array in ("img", *recorded_arrays)}
     return MemoryVideo(
         name=name,
         size=store.size(number),
@@ -212,11 +213,11 @@ def _load_video(store: Store, record: derived.Record, number: int) -> MemoryVide
 
 def _check_kept_arrays(stored: MemoryVideo, columns: Mapping[str, Column]) -> None:
     """Raise DataError if the `columns` of a video leave out masks or a map that the store has."""
-    given = {column.array.key for column in columns.values()}
-    if "object_ids" in given:
-        given.add("gt")
+    given_keys = {column.array.key for column in columns.values()}
+    if "object_ids" in given_keys:
+        given_keys.add("gt")
     for array in map(get_array, stored.hashes):
-        if array.origin != "engine" and array.key not in given:
+        if array.origin != "engine" and array.key not in given_keys:
             raise DataError(
                 f"video {stored.name}: would lose its stored {array.key}. Pass that key too, or "
                 "write all videos again with force=True."

@@ -1,0 +1,103 @@
+"""The plan for `pack DATASET --engine E` if the dataset already has flow files of that engine.
+
+The flow of the remaining videos is written beside the existing files, as `vsodpipe flow` would do.
+Then all files are packed.
+"""
+
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.datasets.discovery import found
+from vsodpipe.errors import counted
+from vsodpipe.flows import job as flow_job
+from vsodpipe.manifest import build
+from vsodpipe.manifest.schema import Split, Video
+from vsodpipe.pack import plan
+from vsodpipe.pack.plan import PackPlan
+from vsodpipe.pack.planner.context import PlanContext, inspect_target
+from vsodpipe.pack.planner.engine import to_flow_options
+from vsodpipe.pack.planner.inherit import (
+    check_settings,
+    choose_file_settings,
+)
+from vsodpipe.pack.planner.listed import (
+    choose_target,
+    name_manifest,
+    warn_of_cuts,
+    wrap_split,
+)
+from vsodpipe.pack.source import PackSource
+from vsodpipe.pack.sources.copied import open_listed_source
+from vsodpipe.pack.sources.dataset.dataset_flow import Completion
+from vsodpipe.pack.sources.decoded import listing
+from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
+from vsodpipe.provenance.pack_options import PackOptions
+from vsodpipe.provenance.records.store_record import DecodeSettings
+from vsodpipe.store.settings import PackSettings
+
+
+def plan_with_completed_flow(
+    context: PlanContext, options: PackOptions, completion: Completion
+) -> PackPlan:
+    """Return the plan for the files of a dataset, once the engine has completed their flow."""
+    dataset = context.screened.dataset
+    split = _outline_split(dataset)
+    source = wrap_split(split, context.root, options.name)
+    has_vectors = any(not job.is_flow_image or len(job.formats) > 1 for job in completion.jobs)
+    target = inspect_target(choose_target(context, source, split, lambda: has_vectors))
+    settings = choose_file_settings(context, target, {}, lambda: has_vectors)
+    pack_settings = check_settings(context, PackSettings(**plan.list_values(settings)))
+
+    def open_source() -> PackSource[Any]:
+        if not options.dry_run:
+            for job in completion.jobs:
+                flow_job.complete_flow(dataset, job, context.reporter)
+        screened = context.screen_folder(options.name, context.root)
+        completed_split = build.split_of(
+            screened.dataset, context.root, context.reporter, options.masks_as
+        )
+        return open_listed_source(
+            completed_split, source.root, pack_settings, options.skip_bad, screened.unreadable
+        )
+
+    def open_sample() -> PackSource[Any]:
+        """Return a source for a dry run, which computes a little flow and writes no file."""
+        engine, _ = flow_job.create_job_engine(to_flow_options(options), context.reporter)
+        return DecodedSource(
+            dataset=options.name,
+            split=None,
+            videos=listing.add_stamps(list(found.describe_local(dataset.videos))),
+            settings=DecodeSettings(**vars(pack_settings), engine=engine.fingerprint),
+            get_engine=lambda: engine,
+        )
+
+    flow_origin = "from the flow files"
+    notes = []
+    if completion.videos:
+        video_count = counted(completion.videos, "video")
+        flow_origin += f"; {options.engine} first computes those of {video_count}"
+        notes.append(
+            f"the flow files of {options.name} lack {video_count}; the missing flow will be "
+            "written beside them"
+        )
+    return PackPlan(
+        source=f"the files of {options.name}",
+        url=target.url,
+        settings=settings,
+        flow=flow_origin,
+        open_source=open_source,
+        open_sample=open_sample if completion.videos else None,
+        remove=options.remove,
+        notes=notes,
+        warnings=warn_of_cuts(context),
+        manifest=name_manifest(context, source, target, has_flow=True),
+        root=Path(source.root),
+        is_disposable=context.stage is not None and options.out is None,
+    )
+
+
+def _outline_split(dataset: Dataset) -> Split:
+    """Return a stub of a dataset with only its video names, which decide the path of its store."""
+    videos = tuple(Video.model_construct(name=video.name) for video in dataset.videos)
+    return Split.model_construct(dataset=dataset.name, files="", videos=videos)
