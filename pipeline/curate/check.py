@@ -1,4 +1,8 @@
-"""`vsodpipe manifest --check`: the faults of the files, and the leaks between the splits."""
+"""`vsodpipe manifest --check`: find faults in the files, and leaks between the splits.
+
+`check_sources` adds the checks that compare pixels to those of `manifest.check`. A leak is footage
+that is in both training and evaluation data.
+"""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -38,9 +42,9 @@ def check_sources(
 
 
 def _find_leaks(sources: Sequence[Source], reporter: Reporter) -> Iterator[Fault]:
-    for together in _group_sources(sources):
+    for group in _group_sources(sources):
         readers: dict[str, list[DatasetReader]] = {"train": [], "test": []}
-        for source in together:
+        for source in group:
             for split in source.manifest.datasets:
                 if role := manifest_check.classify_split(split.split):
                     readers[role].append(open_reader(source, split, frames_only=True))
@@ -51,12 +55,14 @@ def _find_leaks(sources: Sequence[Source], reporter: Reporter) -> Iterator[Fault
 
 
 def _group_sources(sources: Sequence[Source]) -> list[list[Source]]:
-    """Return the manifests to compare with each other: all but those with a split of their own.
+    """Return the groups of manifests within which leaks are searched.
 
-    The validation videos of one hold-out are rightly the training videos of another.
+    Each manifest from `--hold-out` is alone in its group, because its validation videos are
+    rightly training videos in other manifests. All remaining manifests form one group.
     """
-    own = [source for source in sources if _is_held_out(source)]
-    return [[source for source in sources if not _is_held_out(source)], *([part] for part in own)]
+    common_group = [source for source in sources if not _is_held_out(source)]
+    single_groups = [[source] for source in sources if _is_held_out(source)]
+    return [common_group, *single_groups]
 
 
 def _is_held_out(source: Source) -> bool:

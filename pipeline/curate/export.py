@@ -1,6 +1,8 @@
-"""Export datasets as links in the layout of published code.
+"""`vsodpipe export`: link datasets into the folder layout of published code, such as DPA.
 
-Names and files that a loader could not read are changed, with a note that says why.
+`run` plans every file, checks the plan against the output folder, and only then writes. Names and
+files that the published data loader could not read are changed, with a note that says why.
+`manifest.layouts.table` describes the layouts and their path schemes.
 """
 
 import filecmp
@@ -22,7 +24,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import link_or_copy, read_bytes, replace_atomically, write_bytes
 from vsodpipe.manifest import current, inheritance, mask_reading
-from vsodpipe.manifest.layouts.table import LAYOUTS, FilePlaces, Layout
+from vsodpipe.manifest.layouts.table import LAYOUTS, Layout, PathScheme
 from vsodpipe.manifest.schema import Frame, Split, Video, require_flow
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
@@ -56,7 +58,7 @@ class _PlannedFile(NamedTuple):
 
     source: Path | str
     """The file to link, or the text of a list."""
-    reading: mask_decoding.MaskEncoding | None = None
+    encoding: mask_decoding.MaskEncoding | None = None
     """How a mask is read, as it may need converting."""
 
 
@@ -66,9 +68,9 @@ class ExportPlan:
 
     files: dict[str, _PlannedFile] = field(default_factory=dict)
     texts: dict[str, list[str]] = field(default_factory=dict)
-    """Lists, row by row."""
+    """The rows of each txt list, by its path."""
     notes: list[str] = field(default_factory=list)
-    """Differences from the datasets."""
+    """Messages on how the export differs from the datasets."""
     sets: dict[str, ExportedFiles] = field(default_factory=dict)
     """By dataset."""
     records: dict[str, str] = field(default_factory=dict)
@@ -85,8 +87,8 @@ def run(
     kept. Raises UsageError for unknown names and unsupported datasets, and DataError for missing
     files, conflicting names and if `out` has other files, before anything is written.
     """
-    real = Path(os.path.realpath(out))
-    if Path(os.path.realpath(root)) in (real, *real.parents):
+    real_out = Path(os.path.realpath(out))
+    if Path(os.path.realpath(root)) in (real_out, *real_out.parents):
         raise UsageError(f"{out} is inside the data root. Choose another folder.")
     plan = _plan_export(names, layout, root, reporter)
     existing = _check_existing(out, plan)
@@ -125,15 +127,15 @@ def _plan_export(names: Sequence[str], layout: str, root: Path, reporter: Report
                     "Download them first."
                 )
             if split.dataset not in plan.sets:
-                place = _choose_place(layout, split, cards)
-                if place.flow is not None:
+                scheme = _choose_scheme(layout, split, cards)
+                if scheme.flow is not None:
                     require_flow(split, source.root, source.local_file)
-                folder = _name_folder(place, split.dataset, LAYOUTS[layout], cards)
-                reading = mask_reading.get_mask_reading(split, source.root)
-                base = Path(source.root)
-                _DatasetPlanner(
-                    LAYOUTS[layout], place, folder, split, base, reading, plan
-                ).add_all()
+                folder = _name_folder(scheme, split.dataset, LAYOUTS[layout], cards)
+                encoding = mask_reading.get_mask_reading(split, source.root)
+                planner = _DatasetPlanner(
+                    LAYOUTS[layout], scheme, folder, split, Path(source.root), encoding, plan
+                )
+                planner.add_all()
     for path, rows in plan.texts.items():
         plan.files[path] = _PlannedFile("".join(f"{row}\n" for row in rows))
     return plan
@@ -162,10 +164,10 @@ def _write_files(
     counts = Counter[str]()
     with reporter.task(f"export to {out}", len(todo), "file") as counter:
         for path in todo:
-            source, reading = plan.files[path]
+            source, encoding = plan.files[path]
             if isinstance(source, Path) and not source.is_file():
                 raise DataError(f"{source}: no such file. Rewrite the manifest: vsodpipe manifest")
-            data = _render_content(source, reading)
+            data = _render_content(source, encoding)
             if data is not None:
                 write_bytes(out / path, data)
                 counts["lists" if isinstance(source, str) else "converted"] += 1
@@ -177,71 +179,77 @@ def _write_files(
     return counts
 
 
-def format_summary(done: ExportSummary, out: Path) -> Iterator[str]:
+def format_summary(summary: ExportSummary, out: Path) -> Iterator[str]:
     """Yield the result as lines of text."""
-    for dataset, files in done.sets.items():
+    for dataset, files in summary.sets.items():
         yield f"{dataset}: {files.videos} videos, {files.frames} frames in {out / files.folder}"
-    for note in done.notes:
+    for note in summary.notes:
         yield f"  note: {note}"
-    existing = f", {done.kept} already existed" if done.kept else ""
+    existing = f", {summary.kept} already existed" if summary.kept else ""
     yield (
-        f"{out}: {done.linked} links, {done.converted} masks and {done.lists} lists written"
-        f"{existing}"
+        f"{out}: {summary.linked} links, {summary.converted} masks and {summary.lists} lists "
+        f"written{existing}"
     )
 
 
-def _is_same(target: Path, source: Path | str, reading: mask_decoding.MaskEncoding | None) -> bool:
+def _is_same(target: Path, source: Path | str, encoding: mask_decoding.MaskEncoding | None) -> bool:
     """Return whether a file of an earlier export is what this one would write."""
     if isinstance(source, Path) and not (target.exists() and source.exists()):
         return False
-    data = None if target.is_symlink() else _render_content(source, reading)
+    data = None if target.is_symlink() else _render_content(source, encoding)
     if data is not None:
         return read_bytes(target) == data
     return os.path.samefile(target, source) or filecmp.cmp(target, source, shallow=False)
 
 
-def _render_content(source: Path | str, reading: mask_decoding.MaskEncoding | None) -> bytes | None:
+def _render_content(
+    source: Path | str, encoding: mask_decoding.MaskEncoding | None
+) -> bytes | None:
     """Return the content of a list, or a mask as 0/255 PNG; None for files to link."""
     if isinstance(source, str):
         return source.encode()
-    if reading is None or (
-        reading == mask_decoding.WHITE_ON_BLACK and mask_decoding.is_grey_png(source)
+    if encoding is None or (
+        encoding == mask_decoding.WHITE_ON_BLACK and mask_decoding.is_grey_png(source)
     ):
         return None
-    return images.encode_png(mask_decoding.read_mask(source, reading).astype(np.uint8) * 255)
+    return images.encode_png(mask_decoding.read_mask(source, encoding).astype(np.uint8) * 255)
 
 
-def _choose_place(layout: str, split: Split, cards: Mapping[str, Card]) -> FilePlaces:
-    """Return the first matching place for a dataset. Raises UsageError if there is none."""
+def _choose_scheme(layout: str, split: Split, cards: Mapping[str, Card]) -> PathScheme:
+    """Return the first matching scheme for a dataset. Raises UsageError if there is none."""
     card_and_split = find_card_among(split.dataset, cards)
     is_train = (split.split or "").startswith("train")
-    are_stills = all(len(v.frames) == 1 and v.frames[0].name == v.name for v in split.videos)
-    are_stills = card_and_split[0].kind == "image" if card_and_split else are_stills
+    if card_and_split:
+        are_stills = card_and_split[0].kind == "image"
+    else:
+        are_stills = all(video.list_names() == [video.name] for video in split.videos)
     frames = [frame for video in split.videos for frame in video.frames]
-    for place in LAYOUTS[layout].places:
-        fits = place.stills == are_stills and place.train in (None, is_train)
-        is_listed = not place.only or split.dataset in place.folders
-        if fits and is_listed and all(f.get_file(kind) for kind in place.maps for f in frames):
-            return place
+    for scheme in LAYOUTS[layout].schemes:
+        fits = scheme.stills == are_stills and scheme.train in (None, is_train)
+        is_listed = not scheme.only_listed or split.dataset in scheme.folders
+        if fits and is_listed and all(f.get_file(kind) for kind in scheme.maps for f in frames):
+            return scheme
     content = "still images" if are_stills else "videos"
     kind = f"{'training' if is_train else 'test'} set of {content}"
     raise UsageError(
         f"{split.dataset}: {LAYOUTS[layout].title} does not support this {kind} "
-        f"({LAYOUTS[layout].looks}). Choose another layout."
+        f"({LAYOUTS[layout].example}). Choose another layout."
     )
 
 
-def _name_folder(place: FilePlaces, dataset: str, layout: Layout, cards: Mapping[str, Card]) -> str:
+def _name_folder(
+    scheme: PathScheme, dataset: str, layout: Layout, cards: Mapping[str, Card]
+) -> str:
     """Return the name of the folder of `dataset` in `layout`."""
     card_and_split = find_card_among(dataset, cards)
-    name = dataset if card_and_split is None or place.own_names else card_and_split[0].name
-    blanks = "".join(mark for mark in layout.video_marks if mark.isspace())
-    return _replace_characters(place.folders.get(dataset, name), blanks)
+    name = dataset if card_and_split is None or scheme.full_names else card_and_split[0].name
+    blanks = "".join(char for char in layout.forbidden_in_videos if char.isspace())
+    return _replace_characters(scheme.folders.get(dataset, name), blanks)
 
 
-def _replace_characters(name: str, marks: str) -> str:
-    """Return `name` with a hyphen in place of each of the characters `marks`."""
-    return "".join("-" if mark in marks else mark for mark in name)
+def _replace_characters(name: str, forbidden: str) -> str:
+    """Return `name` with each of the characters `forbidden` replaced by a hyphen."""
+    return "".join("-" if char in forbidden else char for char in name)
 
 
 @dataclass
@@ -249,11 +257,11 @@ class _DatasetPlanner:
     """Adds one dataset to a plan."""
 
     layout: Layout
-    place: FilePlaces
+    scheme: PathScheme
     folder: str
     split: Split
     root: Path
-    reading: mask_decoding.MaskEncoding
+    encoding: mask_decoding.MaskEncoding
     plan: ExportPlan
     changes: dict[str, list[str]] = field(default_factory=dict)
     """The names that are changed or left out, by reason."""
@@ -262,46 +270,44 @@ class _DatasetPlanner:
 
     def add_all(self) -> None:
         """Add every video, and notes about changes."""
-        place = self.place
+        scheme = self.scheme
         split = self.split
-        written = {}
+        frames_by_video = {}
         for video in split.videos:
-            frames = [frame for frame in video.frames if frame.gt or not place.every_mask]
+            frames = [frame for frame in video.frames if frame.gt or not scheme.every_mask]
             if len(frames) < len(video.frames):
                 names = [f"{video.name}/{frame.name}" for frame in video.frames if not frame.gt]
                 self._note_change(
                     "frames without a mask are skipped; the loader needs masks", *names
                 )
             if frames:
-                name = (
-                    video.name
-                    if place.stills
-                    else _replace_characters(video.name, self.layout.video_marks)
-                )
+                name = video.name
+                if not scheme.stills:
+                    name = _replace_characters(name, self.layout.forbidden_in_videos)
                 if name != video.name:
-                    reason = f"videos are renamed, because {self.layout.why}"
+                    reason = f"videos are renamed, because {self.layout.why_forbidden}"
                     self._note_change(reason, f"{video.name} is {name}")
-                written[name] = frames
+                frames_by_video[name] = frames
                 self._add_video(video, name, frames)
-        if not written:
+        if not frames_by_video:
             raise DataError(
                 f"{split.dataset} has no masks, but {self.layout.title} needs them for all frames. "
                 "Choose another layout."
             )
-        common = posixpath.commonpath([place.img, place.gt])
+        common = posixpath.commonpath([scheme.img, scheme.gt])
         folder = common.replace("{set}", self.folder).partition("/{")[0]
-        frames_written = sum(map(len, written.values()))
-        self.plan.sets[split.dataset] = ExportedFiles(folder, len(written), frames_written)
-        if file := place.lists.get("train" if split.split == "train" else "test"):
-            self.plan.texts[file.format(set=self.folder)] = list(written)
+        frames_written = sum(map(len, frames_by_video.values()))
+        self.plan.sets[split.dataset] = ExportedFiles(folder, len(frames_by_video), frames_written)
+        if file := scheme.lists.get("train" if split.split == "train" else "test"):
+            self.plan.texts[file.format(set=self.folder)] = list(frames_by_video)
         self._add_records()
-        if place.note:
-            self.plan.notes.append(f"{split.dataset}: {place.note}")
+        if scheme.note:
+            self.plan.notes.append(f"{split.dataset}: {scheme.note}")
         for reason, names in self.changes.items():
             self.plan.notes.append(f"{split.dataset}: {len(names)} {reason} (first: {names[0]})")
 
     def _add_records(self) -> None:
-        """Add what the layout cannot say, and note that its loader does not know it."""
+        """Plan the files that keep cuts and selections, and note that the loader ignores them."""
         for folder, videos in self.stems.items():
             record = inheritance.describe_folder(self.split, videos)
             self.plan.records[f"{folder}/{inheritance.FILE}"] = record.dump()
@@ -317,8 +323,10 @@ class _DatasetPlanner:
 
     def _name_frames(self, name: str, frames: Sequence[Frame]) -> list[str]:
         """Return file names for the frames of a video that sort correctly as text."""
-        stems = [_replace_characters(frame.name, self.layout.frame_marks) for frame in frames]
-        if self.place.stills:
+        stems = [
+            _replace_characters(frame.name, self.layout.forbidden_in_frames) for frame in frames
+        ]
+        if self.scheme.stills:
             return stems
         numbers = frame_names.parse_frame_numbers(stems)
         if len(numbers) < len(stems):
@@ -327,47 +335,52 @@ class _DatasetPlanner:
             )
         width = max(5, *(len(str(number)) for number in numbers.values()))
         padded_numbers = [f"{numbers[stem]:0{width}d}" for stem in stems]
-        if self.place.is_flat or self.place.numbered:
+        if self.scheme.is_flat or self.scheme.numbered:
             return [f"{name}_{number}" for number in padded_numbers]
         return stems if sorted(stems) == stems else padded_numbers
 
     def _add_video(self, video: Video, name: str, frames: Sequence[Frame]) -> None:
-        place = self.place
-        values = {"set": self.folder, "video": name}
-        if "{class}" in place.img:
-            values["class"], _, values["video"] = name.partition("_")
+        scheme = self.scheme
+        placeholders = {"set": self.folder, "video": name}
+        if "{class}" in scheme.img:
+            placeholders["class"], _, placeholders["video"] = name.partition("_")
         stems = dict(zip((f.name for f in frames), self._name_frames(name, frames), strict=True))
-        folder = posixpath.dirname(place.img).format_map(values)
+        folder = posixpath.dirname(scheme.img).format_map(placeholders)
         self.stems.setdefault(folder, []).append((video, stems))
         for frame, stem in zip(frames, stems.values(), strict=True):
             if stem != frame.name:
                 reason = "frames are renamed, because the loader sorts and pairs them by name"
                 self._note_change(reason, f"{frame.name} is {stem}")
-            values["frame"] = stem
+            placeholders["frame"] = stem
             row = []
             for kind, relative in frame.files().items():
-                if pattern := place.patterns().get(kind):
-                    row.append(self._add_file(kind, pattern, values, relative))
+                if pattern := scheme.patterns().get(kind):
+                    row.append(self._add_file(kind, pattern, placeholders, relative))
                 else:
                     self._note_change(f"{kind} images are skipped: the layout has none", frame.name)
-                if place.again is not None and kind in ("img", "gt"):
-                    self._add_file(kind, place.again[kind == "gt"], values, relative)
-            if place.rows is not None:
-                rows = self.plan.texts.setdefault(place.rows.format(set=self.folder), [])
+                if scheme.still_copies is not None and kind in ("img", "gt"):
+                    img_copy, gt_copy = scheme.still_copies
+                    self._add_file(
+                        kind, gt_copy if kind == "gt" else img_copy, placeholders, relative
+                    )
+            if scheme.rows is not None:
+                rows = self.plan.texts.setdefault(scheme.rows.format(set=self.folder), [])
                 rows.append(" ".join(row))
 
-    def _add_file(self, kind: str, pattern: str, values: Mapping[str, str], relative: str) -> str:
+    def _add_file(
+        self, kind: str, pattern: str, placeholders: Mapping[str, str], relative: str
+    ) -> str:
         """Add a file, and return its new path."""
         source = self.root / relative
         suffix = source.suffix.lower()
         suffix = ".jpg" if suffix in images.JPEG_SUFFIXES else suffix
-        path = pattern.format_map(values)
+        path = pattern.format_map(placeholders)
         if path.endswith(".*"):
             path = path[:-2] + suffix
         elif kind != "gt" and not path.endswith(suffix):
             reason = "images have another extension; loaders detect the actual format"
             self._note_change(reason, f"{source.name} is {path.rpartition('/')[2]}")
-        planned = _PlannedFile(source, self.reading if kind == "gt" else None)
+        planned = _PlannedFile(source, self.encoding if kind == "gt" else None)
         first = self.plan.files.setdefault(path, planned).source
         if first != source:
             raise DataError(

@@ -1,7 +1,11 @@
-"""Split datasets by video into training and validation data.
+"""`vsodpipe manifest --hold-out`: split datasets by video into training and validation data.
 
-The side of a video follows from a hash of the seed and its name. It thus depends neither on the
-other videos nor on the form of the dataset, and the held-out share only approaches the fraction.
+The entry point is `split_source`. A side is train or val. A unit is a set of videos that must be on
+the same side: copies, which share frames, or pieces of one recording.
+
+The side of a unit follows from a hash of the seed and a video name. So the side depends neither on
+unrelated videos nor on the form of the dataset, and the held-out share only approaches the
+fraction.
 """
 
 import hashlib
@@ -21,14 +25,14 @@ from vsodpipe.stats.recordings import name_recording
 T = TypeVar("T", bound=Hashable)
 
 MAX_NAMED_VIDEOS = 6
-"""Videos that a message names of each group that stays together."""
+"""Maximum number of videos of one unit that a message names."""
 SEEDS_TRIED = 20
 """Seeds among which a better one is proposed if the held-out share is far from the fraction."""
 
 
 @dataclass(frozen=True)
 class HoldOut:
-    """How to split."""
+    """The settings of a split. `fraction` is the share of videos for validation."""
 
     fraction: float
     seed: int = 0
@@ -43,14 +47,14 @@ def check_fraction(fraction: float) -> None:
 
 
 def name_sides(dataset: str) -> tuple[str, str]:
-    """Return the names of the two parts of a dataset: lab_train and lab_val for either lab."""
+    """Return the names (train, val): lab_train and lab_val, for a dataset lab or lab_train."""
     if dataset.lower().endswith("_train"):
         return dataset, f"{dataset[: -len('_train')]}_val"
     return f"{dataset}_train", f"{dataset}_val"
 
 
 def read_sides(manifest: Outline) -> dict[str, dict[str, bool]]:
-    """Return `HoldOut.earlier` from a manifest that was split."""
+    """Return dataset -> video -> whether the video is validation data in `manifest`."""
     sides: dict[str, dict[str, bool]] = {}
     for split in manifest.datasets:
         videos = sides.setdefault(split.original_name, {})
@@ -90,7 +94,7 @@ def split_source(
     for split in training:
         _check_names_are_free(split.dataset, source)
     related = find_related(source, training, reporter)
-    _report_related(related, reporter, has_several=len(training) > 1)
+    _report_related(related, reporter, has_several_datasets=len(training) > 1)
     splitter = _Splitter(training, related)
     held_out = splitter.choose_all(hold_out, reporter)
     splits: list[Split] = []
@@ -115,19 +119,24 @@ def _check_names_are_free(dataset: str, source: Source) -> None:
             )
 
 
-def _report_related(related: RelatedVideos, reporter: Reporter, has_several: bool) -> None:
-    for pairs, what in (
+def _report_related(related: RelatedVideos, reporter: Reporter, has_several_datasets: bool) -> None:
+    for pairs, description in (
         (related.copies, "videos that share frames"),
         (related.pieces, "videos that continue each other"),
     ):
         keys = dict.fromkeys(key for pair in pairs for key in pair)
-        if groups := [sorted(group) for group in _merge_groups(keys, pairs)]:
+        groups = [sorted(group) for group in _merge_groups(keys, pairs)]
+        if not groups:
+            continue
+        labels = []
+        for group in groups:
             names = [
-                ["/".join(key) if has_several else key[1] for key in group] for group in groups
+                f"{dataset}/{video}" if has_several_datasets else video for dataset, video in group
             ]
-            title = "" if has_several else f"{groups[0][0][0]}: "
-            listed = few([_join_names(group) for group in names])
-            reporter.say(f"{title}{what} stay on one side: {listed}")
+            labels.append(_join_names(names))
+        first_dataset, _ = groups[0][0]
+        title = "" if has_several_datasets else f"{first_dataset}: "
+        reporter.say(f"{title}{description} stay on one side: {few(labels)}")
     if related.common:
         reporter.say(
             f"note: {counted(len(related.common), 'video')} have some frames in common, as of an "
@@ -141,7 +150,7 @@ def _join_names(names: Sequence[str]) -> str:
 
 
 class _Splitter:
-    """Chooses the videos to hold out, dataset by dataset; later ones follow the earlier ones."""
+    """Chooses the videos to hold out. A unit keeps the side that it got in an earlier dataset."""
 
     def __init__(self, splits: Sequence[Split], related: RelatedVideos) -> None:
         self.splits = splits
@@ -166,9 +175,10 @@ class _Splitter:
             has_masks = {v.name: bool(v.list_present("gt").any()) for v in split.videos}
             decided: dict[str, bool] = {}
             for unit in (*self._pieces, *self._copies):
-                if len(own := {sides[key] for key in unit if key in sides}) == 1:
-                    decided |= dict.fromkeys(_list_videos(unit, split), all(own))
-            chosen = choose_videos(
+                unit_sides = {sides[key] for key in unit if key in sides}
+                if len(unit_sides) == 1:
+                    decided |= dict.fromkeys(_list_videos(unit, split), unit_sides.pop())
+            val_videos = choose_videos(
                 split.original_name,
                 has_masks,
                 hold_out,
@@ -177,8 +187,8 @@ class _Splitter:
                 pieces=[_list_videos(unit, split) for unit in self._pieces],
                 decided=decided,
             )
-            held_out[split.dataset] = chosen
-            sides |= {(split.dataset, video): video in chosen for video in has_masks}
+            held_out[split.dataset] = val_videos
+            sides |= {(split.dataset, video): video in val_videos for video in has_masks}
         return held_out
 
 
@@ -194,8 +204,9 @@ def _split_dataset(
     option = f"--hold-out {hold_out.fraction:g} --seed {hold_out.seed}"
     train = subset.keep_videos(split, [v for v in split.videos if v.name not in held_out], option)
     val = subset.keep_videos(split, [v for v in split.videos if v.name in held_out], option)
-    # its name tells that the validation data is a part; only an earlier step needs this one said
-    val = val.model_copy(update={"weight": None, "selections": split.selections and val.selections})
+    # NAME_val is a part by its name, so it records the hold-out only after other selections.
+    val_selections = val.selections if split.selections else split.selections
+    val = val.model_copy(update={"weight": None, "selections": val_selections})
     reporter.say(
         f"{split.dataset}: {len(held_out)} of {counted(len(split.videos), 'video')} held out as "
         f"{val_name} (seed {hold_out.seed})"
@@ -216,24 +227,30 @@ def _warn_of_share(
     reporter: Reporter,
 ) -> None:
     """Warn of datasets whose held-out share is far from `fraction`, and propose a better seed."""
-    targets = {s.dataset: max(1, round(fraction * len(s.videos))) for s in splitter.splits}
+    target_counts = {s.dataset: max(1, round(fraction * len(s.videos))) for s in splitter.splits}
 
-    def measure_miss(videos: Mapping[str, Collection[str]]) -> int:
-        return sum(abs(len(videos[name]) - target) for name, target in targets.items())
+    def measure_deviation(videos: Mapping[str, Collection[str]]) -> int:
+        return sum(abs(len(videos[name]) - target) for name, target in target_counts.items())
 
-    far = [name for name, n in targets.items() if abs(len(held_out[name]) - n) > max(1, n / 2)]
-    if not far:
+    off_target = [
+        name for name, n in target_counts.items() if abs(len(held_out[name]) - n) > max(1, n / 2)
+    ]
+    if not off_target:
         return
     silent = Reporter(quiet=True)
     silent.console.quiet = True
-    miss, seed = min(
-        (measure_miss(splitter.choose_all(HoldOut(fraction, seed), silent)), seed)
+    best_deviation, seed = min(
+        (measure_deviation(splitter.choose_all(HoldOut(fraction, seed), silent)), seed)
         for seed in range(SEEDS_TRIED)
     )
-    advice = f" {format_command(seed)} comes closer." if miss < measure_miss(held_out) else ""
+    advice = (
+        f" {format_command(seed)} comes closer."
+        if best_deviation < measure_deviation(held_out)
+        else ""
+    )
     reporter.warn(
-        f"{few(far)}: that is far from {fraction:.0%}, as each video's side is chosen by itself."
-        f"{advice}"
+        f"{few(off_target)}: the held-out share is far from {fraction:.0%}, as each video's side "
+        f"is chosen independently.{advice}"
     )
 
 
@@ -253,8 +270,8 @@ def choose_videos(
     Raises DataError if the dataset has too few for that.
 
     Args:
-        dataset: Its original name.
-        has_masks: Whether each of its videos has ground truth.
+        dataset: The original name of the dataset.
+        has_masks: Whether each video has ground truth.
         hold_out: The fraction and the seed.
         groups: Videos that share frames, and are never parted.
         reporter: Is warned if a recording has to be parted.
@@ -271,6 +288,7 @@ def choose_videos(
     units = _merge_groups(has_masks, [*groups, *pieces, *_group_by_name(dataset, has_masks)])
     has_two_sides = any(len({decided[v] for v in unit if v in decided}) > 1 for unit in units)
     if has_two_sides or (len(list_usable(units)) < 2 and not decided):
+        # Whole recordings allow no split, so only copies stay together.
         units = _merge_groups(has_masks, groups)
         if len(list_usable(units)) < 2 and not decided:
             raise _make_too_few_error(dataset, has_masks, units)
@@ -278,20 +296,25 @@ def choose_videos(
             f"{dataset}: by their names or frames, all videos are shots of one. They are split."
         )
     ranks = {unit: _rank_unit(dataset, unit, hold_out.seed) for unit in units}
-    earlier = hold_out.earlier.get(dataset, {})
-    chosen = set()
+    earlier_sides = hold_out.earlier.get(dataset, {})
+    val_units = set()
     for unit in units:
         sides = [decided[video] for video in unit if video in decided]
-        sides = sides or [earlier[video] for video in unit if video in earlier]
-        if all(sides) if sides else ranks[unit][0] < hold_out.fraction:
-            chosen.add(unit)
-    usable = sorted(list_usable(units), key=ranks.__getitem__)
-    if len(usable) > 1 and (free := [unit for unit in usable if unit.isdisjoint(decided)]):
-        if chosen.isdisjoint(usable):
-            chosen.add(free[0])
-        elif chosen.issuperset(usable):
-            chosen.remove(free[-1])
-    return {video for unit in chosen for video in unit}
+        sides = sides or [earlier_sides[video] for video in unit if video in earlier_sides]
+        hash_value, _ = ranks[unit]
+        is_held_out = all(sides) if sides else hash_value < hold_out.fraction
+        if is_held_out:
+            val_units.add(unit)
+
+    # If a side has no usable unit, it gets the one whose hash is nearest.
+    usable_units = sorted(list_usable(units), key=ranks.__getitem__)
+    movable_units = [unit for unit in usable_units if unit.isdisjoint(decided)]
+    if len(usable_units) > 1 and movable_units:
+        if val_units.isdisjoint(usable_units):
+            val_units.add(movable_units[0])
+        elif val_units.issuperset(usable_units):
+            val_units.remove(movable_units[-1])
+    return {video for unit in val_units for video in unit}
 
 
 def _make_too_few_error(
@@ -325,10 +348,7 @@ def _merge_groups(videos: Iterable[T], groups: Iterable[Collection[T]]) -> list[
 
 
 def _rank_unit(dataset: str, unit: Collection[str], seed: int) -> tuple[float, str]:
-    """Return a number from 0 to 1 that depends on the seed and on the first name of `unit`.
-
-    That name follows it, to order equal numbers.
-    """
+    """Return (hash from 0 to 1, first video name) of a unit. The name breaks ties in sorting."""
     first = min(unit)
     digest = hashlib.sha256(f"{seed}/{name_recording(dataset, first)}".encode()).digest()
     return int.from_bytes(digest[:6], "big") / 2**48, first

@@ -1,4 +1,8 @@
-"""Import a dataset: an official download, or the user's own videos."""
+"""`vsodpipe import`: add an official download, or the user's videos (`--own`), to the data root.
+
+`run` checks the options and lets `datasets.importing` write the files. It then reads the result
+back, and returns a summary with the next command.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -80,15 +84,17 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
         terms = f" ({card.terms})" if card.terms else ""
         cite = f"Please cite: {card.citation}" if card.citation else f"How to cite: {card.home}"
         lines.append(f"{card.title}{terms}. {cite}.")
-    value = {s.dataset: {"videos": s.videos, "frames": s.frames} for s in imported}
-    datasets = [next_step.inspect_folder(name, root) for name in value]
+    counts = {s.dataset: {"videos": s.videos, "frames": s.frames} for s in imported}
+    datasets = [next_step.inspect_folder(name, root) for name in counts]
     if is_first_import and any(dataset.lacks_flow for dataset in datasets):
-        lines += filter(None, [flow_hints.describe_choice(datasets[0].name, root)])
-    return Outcome(value, tuple(lines), next_step.propose_command(datasets))
+        engine_advice = flow_hints.describe_choice(datasets[0].name, root)
+        if engine_advice:
+            lines.append(engine_advice)
+    return Outcome(counts, tuple(lines), next_step.propose_command(datasets))
 
 
 def _warn_of_pixels(folder: Path, reporter: Reporter) -> None:
-    """Warn if a sample of an imported dataset shows that names were read wrongly."""
+    """Warn if a sample of an imported dataset has frames that seem wrongly ordered or paired."""
     folder = folder.parent.resolve() / folder.name  # as in a manifest, which reuses the result
     layout = catalogue.LAYOUTS[0]
     names = catalogue.video_names(folder, layout)
@@ -134,7 +140,7 @@ def _check_official(options: ImportOptions) -> None:
             f"import {options.name}: expected one folder or archive, got {count}. Name their "
             "parent folder, or add --own for your own videos."
         )
-    own = {
+    user_video_options = {
         "--masks": options.masks,
         "--class": options.classes,
         "--unlabelled": options.unlabelled,
@@ -142,5 +148,6 @@ def _check_official(options: ImportOptions) -> None:
         "--damaged": options.damaged,
         "--remove": options.remove,
     }
-    if flag := next((flag for flag, value in own.items() if value), None):
-        raise UsageError(f"{flag} is only for your own videos. Add --own, or remove it.")
+    for flag, value in user_video_options.items():
+        if value:
+            raise UsageError(f"{flag} is only for your own videos. Add --own, or remove it.")

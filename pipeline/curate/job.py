@@ -1,4 +1,10 @@
-"""What `vsodpipe manifest` does: write, select and combine manifests, or check existing ones."""
+"""`vsodpipe manifest`: write, select and combine manifests, or check existing ones.
+
+`run` turns the names on the command line into `Source`s (manifests with their roots), saves each,
+and proposes the next command. Without `--name`, each group gets a complete manifest: davis.json has
+DAVIS_train and DAVIS_test. With `--name`, the result is one selection or mixture of datasets, which
+records its command in `made_by`. A list is a txt file with a row of paths for each frame.
+"""
 
 import os
 import shlex
@@ -41,7 +47,7 @@ class ManifestOptions:
     name: str | None = None
     """Write a single manifest with this name."""
     split: str | None = None
-    """Select one split. Like all that selects or weights, it needs a `name`."""
+    """Select one split. All options that select or weight need a `name`."""
     video: Sequence[str] = ()
     where: str | None = None
     sample: int | None = None
@@ -92,19 +98,24 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
     missing_flow: list[tuple[Split, str]] = []
     failures: list[DataError] = []
     for source in _collect_sources(options, root, reporter, failures):
-        _protect_lists(source, options)
+        _check_lists_not_overwritten(source, options)
         try:
-            written = _write_source(source, options, root, reporter)
+            written_files = _write_source(source, options, root, reporter)
         except DataError as error:
             failures.append(error)
             continue
-        files[source.manifest.name] = [str(file) for file in written]
+        files[source.manifest.name] = [str(file) for file in written_files]
         missing_flow += _list_missing_flow(source, options)
-        saved = replace(source, file=written[0], is_built=False)
+        saved_source = replace(source, file=written_files[0], is_built=False)
         next_steps.append(_propose_flow_of_lists(source, source.manifest.datasets, options))
-        next_steps.append(progress.propose_after(saved, command=_format_unrecorded(options, saved)))
+        next_steps.append(
+            progress.propose_after(
+                saved_source, command=_format_unrecorded_command(options, saved_source)
+            )
+        )
     next_step = next(filter(None, next_steps), "")
-    _warn_of_missing_flow(missing_flow, "" if failures or reporter.quiet else next_step, reporter)
+    printed_step = "" if failures or reporter.quiet else next_step
+    _warn_of_missing_flow(missing_flow, printed_step, reporter)
     if failures:
         for failure in failures[1:]:
             reporter.warn(str(failure))
@@ -116,14 +127,14 @@ def _write_source(
     source: Source, options: ManifestOptions, root: Path, reporter: Reporter
 ) -> list[Path]:
     """Write a manifest with its lists and its preview, and report it; return the files."""
-    written = save_source(source, options.out, root, reporter)
+    files = save_source(source, options.out, root, reporter)
     if options.preview is not None:
         from vsodpipe.manifest import preview
 
-        written.append(options.out / f"{source.manifest.name}.jpg")
-        preview.write_preview(written[-1], source, options.preview)
-    _report_manifest(source, [str(file) for file in written], options, reporter)
-    return written
+        files.append(options.out / f"{source.manifest.name}.jpg")
+        preview.write_preview(files[-1], source, options.preview)
+    _report_manifest(source, [str(file) for file in files], options, reporter)
+    return files
 
 
 def save_source(source: Source, out: Path, root: Path, reporter: Reporter) -> list[Path]:
@@ -133,9 +144,10 @@ def save_source(source: Source, out: Path, root: Path, reporter: Reporter) -> li
     """
     source = replace(source, manifest=current.add_fingerprints(source))
     manifest = build.relocate(source, out)
-    if isinstance(source.file, Path) and source.file.is_dir():  # it does not move with the project
+    if isinstance(source.file, Path) and source.file.is_dir():
+        # A folder that is read where it lies does not move with the project: keep its full path.
         manifest = manifest.model_copy(update={"root": source.root})
-    build.warn_of_lost(manifest, out, reporter)
+    build.warn_of_dropped_datasets(manifest, out, reporter)
     if manifest.made_by is not None:
         subset.remove_stale_lists(manifest, out)
     is_data_root = source.root == os.path.realpath(root)
@@ -202,20 +214,36 @@ def _collect_sources(
         folder = Path(options.names[0])
         manifest = read_layout(folder, options.layout, reporter, root, options.masks_as)
         return [Source(manifest, folder, manifest.root, is_built=True)]
+    return _open_complete_manifests(options, names, root, reporter, failures)
+
+
+def _open_complete_manifests(
+    options: ManifestOptions,
+    names: Sequence[str],
+    root: Path,
+    reporter: Reporter,
+    failures: list[DataError],
+) -> list[Source]:
+    """Return a manifest for each named group, folder or store; without names, for all groups."""
     in_root = [name for name in names if is_in_data_root(name, root)]
-    others = [name for name in names if name not in in_root]
-    sources = _open_good(options, in_root, root, reporter, failures) if in_root or not names else []
-    sources += _open_names(options, others, root, reporter) if others else []
+    outside_root = [name for name in names if name not in in_root]
+    sources = []
+    if in_root or not names:
+        sources += _open_valid_groups(options, in_root, root, reporter, failures)
+    if outside_root:
+        sources += _open_names(options, outside_root, root, reporter)
     for name, count in Counter(source.manifest.name for source in sources).items():
         if count > 1:
             raise UsageError(f"{count} of these would be written to {name}.json. Add --name NAME.")
-    whole_groups = {source.manifest.name for source in sources if not names} | set(names)
-    return [
-        source
-        if source.manifest.name in whole_groups or isinstance(source.file, Path)
-        else _keep_other_splits(source, options.out)
-        for source in sources
-    ]
+    if not names:
+        return sources
+    complete_sources = []
+    for source in sources:
+        # Naming only DAVIS_train must not drop DAVIS_test from davis.json.
+        if source.manifest.name not in names and not isinstance(source.file, Path):
+            source = _keep_other_splits(source, options.out)
+        complete_sources.append(source)
+    return complete_sources
 
 
 def _shorten_name(name: str, root: Path) -> str:
@@ -232,24 +260,24 @@ def _open_names(
     """Return a manifest for each group of the data root among `names`, and for each other name."""
     in_root = [name for name in names if is_in_data_root(name, root)]
     groups = open_groups(in_root, root, reporter, options.masks_as) if in_root or not names else {}
-    others = (
+    outside_sources = (
         open_source(name, reporter, data=root, start=options.start, masks_as=options.masks_as)
         for name in names
         if name not in in_root
     )
-    return [*groups.values(), *others]
+    return [*groups.values(), *outside_sources]
 
 
-def _open_good(
+def _open_valid_groups(
     options: ManifestOptions,
     names: Sequence[str],
     root: Path,
     reporter: Reporter,
     failures: list[DataError],
 ) -> list[Source]:
-    """Return the groups of the named datasets, by default of all, without those that are bad.
+    """Return a manifest for each group of the named datasets (default: all in the data root).
 
-    `failures` gets their errors.
+    A dataset that cannot be read is left out, and its error is appended to `failures`.
     """
 
     def try_opening(datasets: Sequence[str]) -> list[Source]:
@@ -263,38 +291,47 @@ def _open_good(
     sources = []
     groups = build.select_datasets(names, root, reporter, stores.open_stores(root, names))
     for group, datasets in groups.items():
-        whole = try_opening(datasets)
-        sources += whole
-        if not whole and len(datasets) > 1:
+        group_sources = try_opening(datasets)
+        sources += group_sources
+        if not group_sources and len(datasets) > 1:
             if parts := [part for dataset in datasets for part in try_opening([dataset])]:
                 sources.append(_keep_other_splits(subset.join_sources(parts, group), options.out))
     return sources
 
 
 def _keep_other_splits(source: Source, out: Path) -> Source:
-    """Return `source` with the other datasets of the file that it replaces, if they still exist."""
+    """Return `source` plus the other datasets of its old manifest in `out` that still exist."""
     file = out / f"{source.manifest.name}.json"
     try:
         outline = read_outline(file)
         # without the datasets that are renewed, whose stores may have changed
-        rest = tuple(split for split in outline.datasets if split.dataset not in source.names())
-        if not rest or outline.made_by is not None:
+        old_splits = tuple(
+            split for split in outline.datasets if split.dataset not in source.names()
+        )
+        if not old_splits or outline.made_by is not None:
             return source
-        earlier = compact.expand_outline(outline.model_copy(update={"datasets": rest}), file)
+        old_source = compact.expand_outline(
+            outline.model_copy(update={"datasets": old_splits}), file
+        )
     except DataError:  # no readable manifest yet
         return source
-    others = tuple(
-        split for split in earlier.manifest.datasets if _still_exists(earlier.of(split), split)
+    existing_splits = tuple(
+        split
+        for split in old_source.manifest.datasets
+        if _still_exists(old_source.of(split), split)
     )
-    if not others:
+    if not existing_splits:
         return source
-    earlier = replace(earlier, manifest=earlier.manifest.model_copy(update={"datasets": others}))
-    return _sort_splits(subset.join_sources([source, earlier], source.manifest.name))
+    old_source = replace(
+        old_source, manifest=old_source.manifest.model_copy(update={"datasets": existing_splits})
+    )
+    return _sort_splits(subset.join_sources([source, old_source], source.manifest.name))
 
 
 def _still_exists(source: Source, split: Split) -> bool:
-    is_remote = "://" in source.location
-    return is_remote or os.path.exists(source.location) and current.has_local_files(source, split)
+    if "://" in source.location:
+        return True
+    return os.path.exists(source.location) and current.has_local_files(source, split)
 
 
 def _sort_splits(source: Source) -> Source:
@@ -306,7 +343,7 @@ def _sort_splits(source: Source) -> Source:
 def _convert_lists(
     options: ManifestOptions, lists: Sequence[Path], root: Path, reporter: Reporter
 ) -> Source:
-    """Return one manifest of the datasets in txt `lists`, and the others that its file has."""
+    """Return one manifest of the txt `lists`, plus the other datasets of the file it replaces."""
     if options.layout is not None:
         raise UsageError("--layout is for folders, not for txt files. Remove it.")
     if len(lists) < len(options.names):
@@ -314,22 +351,29 @@ def _convert_lists(
             f"{lists[0]}: txt files cannot be mixed with other names. Add --name NAME to mix them."
         )
     parts = _open_names(options, options.names, root, reporter)
-    listed = subset.join_sources(parts, "_".join(sorted({p.manifest.name for p in parts})))
-    source = _keep_other_splits(listed, options.out)
+    list_source = subset.join_sources(
+        parts, "_".join(sorted({part.manifest.name for part in parts}))
+    )
+    source = _keep_other_splits(list_source, options.out)
     head = manifest_commands.read_head(options.out / f"{source.manifest.name}.json")
-    earlier = [] if source is listed else manifest_commands.split_commands(head.get("converted_by"))
-    commands = [*(shell(*words) for words in earlier), shell(*_list_words(options))]
+    old_commands = (
+        [] if source is list_source else manifest_commands.split_commands(head.get("converted_by"))
+    )
+    commands = [*(shell(*words) for words in old_commands), shell(*_build_command(options))]
     converted_by = " && ".join(dict.fromkeys(commands))
     return replace(
         source, manifest=source.manifest.model_copy(update={"converted_by": converted_by})
     )
 
 
-def _protect_lists(source: Source, options: ManifestOptions) -> None:
-    """Raise UsageError if the rows of `source` would replace a named list, or one beside it."""
+def _check_lists_not_overwritten(source: Source, options: ManifestOptions) -> None:
+    """Raise UsageError if a txt file written for `source` would replace a list of the user.
+
+    The user's lists are the inputs, and the lists beside them in a folder without any manifest.
+    """
     lists = [Path(name) for name in options.names if is_list(name)]
     for file in filter(is_list, build.row_files(source.manifest, options.out).values()):
-        is_beside = any(file.parent.samefile(own.parent) for own in lists)
+        is_beside = any(file.parent.samefile(input_list.parent) for input_list in lists)
         heads = map(manifest_commands.read_head, options.out.glob("*.json"))
         if any(map(file.samefile, lists)) or (is_beside and not any(heads)):
             raise UsageError(f"{file} would be overwritten. Choose another folder with --out.")
@@ -338,23 +382,21 @@ def _protect_lists(source: Source, options: ManifestOptions) -> None:
 def _propose_flow_of_lists(
     source: Source, splits: Sequence[Split], options: ManifestOptions
 ) -> str:
-    """Return the commands that give flow to those `splits` that are from lists; empty for none."""
-    named = {Path(name).stem.lower(): Path(name) for name in options.names if is_list(name)}
-    written = build.row_files(source.manifest, options.out)
-    lists = [
-        # `flow` has no --root, and the rows that were written need none
-        written[split.dataset] if options.start else named[split.original_name.lower()]
-        for split in splits
-        if split.flow is None and split.original_name.lower() in named and not split.is_still
-    ]
+    """Return the commands that add missing flow to the `splits` from txt lists; empty for none."""
+    input_lists = {Path(name).stem.lower(): Path(name) for name in options.names if is_list(name)}
+    output_lists = build.row_files(source.manifest, options.out)
+    lists = []
+    for split in splits:
+        input_list = input_lists.get(split.original_name.lower())
+        if split.flow is None and input_list is not None and not split.is_still:
+            # `flow` has no --root, and the rows that were written need none
+            lists.append(output_lists[split.dataset] if options.start else input_list)
     if not lists:
         return ""
-    flow = shell(
-        "vsodpipe", "flow", *dict.fromkeys(lists), *flow_hints.propose_options("", lists[0])
-    )
-    return (
-        f"{flow} && {shell(*_list_words(options), *manifest_commands.list_out_option(options.out))}"
-    )
+    flow_options = flow_hints.propose_options("", lists[0])
+    flow_command = shell("vsodpipe", "flow", *dict.fromkeys(lists), *flow_options)
+    out_option = manifest_commands.list_out_option(options.out)
+    return f"{flow_command} && {shell(*_build_command(options), *out_option)}"
 
 
 def _build_mixture(
@@ -364,7 +406,9 @@ def _build_mixture(
     weights = subset.parse_weights(options.weight)
     expression = None if options.where is None else where.parse_expression(options.where)
     parts = _open_names(options, names, root, reporter)
-    for part in (part for part in parts if not part.is_built):
+    for part in parts:
+        if part.is_built:
+            continue
         current.check_files_are_listed(part, reporter)
         for split in part.manifest.datasets:
             stores.open_store(part, split)
@@ -396,13 +440,13 @@ def _build_mixture(
 
     def format_command(seed: int) -> str:
         out = manifest_commands.list_out_option(options.out)
-        return shell(*_list_words(replace(options, seed=seed)), *out)
+        return shell(*_build_command(replace(options, seed=seed)), *out)
 
     return hold_out.split_source(source, settings, reporter, format_command, options.hold_out_of)
 
 
 def _is_whole_group(source: Source, root: Path) -> bool:
-    """Return whether `source` has what `vsodpipe manifest` writes under its name."""
+    """Return whether `source` is named after a group and has all its frames, without weights."""
     cards = catalogue.load_cards(root)
     groups = {name: catalogue.group_in(cards, name)[0] for name in list_datasets(root)}
     if {name for name in groups if groups[name] == source.manifest.name} != set(source.names()):
@@ -417,7 +461,7 @@ def _is_whole_group(source: Source, root: Path) -> bool:
 
 
 def _read_earlier_sides(options: ManifestOptions) -> dict[str, dict[str, bool]]:
-    """Return the sides of the videos in the file that is replaced, if it was split alike."""
+    """Return `HoldOut.earlier` from the old manifest, if it has the same fraction and seed."""
     with suppress(DataError):  # no readable manifest yet
         earlier = read_outline(options.out / f"{options.name}.json")
         if f" {shell(*_list_split_options(options))} " in f"{earlier.made_by} ":
@@ -433,39 +477,50 @@ def _list_split_options(options: ManifestOptions) -> list[object]:
 
 
 def _format_made_by(options: ManifestOptions, parts: Sequence[Source]) -> str:
-    """Return the commands that make a selection again, which may replace one of its `parts`."""
+    """Return the shell commands that reproduce a selection.
+
+    If the selection overwrites one of its inputs `parts`, the commands of that input come first.
+    """
     file = os.path.realpath(options.out / f"{options.name}.json")
     replaced = (part for part in parts if os.path.realpath(part.file) == file)
     earlier = [part.manifest.made_by for part in replaced if part.manifest.made_by]
-    command = shell(*_list_words(options))
+    command = shell(*_build_command(options))
     return " && ".join([*earlier, command])
 
 
-def _format_unrecorded(options: ManifestOptions, saved: Source) -> str:
-    """Return the command of a complete manifest if it has options that its file does not tell."""
+def _format_unrecorded_command(options: ManifestOptions, saved: Source) -> str:
+    """Return the command if it has `--masks-as` and the manifest records no command; else empty."""
     if options.masks_as is None or saved.manifest.made_by is not None:
         return ""
-    return shell(*_list_words(options), *manifest_commands.list_out_option(options.out))
+    return shell(*_build_command(options), *manifest_commands.list_out_option(options.out))
 
 
-def _list_words(options: ManifestOptions) -> list[object]:
+def _build_command(options: ManifestOptions) -> list[object]:
     """Return the command line without `--out`, as a manifest may move to another folder."""
     words: list[object] = ["vsodpipe", "manifest", *options.names]
-    words += [] if options.name is None else ["--name", options.name]
-    words += [] if options.split is None else ["--split", options.split]
-    words += [word for video in options.video for word in ("--video", video)]
-    words += [] if options.where is None else ["--where", " ".join(options.where.splitlines())]
-    words += [] if options.sample is None else ["--sample", options.sample]
-    words += _list_split_options(options)
-    words += [word for weight in options.weight for word in ("--weight", weight)]
-    words += [] if options.start is None else ["--root", options.start]
-    words += [] if options.layout is None else ["--layout", options.layout]
-    words += [] if options.masks_as is None else ["--masks-as", options.masks_as]
+
+    def add_option(flag: str, value: object) -> None:
+        if value is not None:
+            words.extend([flag, value])
+
+    add_option("--name", options.name)
+    add_option("--split", options.split)
+    for video in options.video:
+        add_option("--video", video)
+    if options.where is not None:
+        add_option("--where", " ".join(options.where.splitlines()))
+    add_option("--sample", options.sample)
+    words.extend(_list_split_options(options))
+    for weight in options.weight:
+        add_option("--weight", weight)
+    add_option("--root", options.start)
+    add_option("--layout", options.layout)
+    add_option("--masks-as", options.masks_as)
     return [*words, *catalogue.data_option(catalogue.data_root(options.data))]
 
 
 def _warn_of_named_leaks(source: Source, reporter: Reporter) -> None:
-    """Warn of the leaks between the splits that names show; `--check` compares the frames."""
+    """Warn of videos that by name are in training and evaluation data. No pixels are compared."""
     splits = source.manifest.datasets
     training = [split for split in splits if split.split == "train"]
     evaluated = [split for split in splits if split.split in ("val", "test")]
@@ -479,12 +534,12 @@ def _report_manifest(
     """Report what was written, and warn of what is doubtful in it."""
     is_settled = options.masks_as is not None
     for split in source.manifest.datasets:
-        kind = "no flow"
+        flow_text = "no flow"
         if split.flow is not None:
-            kind = f"flow from {flow_hints.name_engine(split.flow)}"
+            flow_text = f"flow from {flow_hints.name_engine(split.flow)}"
         weight = "" if split.weight is None else f", weight {split.weight:g}"
         count = f"{counted(len(split.videos), 'video')}, {counted(split.frames, 'frame')}"
-        reporter.say(f"{split.dataset}: {count}, {kind}{weight}")
+        reporter.say(f"{split.dataset}: {count}, {flow_text}{weight}")
         is_known = not is_settled and mask_reading.is_encoding_known(source, split)
         mask_reading.report_masks(
             split, source.of(split).root, reporter, is_settled=is_settled, is_known=is_known
@@ -503,12 +558,14 @@ def _list_missing_flow(source: Source, options: ManifestOptions) -> list[tuple[S
         return []
     root = catalogue.data_root(options.data)
     missing = []
-    for split in (split for split in source.manifest.datasets if split.flow is None):
+    for split in source.manifest.datasets:
+        if split.flow is not None:
+            continue
         dataset = progress.describe_dataset(source, split)
         if dataset.has_videos and dataset.flow == "none":
-            base = source.of(split).root
-            place = root if base == os.path.realpath(root) else base
-            remedy = flow_record.format_remedy(split.original_name, place)
+            split_root = source.of(split).root
+            displayed_root = root if split_root == os.path.realpath(root) else split_root
+            remedy = flow_record.format_remedy(split.original_name, displayed_root)
             if command := _propose_flow_of_lists(source, [split], options):
                 remedy = f"Run: {command}"
             missing.append((split, remedy))
@@ -520,13 +577,13 @@ def _warn_of_missing_flow(
 ) -> None:
     """Warn of datasets without flow; leave out a command that `next_step` is about to show."""
     words = shlex.split(next_step.partition(" && ")[0])
-    names = words[2:] if words[:2] == ["vsodpipe", "flow"] else []
+    next_flow_args = words[2:] if words[:2] == ["vsodpipe", "flow"] else []
     has_offered_engines = False
     for split, remedy in missing:
-        engines, separator, command = remedy.partition("Run: ")
+        engine_advice, separator, command = remedy.partition("Run: ")
         if separator:
-            is_next = command == next_step or split.original_name in names
-            remedy = "" if has_offered_engines else engines
+            is_next = command == next_step or split.original_name in next_flow_args
+            remedy = "" if has_offered_engines else engine_advice
             remedy += "" if is_next else f"Run: {command}"
-            has_offered_engines |= bool(engines)
+            has_offered_engines |= bool(engine_advice)
         reporter.warn(f"{split.dataset} has no flow yet. {remedy}".rstrip())

@@ -1,6 +1,7 @@
-"""Read an imported dataset as `vsodpipe manifest` will, and take out the new videos that fail.
+"""Verify an import: read the dataset as `vsodpipe manifest` will, and remove new videos that fail.
 
-So an import needs no list of what a manifest refuses. Flow is left aside: it comes later.
+So the importers need not repeat the rules of manifests. Flow is ignored, because it is computed
+later. The entry point is `check_dataset`.
 """
 
 from collections.abc import Collection, Sequence
@@ -17,15 +18,16 @@ from vsodpipe.runtime.progress import Reporter
 
 
 def check_dataset(imported: ImportedDataset) -> None:
-    """Raise DataError if no manifest can be made of a dataset, after removing the cause if new."""
+    """Raise DataError if no manifest can list the dataset. Faulty new videos are removed first."""
     folder = imported.folder
     faults: dict[str, str] = {}
     try:
         dataset = catalogue.find(folder.name, folder.parent, faults=faults)
-        found = {*faults, *(video.name for video in dataset.videos)}
-        keys = set(map(make_name_key, found))
-        for name in (name for name in imported.added if make_name_key(name) not in keys):
-            faults[name] = f"{folder / name} is not read as a video. Give it another name."
+        video_names = {*faults, *(video.name for video in dataset.videos)}
+        keys = set(map(make_name_key, video_names))
+        for name in imported.added:
+            if make_name_key(name) not in keys:
+                faults[name] = f"{folder / name} is not read as a video. Give it another name."
         faults |= _find_faults(dataset, imported.written)
     except DataError as error:
         faults = dict.fromkeys(imported.added or ("",), str(error))
@@ -41,19 +43,20 @@ def check_dataset(imported: ImportedDataset) -> None:
 
 
 def _find_faults(dataset: Dataset, written: Collection[str]) -> dict[str, str]:
-    """Return the faults of the `written` videos by name; without any names, of all still images.
+    """Return video -> error message, for the videos named in `written`.
 
-    Raises DataError for a fault that they only have together.
+    If `written` is empty, as for still images, all videos are checked. Raises DataError if the
+    videos fail together, but none fails alone.
     """
     names = set(written)
     videos = [video for video in dataset.videos if video.name in names or not names]
     try:
-        _describe_videos(dataset, videos)
+        _validate_videos(dataset, videos)
     except DataError:
         faults = {}
         for video in videos:
             try:
-                _describe_videos(dataset, [video])
+                _validate_videos(dataset, [video])
             except DataError as error:
                 faults[video.name] = str(error)
         if not faults:
@@ -62,12 +65,13 @@ def _find_faults(dataset: Dataset, written: Collection[str]) -> dict[str, str]:
     return {}
 
 
-def _describe_videos(dataset: Dataset, videos: Sequence[catalogue.VideoFiles]) -> None:
+def _validate_videos(dataset: Dataset, videos: Sequence[catalogue.VideoFiles]) -> None:
+    """Build the manifest entry of `videos`, without flow, only to raise its DataError."""
     if not videos:
         return
     root = dataset.root.parent
     files = build.list_files(replace(dataset, videos=tuple(videos)), root)
-    for own in files.videos.values():
-        own.pop("flow", None)
+    for video_files in files.videos.values():
+        video_files.pop("flow", None)
     with schema.valid(str(dataset.root), "Rename the files."):
-        build.entry(files, root, catalogue.load_cards(root), Reporter(quiet=True), None)
+        build.build_split(files, root, catalogue.load_cards(root), Reporter(quiet=True), None)

@@ -1,1 +1,6 @@
-"""Manifests: lists of the image, mask and flow of every frame."""
+"""Manifests: JSON files that list the image, mask and flow file of every frame of some datasets.
+
+Read `schema.py` first, which defines the format. `build`, `txt` and `layouts` make manifests from
+dataset folders, txt lists and the folders of published code. `subset` selects and joins them.
+`current` finds outdated manifests, and `check` validates all listed files.
+"""

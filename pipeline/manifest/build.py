@@ -3,7 +3,10 @@
     davis.json         every split of DAVIS, sizes, provenance; what the other commands read
     davis_train.txt    one row `img gt flow` per frame, for other data loaders (`-`: no file)
 
-Paths are relative to the manifest's root and cannot leave it.
+Paths are relative to the manifest's root and cannot leave it. A group is the datasets that share
+a manifest, such as DAVIS_train and DAVIS_test. `build_manifests` describes folders of the data
+root, and `write_manifest` saves the result. Every input form first becomes `DatasetFiles`, from
+which `build_split` makes the dataset's entry in the manifest.
 """
 
 import os
@@ -47,13 +50,13 @@ class DatasetFiles:
     stills: bool = False
     """Whether these are still images, each a video of its own."""
     split: str | None = None
-    """train or test, if known from elsewhere than its name."""
+    """train or test, if the folder layout says so. The dataset's name takes precedence."""
     flow: dict[str, Any] | None = None
-    """The metadata of its flow; None if it has none."""
+    """The flow metadata, as in flow.json; None for a dataset without flow."""
     imported: bool = False
-    """Whether its masks are known to be white on black."""
+    """Whether `vsodpipe import` wrote the dataset, so that the masks are white on black."""
     listed: bool = False
-    """Whether it comes from a txt list. Then frames may lack flow, and few files are opened."""
+    """Whether a txt list names the files. Then frames may lack flow, and few files are opened."""
 
     def paths(self, kind: str) -> list[str]:
         """Return the paths of all files of a kind, such as img."""
@@ -90,7 +93,7 @@ def build_manifests(
         manifest = describe_folders(group, datasets, root, reporter, masks_as)
         manifests[group] = manifest.model_copy(update={"root": relative_root(root, out)})
         if name is None:
-            warn_of_lost(manifests[group], out, reporter)
+            warn_of_dropped_datasets(manifests[group], out, reporter)
     return manifests
 
 
@@ -98,7 +101,9 @@ def describe_folders(
     name: str, datasets: Sequence[str], root: Path, reporter: Reporter, masks_as: str | None
 ) -> schema.Manifest:
     """Return the manifest `name` of these folders of the data root; its root is absolute."""
-    splits = tuple(split_of(catalogue.find(d, root), root, reporter, masks_as) for d in datasets)
+    splits = tuple(
+        split_of(catalogue.find(dataset, root), root, reporter, masks_as) for dataset in datasets
+    )
     with schema.valid(f"manifest of {name}", "Rename the folders."):
         return schema.Manifest(name=name, root=os.path.realpath(root), datasets=splits)
 
@@ -111,37 +116,38 @@ def select_datasets(
     `stores` are the names of the datasets in the data root that are not folders.
     """
     cards = catalogue.load_cards(root)
-    downloads = {card.name.lower(): card for card in cards.values()}
-    present = {name: group_in(cards, name) for name in (*catalogue.present(root), *stores)}
+    cards_by_name = {card.name.lower(): card for card in cards.values()}
+    group_and_split = {name: group_in(cards, name) for name in (*catalogue.present(root), *stores)}
     groups: dict[str, set[str]] = {}
-    for dataset, (group, _) in present.items():
-        if dataset.lower() not in downloads or dataset in stores:
+    for dataset, (group, _) in group_and_split.items():
+        if dataset.lower() not in cards_by_name or dataset in stores:
             groups.setdefault(make_name_key(group), set()).add(dataset)
         elif not names:
-            key = downloads[dataset.lower()].key
+            key = cards_by_name[dataset.lower()].key
             reporter.say(
                 f"note: {root / dataset} is skipped: it has no split. If it is the official "
                 f"download, run: {shell('vsodpipe', 'import', key, root / dataset)}"
             )
-    chosen: dict[str, set[str]] = {} if names else groups
-    for name in (name.rstrip("/") for name in names):
+    selected: dict[str, set[str]] = {} if names else groups
+    for name in names:
+        name = name.rstrip("/")
         group = make_name_key(name)
         if group in groups:
-            chosen.setdefault(group, set()).update(groups[group])
+            selected.setdefault(group, set()).update(groups[group])
             continue
         dataset = catalogue.in_root(name, root).name
-        if dataset not in present or not catalogue.is_bare(name):
+        if dataset not in group_and_split or not catalogue.is_bare(name):
             catalogue.find(name, root)  # raises a more specific error for an unknown name
             raise _outside_root_error(name, root)
-        chosen.setdefault(make_name_key(present[dataset][0]), set()).add(dataset)
-    if not chosen:
+        selected.setdefault(make_name_key(group_and_split[dataset][0]), set()).add(dataset)
+    if not selected:
         raise UsageError(
             f"no dataset in {root}. Add one with: vsodpipe import davis FOLDER. "
             f"{catalogue.DEMO_HINT}"
         )
     return {
-        group: sorted(datasets, key=lambda name: (rank_split(present[name][1]), name))
-        for group, datasets in chosen.items()
+        group: sorted(datasets, key=lambda name: (rank_split(group_and_split[name][1]), name))
+        for group, datasets in selected.items()
     }
 
 
@@ -150,14 +156,15 @@ def rank_split(split: str | None) -> int:
     return [*catalogue.SPLITS, split].index(split)
 
 
-def warn_of_lost(manifest: schema.Manifest, out: Path, reporter: Reporter) -> None:
-    """Warn if `manifest` replaces one in `out` with more datasets."""
+def warn_of_dropped_datasets(manifest: schema.Manifest, out: Path, reporter: Reporter) -> None:
+    """Warn if the file in `out` that `manifest` replaces has datasets that `manifest` lacks."""
     file = out / f"{manifest.name}.json"
     names = {split.dataset for split in manifest.datasets}
     with suppress(DataError):  # no readable manifest yet
-        lost = [s.dataset for s in schema.read_outline(file).datasets if s.dataset not in names]
-        if lost:
-            reporter.warn(f"{file} no longer contains {', '.join(lost)}")
+        old_splits = schema.read_outline(file).datasets
+        dropped = [split.dataset for split in old_splits if split.dataset not in names]
+        if dropped:
+            reporter.warn(f"{file} no longer contains {', '.join(dropped)}")
 
 
 def _outside_root_error(name: str | Path, root: Path) -> UsageError:
@@ -198,8 +205,11 @@ def write_files(
             "name their stores."
         )
     files = row_files(manifest, out)
-    for split in (split for split in manifest.datasets if split.dataset in files):
-        rows = _format_rows(split, schema.resolve_root(split.root, file) if split.root else root)
+    for split in manifest.datasets:
+        if split.dataset not in files:
+            continue
+        split_root = schema.resolve_root(split.root, file) if split.root else root
+        rows = _format_rows(split, split_root)
         with replace_atomically(files[split.dataset]) as partial, open(partial, "wb") as opened:
             opened.writelines(row.encode(errors="surrogateescape") for row in rows)
     write_bytes(file, data)
@@ -207,12 +217,16 @@ def write_files(
 
 
 def row_files(manifest: schema.Outline, out: Path) -> dict[str, Path]:
-    """Return the txt file in `out` of each dataset that is not a store.
+    """Return the path of the txt list in `out` for each dataset that is not a store.
 
-    Those of selections and mixtures start with their name (`mix.davis_train.txt`). They are in
-    lower case, unless names such as Toy_train and toy_train only differ in that.
+    The lists of selections and mixtures start with the manifest's name (`mix.davis_train.txt`).
+    Dataset names are in lower case, unless two differ only by case, as Toy_train and toy_train.
     """
-    names = [s.dataset for s in manifest.datasets if not (s.store if s.root else manifest.store)]
+    names = []
+    for split in manifest.datasets:
+        store = split.store if split.root else manifest.store
+        if not store:
+            names.append(split.dataset)
     name_counts = Counter(map(str.lower, names))
     prefix = f"{manifest.name}." if manifest.made_by else ""
     stems = {name: name if name_counts[name.lower()] > 1 else name.lower() for name in names}
@@ -235,43 +249,47 @@ def relative_root(root: Path, out: Path) -> str:
 
 
 def relocate(source: schema.Source, out: Path) -> schema.Manifest:
-    """Return the manifest of `source` for the folder `out`: its local roots are relative to it."""
+    """Return the manifest of `source` with local roots made relative to the folder `out`."""
 
-    def describe_root(part: schema.Source) -> dict[str, str | None]:
-        location = part.location
+    def describe_root(split_source: schema.Source) -> dict[str, str | None]:
+        location = split_source.location
         root = location if "://" in location else relative_root(Path(location), out)
-        return {"root": root, "store": part.store[1] if part.store else None}
+        return {"root": root, "store": split_source.store[1] if split_source.store else None}
 
-    def describe_own_root(split: schema.Split) -> dict[str, str | None]:
-        part = source.of(split)
-        return {"root": None, "store": None} if part.root == source.root else describe_root(part)
+    def describe_split_root(split: schema.Split) -> dict[str, str | None]:
+        split_source = source.of(split)
+        return (
+            {"root": None, "store": None}
+            if split_source.root == source.root
+            else describe_root(split_source)
+        )
 
-    return source.manifest.updated(describe_own_root).model_copy(update=describe_root(source))
+    return source.manifest.updated(describe_split_root).model_copy(update=describe_root(source))
 
 
 def split_of(
     dataset: catalogue.Dataset, root: Path, reporter: Reporter, masks_as: str | None = None
 ) -> schema.Split:
-    """Return the manifest entry of a `dataset` in the data root `root`; see `entry`.
+    """Return the manifest entry of a `dataset` in the data root `root`; see `build_split`.
 
     Raises UsageError for video files and folders outside the data root, and DataError for files
     that do not match, such as flow of other frames.
     """
-    base = Path(os.path.abspath(root))
+    absolute_root = Path(os.path.abspath(root))
     for video in dataset.videos:
-        if video.file or base not in Path(os.path.abspath(dataset.root)).parents:
+        if video.file or absolute_root not in Path(os.path.abspath(dataset.root)).parents:
             raise _outside_root_error(video.file or dataset.root, root)
     flow = flow_others.find_existing_flow(dataset, reporter)
-    record = flow_record.get_common_metadata(dataset.name, flow.records, root)
-    if record and flow.repeated:
-        record = {**record, "tail": "repeat"}
+    flow_metadata = flow_record.get_common_metadata(dataset.name, flow.records, root)
+    if flow_metadata and flow.repeated:
+        flow_metadata = {**flow_metadata, "tail": "repeat"}
         _report_repeated_flow(dataset.name, flow.repeated, reporter)
-    files = replace(list_files(flow.dataset, root), flow=record)
+    files = replace(list_files(flow.dataset, root), flow=flow_metadata)
     for video in flow.dataset.videos:
         # with --tail none the last frame has no flow
-        end = -1 if record and record.get("tail") == "none" else None
+        end = -1 if flow_metadata and flow_metadata.get("tail") == "none" else None
         missing = [frame.name for frame in video.frames[:end] if frame.flow is None]
-        if record and missing:
+        if flow_metadata and missing:
             raise DataError(
                 f"{dataset.name}/{video.name}: frame {missing[0]} has no flow. "
                 f"{flow_record.format_remedy(dataset.name, root)}"
@@ -280,14 +298,14 @@ def split_of(
     if not files.paths("gt") and (unused := NearbyMasks().list_sources(frame_folder)):
         command = shell("vsodpipe", "import", "--own", "NAME", dataset.root)
         reporter.warn(f"{dataset.name} has no masks; {unused[0]} is not used. To use it: {command}")
-    importing = ("import", "--own", "NAME", dataset.root)
-    user_maps.note_unused_folders(frame_folder, dataset.root, (), importing, reporter)
+    import_args = ("import", "--own", "NAME", dataset.root)
+    user_maps.note_unused_folders(frame_folder, dataset.root, (), import_args, reporter)
     cuts = {make_name_key(v.name): flow_record.read_cuts(v) or () for v in dataset.videos}
     names_hash = current.hash_file_names(dataset)
-    place = str(dataset.root)
+    dataset_dir = str(dataset.root)
     del dataset, flow  # their paths take twice the memory of the entry, which can now reuse it
-    with schema.valid(place, "Rename the files."):
-        split = entry(files, base, catalogue.load_cards(root), reporter, masks_as)
+    with schema.valid(dataset_dir, "Rename the files."):
+        split = build_split(files, absolute_root, catalogue.load_cards(root), reporter, masks_as)
     videos = tuple(inheritance.add_cuts(video, cuts[video.name]) for video in split.videos)
     split = split.model_copy(update={"videos": videos, "files": names_hash})
     if fault := current.find_flow_fault(split, root):
@@ -305,37 +323,37 @@ def list_files(dataset: catalogue.Dataset, root: Path) -> DatasetFiles:
         return Path(os.path.abspath(folder)).relative_to(base)
 
     for video in dataset.videos:
-        own = files.videos[video.name] = {}
+        video_files = files.videos[video.name] = {}
         for frame in video.frames:
             for kind, file in frame.files().items():
                 path = (locate_folder(file.parent) / file.name).as_posix()
-                own.setdefault(kind, {})[frame.name] = path
+                video_files.setdefault(kind, {})[frame.name] = path
     return files
 
 
-def _report_repeated_flow(dataset: str, videos: int, reporter: Reporter) -> None:
+def _report_repeated_flow(dataset: str, video_count: int, reporter: Reporter) -> None:
     reporter.say(
-        f"note: {dataset}: {videos} videos have N - 1 flows for N frames; one frame reuses the "
-        "nearest flow"
+        f"note: {dataset}: {video_count} videos have N - 1 flows for N frames; one frame reuses "
+        "the nearest flow"
     )
 
 
-def with_published_flow(
-    dataset: DatasetFiles, root: Path, unknown: Mapping[str, Any], reporter: Reporter
+def attach_published_flow(
+    dataset: DatasetFiles, root: Path, default_metadata: Mapping[str, Any], reporter: Reporter
 ) -> DatasetFiles:
-    """Return `dataset` with the flow of every frame, and the metadata of that flow.
+    """Return `dataset` with a flow image for every frame, and with the flow metadata.
 
     The metadata is the flow.json beside the files below `root`, also through links, or else
-    `unknown`. With N - 1 flows for N frames, one frame reuses the nearest. Raises DataError if flow
-    is missing, unless the dataset is `listed`.
+    `default_metadata`. With N - 1 flows for N frames, one frame reuses the nearest flow. Raises
+    DataError if flow is missing, unless the dataset comes from a txt list.
     """
-    folders = {posixpath.dirname(path): path for path in dataset.paths("flow")}
-    if not folders:
+    flow_by_folder = {posixpath.dirname(path): path for path in dataset.paths("flow")}
+    if not flow_by_folder:
         return dataset
     aligned = _adapt_foreign_flow(dataset, root, reporter)
     videos = {}
-    complete = {}
-    repeated = 0
+    filled_videos = {}
+    filled_count = 0
     for video, files in dataset.videos.items():
         flow = aligned.get(video, files.get("flow", {}))
         filled = flow_others.fill_end_frame([*files["img"]], flow)
@@ -345,34 +363,42 @@ def with_published_flow(
                 f"{root}: {dataset.name}/{video}: {len(missing)} frames have no flow (first: "
                 f"{missing[0]}). Add it, or remove all flow."
             )
-        repeated += len(filled) > len(flow)
+        filled_count += len(filled) > len(flow)
         videos[video] = {**files, "flow": flow} if flow else files
-        complete[video] = {**files, "flow": filled}
-    published = {**unknown, **({"tail": "repeat"} if repeated else {})}
-    records = {
+        filled_videos[video] = {**files, "flow": filled}
+    published = dict(default_metadata)
+    if filled_count:
+        published["tail"] = "repeat"
+    metadata_by_folder = {
         folder: flow_record.read_beside(root / path) or published
-        for folder, path in folders.items()
+        for folder, path in flow_by_folder.items()
     }
-    record = flow_record.get_common_metadata(dataset.name, records, root)
-    if repeated and record and record.get("tail") == "repeat":
-        _report_repeated_flow(dataset.name, repeated, reporter)
-        videos = complete
-    return replace(dataset, videos=videos, flow=record)
+    metadata = flow_record.get_common_metadata(dataset.name, metadata_by_folder, root)
+    if filled_count and metadata and metadata.get("tail") == "repeat":
+        _report_repeated_flow(dataset.name, filled_count, reporter)
+        videos = filled_videos
+    return replace(dataset, videos=videos, flow=metadata)
 
 
 def _adapt_foreign_flow(
     dataset: DatasetFiles, root: Path, reporter: Reporter
 ) -> dict[str, dict[str, str]]:
-    """Return video -> frame -> flow image at its size, for the videos without a flow.json."""
+    """Pair flow from other tools (without a flow.json) with the frames, and resize it to fit.
+
+    Returns:
+        Video -> frame -> path of the flow image, relative to `root`.
+    """
     videos = {}
     for name, files in dataset.videos.items():
-        key, first = next(iter(files.get("flow", {}).items()), ("", ""))
-        if not first:
+        first_frame, first_flow = next(iter(files.get("flow", {}).items()), ("", ""))
+        if not first_flow:
             continue
         # A list may have millions of rows, which need not become paths.
-        if dataset.listed and not conversion.has_other_size(root / first, root / files["img"][key]):
+        if dataset.listed and not conversion.has_other_size(
+            root / first_flow, root / files["img"][first_frame]
+        ):
             continue
-        if flow_record.read_beside(root / first) is None:
+        if flow_record.read_beside(root / first_flow) is None:
             frames = {frame: root / path for frame, path in files.get("img", {}).items()}
             flows = {frame: root / path for frame, path in files["flow"].items()}
             videos[name] = alignment.VideoFlow(frames, flows)
@@ -387,7 +413,7 @@ def _adapt_foreign_flow(
     }
 
 
-def entry(
+def build_split(
     dataset: DatasetFiles,
     root: Path,
     cards: Mapping[str, dataset_card.Card],
@@ -396,9 +422,9 @@ def entry(
 ) -> schema.Split:
     """Return the manifest entry of a dataset with files below `root`.
 
-    The headers of all images are read, or only of the first one of each video if it is `listed`.
-    Raises DataError for a video with files of different sizes; such still images are left out.
-    `cards` are the dataset cards by key, and `masks_as` says how to read ambiguous masks.
+    The headers of all images are read; for a txt list, only the first header of each video. Raises
+    DataError for a video with files of different sizes; such still images are left out. `cards` are
+    the dataset cards by key, and `masks_as` says how to read ambiguous masks.
     """
     videos = []
     skipped = 0
@@ -423,8 +449,8 @@ def entry(
         reporter.say(
             f"note: {dataset.name}: {skipped} images are skipped: their masks have another size"
         )
-    owner = dataset_card.find_card_among(dataset.name, cards)
-    card = owner[0] if owner else None
+    card_and_split = dataset_card.find_card_among(dataset.name, cards)
+    card = card_and_split[0] if card_and_split else None
     split = schema.Split(
         dataset=dataset.name,
         split=group_in(cards, dataset.name)[1] or dataset.split,
@@ -432,11 +458,11 @@ def entry(
         masks=mask_reading.choose_encoding(videos, root, masks_as, card, imported=dataset.imported),
         videos=tuple(videos),
     )
-    keys = Counter(arrays.get_file_array(kind).key for kind in split.list_kinds())
-    if twice := [key for key, count in keys.items() if count > 1]:
+    key_counts = Counter(arrays.get_file_array(kind).key for kind in split.list_kinds())
+    if repeated_keys := [key for key, count in key_counts.items() if count > 1]:
         raise DataError(
-            f"{dataset.name}: has folders of the map {twice[0]} with different roles. Import it "
-            f"again with one of them, as in --map {twice[0]}:scalar=FOLDER."
+            f"{dataset.name}: has folders of the map {repeated_keys[0]} with different roles. "
+            f"Import it again with one of them, as in --map {repeated_keys[0]}:scalar=FOLDER."
         )
     return inheritance.apply_records(split, root)
 

@@ -1,7 +1,9 @@
 """`vsodpipe manifest --check`: validate manifests and all their files.
 
-Every file is decoded (`quick`: only its header), and frame numbers are compared. With `quick`, no
-path may be in both train and test; else `curate.check` compares the images themselves.
+`check_manifests` runs the checks of `faults.py` in threads and returns a `Verdict`. Every file is
+decoded (`quick`: only its header), and frame numbers are compared. A leak is an image in both
+training and test data. With `quick`, leaks are found here by path; otherwise `curate.check` finds
+them by comparing pixels.
 """
 
 import collections
@@ -88,28 +90,31 @@ def check_manifests(
     Private cards come from each manifest's root, else from the data root `data`.
     """
     verdict = Verdict(quick)
-    seen: _Seen = {"train": {}, "test": {}, "": {}}
+    seen: _ImagesByRole = {"train": {}, "test": {}, "": {}}
     # reading headers is not faster with threads (benchmarks/manifest.py)
     videos = (v for source in sources for split in source.manifest.datasets for v in split.videos)
-    pixels = max((math.prod(video.size) for video in videos), default=1)
-    threads = threads or (1 if quick else choose_threads(THREAD_BYTES_PER_PIXEL * pixels))
+    max_pixels = max((math.prod(video.size) for video in videos), default=1)
+    threads = threads or (1 if quick else choose_threads(THREAD_BYTES_PER_PIXEL * max_pixels))
     for source in sources:
         verdict.manifests.append(str(source.file))
         for split in source.manifest.datasets:
             source = source.of(split)
             root = None if "://" in source.root else Path(source.root)
             verdict.frames[split.dataset] = verdict.frames.get(split.dataset, 0) + split.frames
-            owner = find_card(split.original_name, root) or find_card(split.original_name, data)
-            checker = DatasetCheck(source, split, owner[0] if owner else None, quick)
-            kinds = set()
+            card_and_split = find_card(split.original_name, root) or find_card(
+                split.original_name, data
+            )
+            card = card_and_split[0] if card_and_split else None
+            checker = DatasetCheck(source, split, card, quick)
+            fault_kinds = set()
             with reporter.task(f"check {split.dataset}", split.frames, "frame") as counter:
                 for fault in chain(
                     checker.check_names(), _check_files(checker, threads, seen, counter)
                 ):
                     verdict.add(fault)
-                    kinds.add(fault.kind)
+                    fault_kinds.add(fault.kind)
             # missing and corrupt files are already reported
-            if not kinds & {"missing", "damaged", "size", "flow"}:
+            if not fault_kinds & {"missing", "damaged", "size", "flow"}:
                 if reason := current.describe_outdated(source, [split.dataset]):
                     verdict.add(Fault("outdated", split.dataset, reason.removesuffix(".")))
     return verdict
@@ -127,68 +132,76 @@ class _SeenImage(NamedTuple):
         return self.dataset.source.format_path(self.frame.img)
 
     @property
-    def place(self) -> str:
-        return self.dataset.format_place(self.video, self.frame)
+    def location(self) -> str:
+        return self.dataset.format_location(self.video, self.frame)
 
 
-_Seen = dict[str, dict[str | int, _SeenImage]]
+_ImagesByRole = dict[str, dict[str | int, _SeenImage]]
 """train, test or neither -> hash (or path, if files are not read) -> the first such image."""
 
 
 def _check_files(
-    dataset: DatasetCheck, threads: int, seen: _Seen, counter: Counter
+    dataset: DatasetCheck, threads: int, seen: _ImagesByRole, counter: Counter
 ) -> Iterator[Fault]:
     """Yield the faults of the files of a dataset, and images that were `seen` before."""
-    reading = WHITE_ON_BLACK
+    encoding = WHITE_ON_BLACK
     split = dataset.split
     try:
         if not dataset.quick:
-            reading = mask_reading.get_mask_reading(split, dataset.source.root)
+            encoding = mask_reading.get_mask_reading(split, dataset.source.root)
     except UnclearMasksError as error:
         yield Fault("mask", split.dataset, str(error).rstrip("."))
     except DataError:  # missing or corrupt files are reported below
         pass
 
     def check_frames(
-        unit: tuple[Video, Sequence[Frame]],
+        task: tuple[Video, Sequence[Frame]],
     ) -> tuple[list[_SeenImage], list[Fault], list[int]]:
-        video, frames = unit
+        video, frames = task
         images = [_SeenImage(dataset, video, frame) for frame in frames]
-        return images, *dataset.check_files(video, frames, reading)
+        return images, *dataset.check_files(video, frames, encoding)
 
-    units = (
+    tasks = (
         (video, video.frames[start : start + _FRAMES_PER_TASK])
         for video in split.videos
         for start in range(0, len(video.frames), _FRAMES_PER_TASK)
     )
     with ThreadPoolExecutor(threads, "check") as pool:
-        for images, faults, digests in map_ahead(check_frames, units, pool, 4 * threads):
+        for images, faults, digests in map_ahead(check_frames, tasks, pool, 4 * threads):
             yield from faults
-            yield from _find_repeats(images, digests or [p.file for p in images], seen)
+            keys: Sequence[str | int] = digests
+            if not digests:  # a quick check compares paths
+                keys = [image.file for image in images]
+            yield from _find_repeats(images, keys, seen)
             counter.advance(len(images))
 
 
 def _find_repeats(
-    images: Sequence[_SeenImage], keys: Sequence[str | int], seen: _Seen
+    images: Sequence[_SeenImage], keys: Sequence[str | int], seen: _ImagesByRole
 ) -> Iterator[Fault]:
-    """Yield a fault for each image that repeats in its video, or whose path leaks."""
+    """Yield a fault for each image that repeats in its video, or is in both train and test.
+
+    `keys` has the hash or the path of each image. The images are added to `seen`.
+    """
     dataset = images[0].dataset
     role = classify_split(dataset.split.split) if dataset.quick else ""
-    own = seen[role]
-    opposite = seen[_OPPOSITE_ROLE[role]]
+    same_role = seen[role]
+    opposite_role = seen[_OPPOSITE_ROLE[role]]
     for image, key in zip(images, keys, strict=True):
         if key == NO_DIGEST:
             continue
-        if key not in own or own[key].video is not image.video:  # repeats count within a video
-            own[key] = image
-        first = own[key]
+        if (
+            key not in same_role or same_role[key].video is not image.video
+        ):  # repeats count within a video
+            same_role[key] = image
+        first = same_role[key]
         kind = "repeat"
-        if role and key in opposite:
-            first = opposite[key]
+        if role and key in opposite_role:
+            first = opposite_role[key]
             kind = "leak"
         elif first.file == image.file:
             continue  # the same path is reported as a duplicate
-        yield Fault(kind, image.place, f"the same image as {first.place}", image.file)
+        yield Fault(kind, image.location, f"the same image as {first.location}", image.file)
 
 
 def classify_split(name: str | None) -> str:

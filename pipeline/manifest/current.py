@@ -1,7 +1,8 @@
-"""Check whether a manifest still matches its files.
+"""Check whether a manifest still matches its files, and compute fingerprints of the files.
 
-Commands check a manifest before they use it, and save the fingerprints of its files with their
-results. Both steps read only the files that have changed.
+Commands call `check_up_to_date` before they use a manifest. With their results they save
+`fingerprint_videos`: for each video, one hash of all files of a kind, such as `img` or `gt`. File
+hashes are cached, so both steps read only the files that have changed.
 """
 
 import hashlib
@@ -23,9 +24,9 @@ from vsodpipe.manifest.schema import REWRITE, Manifest, Source, Split, Video
 from vsodpipe.runtime.progress import Reporter
 
 _COMPARED_MASKS = 4
-"""Changed masks that are read with both the recorded and the detected encoding."""
+"""Number of changed masks that are read with both the recorded and the detected encoding."""
 _MAX_MASK_DIFFERENCE = 0.01
-"""Share of the foreground by which the two may differ before the encoding counts as changed."""
+"""Share of the foreground by which the two readings of a mask may differ and still be equal."""
 
 
 def fingerprint_videos(
@@ -37,35 +38,36 @@ def fingerprint_videos(
     URL, the fingerprints come from the manifest, or are based on file names if it has none.
     """
     source = source.of(split)
-    pairs = [
-        (video, key)
-        for video in split.videos
-        for key in (video.list_kinds() if keys is None else keys)
-        if video.list_present(key).any()
-    ]
+    video_kinds: list[tuple[Video, str]] = []
+    for video in split.videos:
+        kinds = video.list_kinds() if keys is None else keys
+        video_kinds += [(video, kind) for kind in kinds if video.list_present(kind).any()]
 
-    def list_paths(video: Video, key: str, resolve: Callable[[str], str]) -> dict[str, str]:
-        paths = enumerate(frame.get_file(key) for frame in video.frames)
+    def list_paths(video: Video, kind: str, resolve: Callable[[str], str]) -> dict[str, str]:
+        paths = enumerate(frame.get_file(kind) for frame in video.frames)
         return {str(number): resolve(path) for number, path in paths if path}
+
+    def hash_paths(video: Video, kind: str) -> str:
+        paths = list_paths(video, kind, str)
+        return _hash_rows(f"{number} {path}" for number, path in paths.items())
 
     if "://" in source.root:
         hashes = [
-            (video.contents or {}).get(key)
-            or _hash_rows(
-                f"{number} {path}" for number, path in list_paths(video, key, str).items()
-            )
-            for video, key in pairs
+            (video.contents or {}).get(kind) or hash_paths(video, kind)
+            for video, kind in video_kinds
         ]
     else:
-        hashes = compute_fingerprints(list_paths(video, key, source.path) for video, key in pairs)
-    result: dict[str, dict[str, str]] = {video.name: {} for video in split.videos}
-    for (video, key), digest in zip(pairs, hashes, strict=True):
-        result[video.name][key] = digest
-    return result
+        hashes = compute_fingerprints(
+            list_paths(video, kind, source.path) for video, kind in video_kinds
+        )
+    fingerprints: dict[str, dict[str, str]] = {video.name: {} for video in split.videos}
+    for (video, kind), digest in zip(video_kinds, hashes, strict=True):
+        fingerprints[video.name][kind] = digest
+    return fingerprints
 
 
 def fingerprint_frames(source: Source, split: Split) -> dict[str, str | None]:
-    """Return the videos of a dataset, with fingerprints to recognise copies; None if unknown."""
+    """Return video -> fingerprint of the images, to recognise copies; None where unknown."""
     if not has_local_files(source, split):  # only a store exists
         return {video.name: (video.contents or {}).get("img") for video in split.videos}
     contents = fingerprint_videos(source, split, ("img",))
@@ -81,18 +83,20 @@ def has_local_files(source: Source, split: Split) -> bool:
 def hash_frames(source: Source, split: Split) -> dict[str, dict[str, str]]:
     """Return video -> frame -> digest of its image (for files at a URL, their paths)."""
     source = source.of(split)
-    if source.store is not None:  # whose paths change whenever a video is added
-        images = fingerprint_videos(source, split, ("img",))
+    if source.store is not None:  # the paths in a store change whenever a video is added
+        fingerprints = fingerprint_videos(source, split, ("img",))
         return {
-            video.name: {f.name: f"{images[video.name]['img']}/{f.name}" for f in video.frames}
+            video.name: {
+                f.name: f"{fingerprints[video.name]['img']}/{f.name}" for f in video.frames
+            }
             for video in split.videos
         }
     paths = {(v.name, f.name): source.path(f.img) for v in split.videos for f in v.frames}
-    keys = [*paths.values()]
+    digests = [*paths.values()]
     if "://" not in source.root:
-        keys = compute_digests([Path(path) for path in keys])
+        digests = compute_digests([Path(path) for path in digests])
     frame_digests: dict[str, dict[str, str]] = {video.name: {} for video in split.videos}
-    for (video, frame), digest in zip(paths, keys, strict=True):
+    for (video, frame), digest in zip(paths, digests, strict=True):
         frame_digests[video][frame] = digest
     return frame_digests
 
@@ -103,8 +107,8 @@ def add_fingerprints(source: Source) -> Manifest:
     def update_videos(split: Split) -> dict[str, tuple[Video, ...]]:
         if "://" in source.of(split).root:
             return {}
-        latest = fingerprint_videos(source, split)
-        copies = (v.model_copy(update={"contents": latest[v.name]}) for v in split.videos)
+        fingerprints = fingerprint_videos(source, split)
+        copies = (v.model_copy(update={"contents": fingerprints[v.name]}) for v in split.videos)
         return {"videos": tuple(copies)}
 
     return source.manifest.updated(update_videos)
@@ -117,17 +121,23 @@ def check_up_to_date(source: Source, datasets: Sequence[str] | None = None) -> N
 
 
 def check_files_are_listed(source: Source, reporter: Reporter) -> None:
-    """Raise DataError if a copy of a manifest's files would not be what the manifest says.
+    """Check a manifest before its files are exported or selected.
 
-    If its datasets have only grown since it was written, this warns.
+    Raises DataError if the manifest is outdated, and a listed image is missing or the flow does not
+    match. Other changes, such as added videos, only cause a warning.
     """
-    if source.is_built or not (reason := describe_outdated(source)):
+    if source.is_built:
+        return
+    reason = describe_outdated(source)
+    if not reason:
         return
     for split in source.manifest.datasets:
-        own = source.of(split)
-        if "://" not in own.root:
-            files = (own.path(frame.img) for video in split.videos for frame in video.frames)
-            if not all(map(os.path.isfile, files)) or find_flow_fault(split, own.root):
+        split_source = source.of(split)
+        if "://" not in split_source.root:
+            files = (
+                split_source.path(frame.img) for video in split.videos for frame in video.frames
+            )
+            if not all(map(os.path.isfile, files)) or find_flow_fault(split, split_source.root):
                 raise DataError(reason)
     reporter.warn(reason)
 
@@ -159,25 +169,29 @@ def _find_encoding_change(source: Source, split: Split) -> str | None:
     """
     if split.masks is None:
         return None
-    latest = fingerprint_videos(source, split, ("gt",))
-    recorded = [video for video in split.videos if video.contents is not None]
-    changed = [v for v in recorded if (v.contents or {}).get("gt") != latest[v.name].get("gt")]
-    files = mask_reading.list_masks(changed, source.root)
+    fingerprints = fingerprint_videos(source, split, ("gt",))
+    changed_videos = [
+        video
+        for video in split.videos
+        if video.contents is not None
+        and video.contents.get("gt") != fingerprints[video.name].get("gt")
+    ]
+    files = mask_reading.list_masks(changed_videos, source.root)
     if not files:
         return None
-    reading = mask_decoding.MaskEncoding.parse(split.masks)
+    recorded_encoding = mask_decoding.MaskEncoding.parse(split.masks)
     try:
-        detected = mask_survey.survey_masks(files).reading
+        detected_encoding = mask_survey.survey_masks(files).reading
     except mask_survey.UnclearMasksError:
-        return None  # set by the user
-    if detected == reading:
+        return None  # ambiguous masks: the user has chosen the encoding
+    if detected_encoding == recorded_encoding:
         return None
     for file in images.spaced(files, _COMPARED_MASKS):
-        old_mask = mask_decoding.read_mask(file, reading)
-        new_mask = mask_decoding.read_mask(file, detected)
+        old_mask = mask_decoding.read_mask(file, recorded_encoding)
+        new_mask = mask_decoding.read_mask(file, detected_encoding)
         if (old_mask != new_mask).sum() > _MAX_MASK_DIFFERENCE * max(1, new_mask.sum()):
-            actual = mask_survey.describe_encoding(detected)
-            expected = mask_survey.describe_encoding(reading)
+            actual = mask_survey.describe_encoding(detected_encoding)
+            expected = mask_survey.describe_encoding(recorded_encoding)
             return f"the masks of {split.dataset} are {actual} now, not {expected} as it says"
     return None
 
@@ -198,37 +212,37 @@ def _list_name_rows(dataset: catalogue.Dataset) -> Iterator[str]:
 
 
 def find_flow_fault(split: Split, root: Path | str, source: Source | None = None) -> str | None:
-    """Describe a fault of the flow of `split` below folder `root`; None if it is fine.
+    """Return an error message if the flow of `split` below folder `root` is stale, else None.
 
-    Faults are flow with other settings than in the manifest, and flow of other frames. The
-    remedies write `source` again, if `split` was read from it.
+    Flow is stale if it has other settings than in the manifest, or was computed from other frames.
+    `source` is the manifest that `split` was read from, if any; the message says how to rewrite it.
     """
     if split.flow is None:
         return None
     frame_files = [f"{root}/{frame.img}" for video in split.videos for frame in video.frames]
     digest_of = dict(zip(frame_files, compute_digests(frame_files), strict=True))
     for video in split.videos:
-        first = next((frame.flow for frame in video.frames if frame.flow), None)
-        record = flow_record.read_beside(Path(root, first)) if first else None
-        if record is None:
+        first_flow = next((frame.flow for frame in video.frames if frame.flow), None)
+        metadata = flow_record.read_beside(Path(root, first_flow)) if first_flow else None
+        if metadata is None:
             continue  # unknown flow
-        place = f"{split.dataset}/{video.name}"
-        if record["fingerprint"] != split.flow["fingerprint"]:
-            actual = flow_record.describe_metadata(record)
+        video_label = f"{split.dataset}/{video.name}"
+        if metadata["fingerprint"] != split.flow["fingerprint"]:
+            actual = flow_record.describe_metadata(metadata)
             expected = flow_record.describe_metadata(split.flow)
             remedy = format_remedy(source, split) if source else "Run vsodpipe manifest."
-            return f"{place}: its flow is {actual}, the manifest says {expected}. {remedy}"
-        made_from = {} if "made_from" in record else record["source"]
-        if not made_from:
+            return f"{video_label}: its flow is {actual}, the manifest says {expected}. {remedy}"
+        source_digests = {} if "made_from" in metadata else metadata["source"]
+        if not source_digests:
             continue
         for frame in video.frames:
             file = f"{root}/{frame.flow or frame.img}"
             if os.path.islink(file) and frame.flow:  # an export may have renamed it
                 file = os.path.realpath(file)
-            if made_from.get(Path(file).stem) != digest_of[f"{root}/{frame.img}"]:
+            if source_digests.get(Path(file).stem) != digest_of[f"{root}/{frame.img}"]:
                 manifest = source.local_file if source else None
                 advice = flow_record.format_remedy(split.original_name, root, manifest=manifest)
-                return f"the flow of {place} was made from other frames. {advice}"
+                return f"the flow of {video_label} was made from other frames. {advice}"
     return None
 
 
@@ -249,8 +263,10 @@ def _locate_dataset(source: Source, split: Split) -> Path:
     """Return the folder of the dataset, which can be below the root in a mixture."""
     parts = split.videos[0].frames[0].img.split("/")
     name = split.original_name
-    inner = next((i for i, part in enumerate(parts) if make_name_key(part) == name), None)
-    return Path(source.root, *([name] if inner is None else parts[: inner + 1]))
+    for depth, part in enumerate(parts, 1):
+        if make_name_key(part) == name:
+            return Path(source.root, *parts[:depth])
+    return Path(source.root, name)
 
 
 def format_remedy(source: Source, split: Split) -> str:
@@ -261,10 +277,10 @@ def format_remedy(source: Source, split: Split) -> str:
     folder = _locate_dataset(source, split)
     if split.files is None and not catalogue.is_dataset(folder):  # of a list, or a published layout
         return REWRITE
-    data = catalogue.data_option(folder.parent)
+    data_option = catalogue.data_option(folder.parent)
     file = Path(source.file)
-    out = manifest_commands.list_out_option(file.parent) if file.suffix == ".json" else ()
-    return f"Run: {shell('vsodpipe', 'manifest', source.manifest.name, *out, *data)}"
+    out_option = manifest_commands.list_out_option(file.parent) if file.suffix == ".json" else ()
+    return f"Run: {shell('vsodpipe', 'manifest', source.manifest.name, *out_option, *data_option)}"
 
 
 def _hash_rows(rows: Iterable[str]) -> str:

@@ -1,4 +1,8 @@
-"""Find faults in the names and files of a dataset."""
+"""Find faults in the names and files of one dataset, for `vsodpipe manifest --check`.
+
+`DatasetCheck.check_names` checks the pairing and numbering of frames, and `check_files` decodes the
+files. Each `Fault` has a kind, which `faults.toml` lists as a problem or a warning.
+"""
 
 import hashlib
 import os
@@ -54,7 +58,7 @@ class Fault:
 
     @property
     def remedy(self) -> str:
-        """What to do about it."""
+        """What the user can do about the fault."""
         return {**PROBLEMS, **WARNINGS}[self.kind]
 
     def describe(self) -> str:
@@ -73,10 +77,10 @@ class DatasetCheck:
     quick: bool = False
     """Whether to read only the headers of files."""
 
-    def format_place(self, video: Video, frame: Frame | None = None) -> str:
+    def format_location(self, video: Video, frame: Frame | None = None) -> str:
         """Return the name of a video or frame in a report."""
-        place = f"{self.split.dataset}/{video.name}"
-        return f"{place}/{frame.name}" if frame else place
+        location = f"{self.split.dataset}/{video.name}"
+        return f"{location}/{frame.name}" if frame else location
 
     def check_names(self) -> Iterator[Fault]:
         """Yield faults in the manifest itself, and flow.json files that do not match it."""
@@ -85,22 +89,22 @@ class DatasetCheck:
         for video in self.split.videos:
             yield from self.check_video(video)
             for number, frame in enumerate(video.frames):
-                place = self.format_place(video, frame)
+                location = self.format_location(video, frame)
                 # with N - 1 flows, the first or last two frames share one
                 at_end = number in (1, len(video.frames) - 1)
-                shared = video.frames[number - 1].flow if at_end else None
+                shared_flow = video.frames[number - 1].flow if at_end else None
                 for path in frame.files().values():
                     normalised = posixpath.normpath(path) if "./" in path or "//" in path else path
-                    if normalised in paths and path != shared:
-                        yield Fault("duplicate", place, f"{path} is listed twice")
+                    if normalised in paths and path != shared_flow:
+                        yield Fault("duplicate", location, f"{path} is listed twice")
                     paths.add(normalised)
                 if frame.flow is not None:
                     flow_file = self.source.path(frame.flow)
                     folder = video.name, posixpath.dirname(flow_file)  # videos may share one
-                    first_flow_by_folder.setdefault(folder, (place, flow_file))
+                    first_flow_by_folder.setdefault(folder, (location, flow_file))
         if self.split.flow and self.source.store is None:  # a store has its provenance inside
-            for place, flow_file in first_flow_by_folder.values():
-                yield from _check_flow_metadata(place, flow_file, self.split.flow)
+            for location, flow_file in first_flow_by_folder.values():
+                yield from _check_flow_metadata(location, flow_file, self.split.flow)
 
     def check_video(self, video: Video) -> Iterator[Fault]:
         """Yield faults in the names of a video's files: mismatches, order, gaps, missing flow."""
@@ -108,18 +112,18 @@ class DatasetCheck:
         yield from self._check_alignment(video, is_still)
         if not is_still:
             yield from self._check_numbering(video)
-        record = self.split.flow
-        end = -1 if record and record.get("tail") == "none" else None
-        text = "no flow, but others do" if record else "flow, but the manifest has no record"
+        flow_metadata = self.split.flow
+        end = -1 if flow_metadata and flow_metadata.get("tail") == "none" else None
+        text = "no flow, but others do" if flow_metadata else "flow, but the manifest has no record"
         for frame in video.frames[:end]:
-            if (frame.flow is None) != (record is None):
-                yield Fault("flow", self.format_place(video, frame), f"has {text}")
+            if (frame.flow is None) != (flow_metadata is None):
+                yield Fault("flow", self.format_location(video, frame), f"has {text}")
 
     def _check_alignment(self, video: Video, is_still: bool) -> Iterator[Fault]:
         """Yield a fault for each file that belongs to another frame or video."""
         names = [frame.name for frame in video.frames]
         folder = f"/{video.name}/"
-        beside = f"/{video.name}_FLOW"  # also VIDEO_FLOW_COLOUR
+        flow_folder = f"/{video.name}_FLOW"  # also VIDEO_FLOW_COLOUR
         for kind in video.list_kinds():
             paths = {f.name: path for f in video.frames if (path := f.get_file(kind)) is not None}
             if kind == "flow" and len(names) > 1:  # with N - 1 flows, two frames share one
@@ -127,19 +131,21 @@ class DatasetCheck:
                     if paths.get(names[end]) == paths.get(names[neighbour]):
                         paths.pop(names[end], None)
             stems = {frame: PurePosixPath(path).stem for frame, path in paths.items()}
-            is_plain = is_still or all(frame == stem for frame, stem in stems.items())
-            owners = {} if is_plain else frame_names.match_names(names, stems.values()).frames
+            match_exactly = is_still or all(frame == stem for frame, stem in stems.items())
+            frame_by_stem = (
+                {} if match_exactly else frame_names.match_names(names, stems.values()).frames
+            )
             for frame in video.frames:
                 path = paths.get(frame.name, "")
                 stem = stems.get(frame.name, frame.name)
-                is_own = folder in f"/{path}" or beside in f"/{path}"
-                if owners.get(stem, stem) != frame.name:
+                is_in_video = folder in f"/{path}" or flow_folder in f"/{path}"
+                if frame_by_stem.get(stem, stem) != frame.name:
                     yield Fault(
-                        "alignment", self.format_place(video, frame), f"its {kind} is {path}"
+                        "alignment", self.format_location(video, frame), f"its {kind} is {path}"
                     )
-                elif path and folder in f"/{frame.img}" and not is_own:
+                elif path and folder in f"/{frame.img}" and not is_in_video:
                     text = f"its {kind} belongs to another video: {path}"
-                    yield Fault("alignment", self.format_place(video, frame), text)
+                    yield Fault("alignment", self.format_location(video, frame), text)
 
     def _check_numbering(self, video: Video) -> Iterator[Fault]:
         """Yield a fault if the frame numbers are out of order, have gaps or an unusual step."""
@@ -150,46 +156,46 @@ class DatasetCheck:
         for first, second in pairwise(names):
             if numbers[second] <= numbers[first]:
                 yield Fault(
-                    "order", self.format_place(video), f"frame {second} comes after {first}"
+                    "order", self.format_location(video), f"frame {second} comes after {first}"
                 )
                 return
-        if self.split.is_filtered:  # its gaps are meant
+        if self.split.is_filtered:  # --where leaves gaps on purpose
             return
         step = self.card.step if self.card else 1
         usual_step, gaps = frame_names.find_step_and_gaps(names, step)
         if gaps:
             first, second = gaps[0]
             text = f"frame {second} comes after {first}, {len(gaps)} gaps in all"
-            is_part = self.source.manifest.made_by is not None
-            yield Fault("step" if is_part else "gap", self.format_place(video), text)
+            is_selection = self.source.manifest.made_by is not None
+            yield Fault("step" if is_selection else "gap", self.format_location(video), text)
         elif usual_step != step and not frame_names.are_times(names):
             text = f"its frames are {usual_step} apart, expected {step}"
-            yield Fault("step", self.format_place(video), text)
+            yield Fault("step", self.format_location(video), text)
 
     def check_files(
-        self, video: Video, frames: Sequence[Frame], reading: MaskEncoding
+        self, video: Video, frames: Sequence[Frame], encoding: MaskEncoding
     ) -> tuple[list[Fault], list[int]]:
         """Return the faults in the files of `frames`, and a hash of each img unless `quick`.
 
-        Masks are read as `reading`.
+        Masks are read as `encoding`.
         """
         faults = []
         digests = []
         for frame in frames:
             for kind, path in frame.files().items():
                 file = self.source.path(path)
-                data, fault = self._check_file(file, kind, video.size, reading)
+                data, fault = self._check_file(file, kind, video.size, encoding)
                 if fault:
                     fault_kind, text = fault
-                    place = self.format_place(video, frame)
-                    faults.append(Fault(fault_kind, place, text, self.source.format_path(path)))
+                    location = self.format_location(video, frame)
+                    faults.append(Fault(fault_kind, location, text, self.source.format_path(path)))
                 if kind == "img" and not self.quick:
                     digest = hashlib.blake2b(data, digest_size=8).digest()
                     digests.append(int.from_bytes(digest, "big") if data else NO_DIGEST)
         return faults, digests
 
     def _check_file(
-        self, file: str, kind: str, size: tuple[int, int], reading: MaskEncoding
+        self, file: str, kind: str, size: tuple[int, int], encoding: MaskEncoding
     ) -> tuple[bytes, tuple[str, str] | None]:
         """Return the bytes of a file (empty if `quick`), and the kind and text of its fault."""
         if "://" not in file:
@@ -212,7 +218,7 @@ class DatasetCheck:
                 shape = images.image_size(file)
             elif kind == "gt":
                 levels = mask_decoding.pixels_to_levels(
-                    mask_decoding.decode_pixels(file, data), reading
+                    mask_decoding.decode_pixels(file, data), encoding
                 )
                 shape = levels.shape[0], levels.shape[1]
             elif (array := arrays.get_file_array(kind)).channels == 1 or array.is_own:
@@ -224,19 +230,19 @@ class DatasetCheck:
             return data, ("damaged", _extract_cause(file, error))
         if shape != size:
             return data, ("size", f"expected {size[1]}x{size[0]}, got {shape[1]}x{shape[0]}")
-        return data, None if levels is None else self._check_binary_mask(levels, reading)
+        return data, None if levels is None else self._check_binary_mask(levels, encoding)
 
     def _check_binary_mask(
-        self, values: NDArray[np.uint8], reading: MaskEncoding
+        self, values: NDArray[np.uint8], encoding: MaskEncoding
     ) -> tuple[str, str] | None:
-        """Return the fault of a mask that is not binary."""
+        """Return (kind, text) of the fault if a mask is too dark or has grey pixels, else None."""
         counts = cv2.calcHist([values], [0], None, [256], [0, 256]).reshape(-1)
         maximum = int(np.flatnonzero(counts).max(initial=0))
         if 0 < maximum <= mask_decoding.THRESHOLD:
-            encoding = mask_survey.describe_encoding(reading)
+            description = mask_survey.describe_encoding(encoding)
             return (
                 "mask",
-                f"read as {encoding}, its maximum is {maximum} of 255, so all is background",
+                f"read as {description}, its maximum is {maximum} of 255, so all is background",
             )
         grey_pixels = int(counts[GREY_TOLERANCE + 1 : max(0, maximum - GREY_TOLERANCE)].sum())
         if grey_pixels:
@@ -245,24 +251,24 @@ class DatasetCheck:
         return None
 
 
-def _check_flow_metadata(place: str, flow_file: str, stated: dict[str, Any]) -> Iterator[Fault]:
-    """Yield a fault if the flow.json beside `flow_file` differs from the `stated` metadata."""
+def _check_flow_metadata(
+    location: str, flow_file: str, manifest_metadata: dict[str, Any]
+) -> Iterator[Fault]:
+    """Yield a fault if the flow.json beside `flow_file` is missing or differs from the manifest."""
     folder = posixpath.dirname(flow_file)
-    record = None
+    metadata = None
     with suppress(DataError):
-        is_remote = "://" in flow_file
-        record = (
-            flow_record.read_metadata(folder)
-            if is_remote
-            else flow_record.read_beside(Path(flow_file))
-        )
+        if "://" in flow_file:
+            metadata = flow_record.read_metadata(folder)
+        else:
+            metadata = flow_record.read_beside(Path(flow_file))
     file = f"{folder}/{FLOW_RECORD}"
-    if record is None:
-        yield Fault("record", place, "its flow has no flow.json", file)
-    elif record["fingerprint"] != stated["fingerprint"]:
-        actual = flow_record.describe_metadata(record)
-        expected = flow_record.describe_metadata(stated)
-        yield Fault("flow", place, f"the flow is {actual}, the manifest says {expected}", file)
+    if metadata is None:
+        yield Fault("record", location, "its flow has no flow.json", file)
+    elif metadata["fingerprint"] != manifest_metadata["fingerprint"]:
+        actual = flow_record.describe_metadata(metadata)
+        expected = flow_record.describe_metadata(manifest_metadata)
+        yield Fault("flow", location, f"the flow is {actual}, the manifest says {expected}", file)
 
 
 def _extract_cause(file: str, error: DataError) -> str:

@@ -1,7 +1,11 @@
-"""What a copy of a dataset has to remember, as its pixels do not show it.
+"""Carry the metadata that pixels do not show from a manifest to copies of a dataset, and back.
 
-A store has a `StoredPart` among its attributes. Files that `unpack` and `export` write have a
-`FolderRecord` beside their frames, which is thus found in every layout and through every list.
+- selections: the options, such as `--where`, that chose these frames from the whole dataset.
+- cuts: the frames that begin a new shot.
+- ends: the first and last annotated frame of the whole video, which some protocols do not score.
+
+A store keeps a `StoredPart` among its attributes. `unpack` and `export` write a `FolderRecord`
+beside the frames, where `apply_records` finds it in every layout and through every list.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -37,7 +41,7 @@ class StoredPart(BaseModel):
 
 
 def describe_part(split: Split) -> StoredPart:
-    """Return what a store of `split` has to remember."""
+    """Return the origin, selections and ends of `split`, to be saved in a store."""
     ends = {video.name: video.ends for video in split.videos if video.ends is not None}
     return StoredPart(origin=split.origin, selections=split.selections, ends=ends)
 
@@ -49,12 +53,12 @@ def read_part(attributes: Mapping[str, Any], url: str) -> StoredPart:
 
 
 def is_only_rate(steps: Sequence[Selection]) -> bool:
-    """Return whether `steps` at most lower the frame rate, which is a setting of the whole."""
+    """Return whether `steps` at most lower the frame rate, so the dataset counts as whole."""
     return all(str(step.option).startswith(_RATE_OPTIONS) for step in steps)
 
 
 class FolderRecord(BaseModel):
-    """What is known about the frames in a folder, which it names by the stems of their files."""
+    """The inherited metadata of a folder of frames. `cuts` and `ends` hold file stems."""
 
     model_config = ConfigDict(frozen=True)
 
@@ -65,7 +69,7 @@ class FolderRecord(BaseModel):
     ends: tuple[Text, ...] | None = None
 
     def dump(self) -> str:
-        """Return the text of its file; empty if there is nothing to remember."""
+        """Return the record as JSON; an empty string if all fields have their defaults."""
         is_empty = not self.model_dump(exclude_defaults=True)
         return "" if is_empty else self.model_dump_json(exclude_defaults=True, indent=1) + "\n"
 
@@ -73,17 +77,22 @@ class FolderRecord(BaseModel):
 def describe_folder(
     split: Split, videos: Iterable[tuple[Video, Mapping[str, str]]]
 ) -> FolderRecord:
-    """Return the record of a folder that gets some videos of `split`.
+    """Return the record for a folder into which some videos of `split` are written.
 
-    Each comes with the new stem of each frame that is written.
+    Args:
+        split: The dataset that is copied.
+        videos: Pairs of a video and frame name -> new file stem, for the frames that are written.
     """
     cuts: list[str] = []
     ends = []
     has_ends = False
     for video, stems in videos:
         for cut in video.cuts or ():
-            later = (stems[frame.name] for frame in video.frames[cut:] if frame.name in stems)
-            cuts += filter(None, [next(later, None)])
+            # If the frame at a cut is left out, the next written frame begins the shot.
+            later_stems = (stems[frame.name] for frame in video.frames[cut:] if frame.name in stems)
+            first_stem = next(later_stems, None)
+            if first_stem:
+                cuts.append(first_stem)
         ends += [stems[name] for name in video.list_ends() if name in stems]
         has_ends |= video.ends is not None
     return FolderRecord(
@@ -103,13 +112,15 @@ def read_folder(folder: Path) -> FolderRecord:
 
 
 def apply_records(split: Split, root: Path) -> Split:
-    """Return `split`, whose files are below `root`, with what the records of its folders know."""
+    """Return `split` with the metadata from the records in its frame folders below `root`."""
     read_once = cache(read_folder)
     records = [read_once((root / video.frames[0].img).parent) for video in split.videos]
     videos = tuple(map(_apply_record, split.videos, records))
-    side = split.split or next(filter(None, (record.split for record in records)), None)
-    selections = next(filter(None, (record.selections for record in records)), None)
-    return split.model_copy(update={"videos": videos, "split": side, "selections": selections})
+    recorded_split = next((record.split for record in records if record.split), None)
+    selections = next((record.selections for record in records if record.selections), None)
+    return split.model_copy(
+        update={"videos": videos, "split": split.split or recorded_split, "selections": selections}
+    )
 
 
 def _apply_record(video: Video, record: FolderRecord) -> Video:
@@ -123,17 +134,22 @@ def _apply_record(video: Video, record: FolderRecord) -> Video:
 
 
 def copy_marks(split: Split, copy: Split) -> Split:
-    """Return `copy`, which has the frames of `split` under any names, with its cuts and marks."""
+    """Return `copy` with the cuts, ends and selections of `split`.
+
+    Both datasets have the same frames in the same order, perhaps under different names.
+    """
     videos = []
-    for video, other in zip(split.videos, copy.videos, strict=True):
-        names = {a.name: b.name for a, b in zip(video.frames, other.frames, strict=True)}
-        ends = video.ends and tuple(names[name] for name in video.ends if name in names)
-        videos.append(other.model_copy(update={"cuts": video.cuts, "ends": ends}))
+    for video, copied_video in zip(split.videos, copy.videos, strict=True):
+        new_names = {
+            old.name: new.name for old, new in zip(video.frames, copied_video.frames, strict=True)
+        }
+        ends = video.ends and tuple(new_names[name] for name in video.ends if name in new_names)
+        videos.append(copied_video.model_copy(update={"cuts": video.cuts, "ends": ends}))
     return copy.model_copy(update={"videos": tuple(videos), "selections": split.selections})
 
 
 def add_cuts(video: Video, frames: Sequence[str]) -> Video:
-    """Return `video` with further cuts, at those of the named `frames` that it has."""
+    """Return `video` with further cuts at the named `frames`; unknown names are ignored."""
     if not frames:
         return video
     names = set(frames)

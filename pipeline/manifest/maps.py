@@ -1,4 +1,8 @@
-"""Reading the maps of a manifest's frames: their files, or what their masks say of objects."""
+"""List and read the maps of a manifest's frames.
+
+A map is a per-pixel array besides image, mask and flow, such as depth. Most maps have a file for
+each frame. `object_ids` and `ignore` can also be derived from the frame's mask file.
+"""
 
 from typing import Any
 
@@ -14,15 +18,15 @@ from vsodpipe.manifest.schema import Frame, Split, full_path
 
 
 def list_maps(split: Split, encoding: MaskEncoding) -> dict[str, Array]:
-    """Return the maps that some frames of a dataset have, by key; `encoding` is that of masks."""
+    """Return the maps that any frame of a dataset has, by key. Masks are read with `encoding`."""
     kinds = split.list_kinds()
     from_masks = objects.list_arrays(encoding) if "gt" in kinds else ()
-    found = map(arrays.get_file_array, arrays.sort_names((*kinds, *from_masks)))
-    return {array.key: array for array in found if array.is_map}
+    file_arrays = map(arrays.get_file_array, arrays.sort_names((*kinds, *from_masks)))
+    return {array.key: array for array in file_arrays if array.is_map}
 
 
 def find_source(frame: Frame, array: Array) -> str | None:
-    """Return the file that gives a frame this map: its own, or else its mask; None if none does."""
+    """Return the file to read a frame's map from: the map file, else the mask, else None."""
     return frame.get_file(array.kind) or (frame.gt if array.origin == "objects" else None)
 
 
@@ -31,12 +35,12 @@ def read_map(frame: Frame, array: Array, root: str, encoding: MaskEncoding) -> N
 
     Raises DataError for a file that is missing, or does not fit the role.
     """
-    if own := frame.get_file(array.kind):
+    if map_file := frame.get_file(array.kind):
         if array.channels == 3 and array.role.dtype == "uint8":  # depth images may be in colour
-            return images.read_image(full_path(root, own))
-        return array_files.read_array(array, full_path(root, own))
-    if mask := find_source(frame, array):
-        return getattr(objects.read_objects(full_path(root, mask), encoding), array.key)
+            return images.read_image(full_path(root, map_file))
+        return array_files.read_array(array, full_path(root, map_file))
+    if mask_file := find_source(frame, array):
+        return getattr(objects.read_objects(full_path(root, mask_file), encoding), array.key)
     return None
 
 

@@ -1,4 +1,8 @@
-"""Decide how the masks of a dataset are read, and report it."""
+"""Decide and report the mask encoding of a dataset in a manifest.
+
+The encoding says which pixel values are foreground, such as `grey background=0 foreground=255`.
+`choose_encoding` detects it when a manifest is built, and `get_mask_reading` returns it later.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -26,21 +30,27 @@ def choose_encoding(
     *,
     imported: bool = False,
 ) -> str | None:
-    """Return the value of `Split.masks` for `videos` below `root`; None without masks.
+    """Return the mask encoding as text, for `Split.masks`; None without masks.
 
-    `choice` is a value of `--masks-as`, `card` that of the dataset.
-    `imported` masks are white on black. Raises DataError if the masks are ambiguous.
+    Args:
+        videos: The videos of one dataset.
+        root: The folder or URL that the paths of the frames are relative to.
+        choice: The value of `--masks-as`, if given.
+        card: The dataset's card, if any.
+        imported: Whether `vsodpipe import` wrote the masks, which are then white on black.
+
+    Raises DataError if the masks are ambiguous.
     """
-    masked = [frame for video in videos for frame in video.frames if frame.gt]
-    if not masked:
+    annotated_frames = [frame for video in videos for frame in video.frames if frame.gt]
+    if not annotated_frames:
         return None
-    soft = card is not None and any(layout.mask == "soft" for layout in card.layouts)
+    has_soft_masks = card is not None and any(layout.mask == "soft" for layout in card.layouts)
     masks = list_masks(videos, str(root))
-    frames = [full_path(str(root), frame.img) for frame in masked]
+    frames = [full_path(str(root), frame.img) for frame in annotated_frames]
     survey = mask_survey.survey_masks(
         masks,
         choice=choice,
-        expected=WHITE_ON_BLACK if imported or soft else None,
+        expected=WHITE_ON_BLACK if imported or has_soft_masks else None,
         official=card is not None,
         image_files=frames,
     )
@@ -83,35 +93,37 @@ def list_masks(videos: Sequence[Video], root: str) -> list[str]:
 
 
 def is_encoding_known(source: Source, split: Split) -> bool:
-    """Return whether an earlier command has detected, and so reported, how the masks are read.
-
-    That is `import`, `pack`, or the `manifest` that has written the file of `source`.
-    """
-    place = source.of(split)
-    if place.store is not None:
+    """Return whether an earlier `import`, `pack` or `manifest` has reported the mask encoding."""
+    split_source = source.of(split)
+    if split_source.store is not None:
         return True
     if not source.is_built and not str(source.file).lower().endswith(LIST_SUFFIXES):
         return split.masks is not None
     is_as_imported = split.masks == str(WHITE_ON_BLACK)
-    return is_as_imported and is_imported(Path(place.root, split.original_name))
+    return is_as_imported and is_imported(Path(split_source.root, split.original_name))
 
 
 def report_masks(
     split: Split, root: str, reporter: Reporter, *, is_settled: bool = True, is_known: bool = False
 ) -> None:
-    """Report how the masks of `split` are read and their share of foreground.
+    """Report the mask encoding of a dataset, and the share of foreground in a sample of masks.
 
-    Unless that `is_settled`, by the user or an earlier command, also what is doubtful about it.
-    If it `is_known`, only warnings are printed.
+    Args:
+        split: The dataset.
+        root: The folder or URL of the files.
+        reporter: Receives the report.
+        is_settled: Whether the user or an earlier command chose the encoding. If not, doubts about
+            the encoding are reported too.
+        is_known: Whether the user has seen the report before. Then only warnings are printed.
     """
     annotated = [video.list_present("gt") for video in split.videos]
     starts = np.cumsum([0, *map(np.count_nonzero, annotated)])
     total = int(starts[-1])
     masks = []
     for index in images.spaced(range(total), mask_survey.SAMPLE_SIZE):  # a store has millions
-        number = int(np.searchsorted(starts, index, "right")) - 1
-        position = int(np.flatnonzero(annotated[number])[index - starts[number]])
-        masks.append(full_path(root, str(split.videos[number].frames[position].gt)))
+        video_index = int(np.searchsorted(starts, index, "right")) - 1
+        position = int(np.flatnonzero(annotated[video_index])[index - starts[video_index]])
+        masks.append(full_path(root, str(split.videos[video_index].frames[position].gt)))
     if masks:
         encoding = get_mask_reading(split, root)
         survey = mask_survey.measure_masks(masks, encoding, is_settled=is_settled)

@@ -1,4 +1,9 @@
-"""Run the check of pixels, `datasets.pixels.pixel_check`, on the datasets of a manifest."""
+"""Run `pixel_check` on the datasets of a manifest.
+
+Frames are ordered and paired with masks by their file names. The pixels show where that went wrong,
+as with shuffled frames or masks of other frames. `warn_of_files` checks a sample of the videos, and
+`find_faults` checks all of them for `manifest --check`.
+"""
 
 from collections.abc import Iterator
 from functools import partial
@@ -11,15 +16,15 @@ from vsodpipe.runtime.progress import Reporter
 
 
 def warn_of_files(split: Split, root: str, reporter: Reporter) -> None:
-    """Warn if a sample of the local files of a dataset shows that names were read wrongly."""
+    """Warn if a sample of a local dataset has frames that seem wrongly ordered or paired."""
     if "://" not in root and not split.is_filtered:
         open_video = partial(_open_video, split, root)
         pixel_check.warn_of_dataset(split.dataset, len(split.videos), open_video, reporter)
 
 
 def find_faults(source: Source, split: Split) -> Iterator[Fault]:
-    """Yield what the pixels show about each video of a dataset. Raises DataError."""
-    if split.is_filtered:  # its neighbours may be far apart
+    """Yield a fault for each finding of the pixel check, in all videos. Raises DataError."""
+    if split.is_filtered:  # after --where, consecutive frames may be far apart in time
         return
     source = source.of(split)
     open_video = partial(_open_video, split, source.root)

@@ -1,4 +1,7 @@
-"""Contact sheets of frames with their masks, flow and other maps."""
+"""Contact sheets for `--preview`: a row for each frame, with its mask, flow and other maps.
+
+`write_preview` renders a manifest. For other inputs, use `make_row` and `save_sheet`.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
@@ -37,10 +40,11 @@ def write_preview(file: Path, source: Source, count: int) -> None:
     rows: list[Row] = []
     for split in source.manifest.datasets:
         root = source.of(split).root
-        chosen = _select_frames(split, count)
-        reading = mask_reading.get_mask_reading(split, root)
-        shown = maps.list_maps(split, reading).values()
-        rows += [_read_row(split.dataset, *place, root, reading, shown) for place in chosen]
+        frames = _select_frames(split, count)
+        encoding = mask_reading.get_mask_reading(split, root)
+        map_arrays = maps.list_maps(split, encoding).values()
+        for video, frame in frames:
+            rows.append(_read_row(split.dataset, video, frame, root, encoding, map_arrays))
     save_sheet(file, rows)
 
 
@@ -48,19 +52,21 @@ def make_row(
     names: Sequence[str],
     image: NDArray[np.uint8],
     mask: NDArray[np.bool_] | None,
-    others: Mapping[str, contact_sheet.Cell],
+    extra_cells: Mapping[str, contact_sheet.Cell],
 ) -> Row:
-    """Return the row of a frame; `others` are more images, by title."""
+    """Return the row of a frame; `extra_cells` are more images, by title."""
     overlay = None if mask is None else overlay_mask(image, mask)
-    cells = {"frame": image, "mask": mask, "mask on the frame": overlay, **others}
+    cells = {"frame": image, "mask": mask, "mask on the frame": overlay, **extra_cells}
     label = "\n".join(contact_sheet.shortened(name, MAX_LABEL_LENGTH) for name in names)
     return label, {title: cell for title, cell in cells.items() if cell is not None}
 
 
 def save_sheet(file: Path, rows: Sequence[Row]) -> None:
     """Write the sheet as JPEG or PNG, depending on the extension; leaves out empty columns."""
-    present = dict.fromkeys(title for _, cells in rows for title in cells)
-    titles = [title for title in dict.fromkeys((*FIRST_TITLES, *present)) if title in present]
+    used_titles = dict.fromkeys(title for _, cells in rows for title in cells)
+    titles = [
+        title for title in dict.fromkeys((*FIRST_TITLES, *used_titles)) if title in used_titles
+    ]
     filled = [(label, [cells.get(title) for title in titles]) for label, cells in rows]
     contact_sheet.contact_sheet(filled, titles, file, height=CELL_HEIGHT)
 
@@ -79,21 +85,23 @@ def _read_row(
     video: str,
     frame: Frame,
     root: str,
-    reading: mask_decoding.MaskEncoding,
-    shown: Iterable[Array],
+    encoding: mask_decoding.MaskEncoding,
+    map_arrays: Iterable[Array],
 ) -> Row:
     image = images.read_image(full_path(root, frame.img))
     mask = None
     if frame.gt:
-        place = full_path(root, frame.gt)
-        mask = mask_decoding.read_mask(place, reading)
-        images.check_size(place, mask.shape, image.shape[:2], "like its frame", "Resize the mask.")
+        mask_file = full_path(root, frame.gt)
+        mask = mask_decoding.read_mask(mask_file, encoding)
+        images.check_size(
+            mask_file, mask.shape, image.shape[:2], "like its frame", "Resize the mask."
+        )
     flow = images.read_image(full_path(root, frame.flow)) if frame.flow else None
-    others: dict[str, contact_sheet.Cell] = {"flow": flow}
-    for array in shown:
-        if (values := maps.read_map(frame, array, root, reading)) is not None:
-            others[array.title] = array_files.render_array(array, values)
-    return make_row((dataset, video, frame.name), image, mask, others)
+    extra_cells: dict[str, contact_sheet.Cell] = {"flow": flow}
+    for array in map_arrays:
+        if (values := maps.read_map(frame, array, root, encoding)) is not None:
+            extra_cells[array.title] = array_files.render_array(array, values)
+    return make_row((dataset, video, frame.name), image, mask, extra_cells)
 
 
 def overlay_mask(

@@ -1,4 +1,8 @@
-"""Describe a manifest for `datasets.hints.next_step`, which proposes the command that follows."""
+"""Propose the command that a user should run next on the datasets of a manifest.
+
+`propose_after` summarises how far each dataset is prepared (masks, flow, store), and lets
+`next_step.propose_command` choose the command.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -13,9 +17,12 @@ from vsodpipe.manifest.schema import Source, Split
 
 
 def propose_after(source: Source, network: Sequence[str] = (), command: str = "") -> str:
-    """Return the next command for the data of `source`; see `next_step.propose_command`.
+    """Return the next shell command for the data of `source`.
 
-    `command` has written the manifest, with options that this does not record.
+    Args:
+        source: The manifest.
+        network: The network and its training options, if the user has chosen one.
+        command: The command that wrote the manifest, if it had options that the file lacks.
     """
     datasets = [describe_dataset(source, split) for split in source.manifest.datasets]
     manifest = describe_manifest(source)
@@ -24,7 +31,7 @@ def propose_after(source: Source, network: Sequence[str] = (), command: str = ""
 
 
 def describe_dataset(source: Source, split: Split) -> DatasetProgress:
-    """Return what one dataset of a manifest has."""
+    """Return how far one dataset of a manifest is prepared: its masks, flow and store."""
     source = source.of(split)
     has_all_flow = all(video.list_present("flow").all() for video in split.videos)
     progress = DatasetProgress(
@@ -42,15 +49,16 @@ def describe_dataset(source: Source, split: Split) -> DatasetProgress:
             progress = replace(progress, name=split.original_name)
     if split.flow is not None:
         return progress
-    is_folder = progress.root is not None and progress.has_videos
-    in_folder = next_step.inspect_folder(progress.name, Path(source.root)) if is_folder else None
-    return replace(
-        progress, flow="vectors" if in_folder and in_folder.flow == "vectors" else "none"
-    )
+    # A manifest lists only flow images, but the folder may have flow vectors.
+    if progress.root is not None and progress.has_videos:
+        folder_progress = next_step.inspect_folder(progress.name, Path(source.root))
+        if folder_progress.flow == "vectors":
+            return replace(progress, flow="vectors")
+    return replace(progress, flow="none")
 
 
 def describe_manifest(source: Source) -> ManifestProgress:
-    """Return how commands name the manifest of `source`, and how it is written."""
+    """Return the manifest's name on a command line, and the command that rewrites its file."""
     file = Path(source.file)
     if source.is_built or "://" in source.root or file.suffix != ".json":
         return ManifestProgress(str(source.file))

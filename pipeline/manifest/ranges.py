@@ -1,10 +1,14 @@
-"""Positions of frames as short text: `0-49 52 60-99`. They count from 0, and include both ends."""
+"""Format and parse positions of frames as short text: `0-49 52 60-99`.
+
+Compact manifests use this text to name frames of a store. Positions count from 0, and a range
+includes both ends.
+"""
 
 from collections.abc import Iterator, Sequence
 
 _RANGE = "[0-9]{1,9}(-[0-9]{1,9})?"
 PATTERN = f"^({_RANGE}( {_RANGE})*)?$"
-"""The form of that text."""
+"""A regular expression for ranges that are separated by spaces."""
 
 
 def format_positions(positions: Sequence[int]) -> str:
@@ -31,7 +35,8 @@ def parse_positions(text: str, count: int, lowest: int = 0) -> list[int]:
     """Return the positions in `text`. Raises ValueError unless they ascend below `count`."""
     positions: list[int] = []
     for run in _split_runs(text):
-        if not (positions[-1] + 1 if positions else lowest) <= run.start < run.stop <= count:
+        min_start = positions[-1] + 1 if positions else lowest
+        if not min_start <= run.start < run.stop <= count:
             raise ValueError(
                 f"expected ascending positions from {lowest} to {count - 1}, got "
                 f"{_format_run(run.start, run.stop - 1)}"

@@ -1,4 +1,12 @@
-"""The manifest format, and reading manifests from files and URLs."""
+"""The manifest format, and reading manifests from files and URLs.
+
+A `Manifest` has a `Split` for each dataset, such as DAVIS_train. A split has `Video`s, and each
+`Frame` of a video has a file path for each kind, such as img, gt or flow. Paths are relative to a
+root: a folder, a URL or a store. A `CompactManifest` names ranges of frames in stores instead.
+
+`read_manifest` returns a `Source`: the manifest with its absolute roots. Manifests may come from
+strangers, so their sizes, names and paths are validated.
+"""
 
 import hashlib
 import json
@@ -55,7 +63,7 @@ MAX_PATH = 4096
 """Maximum length of a path or any other text."""
 
 REWRITE = "Write the manifest again, with the command that made it."
-"""The remedy where its file is not known. A plain `vsodpipe manifest` rewrites no selection."""
+"""The remedy if the command is unknown. A plain `vsodpipe manifest` rewrites no selection."""
 
 _MIN_CHARS_PER_VALUE = 6
 """Minimum characters per JSON value: `[[],[],...` would take forty times its size in memory."""
@@ -71,9 +79,9 @@ def parse(text: str) -> Any:
     """
     if not text or text.isspace():
         raise ValueError("it is empty")
-    values = sum(text.count(mark) for mark in ",[{")
-    if len(text) > _MAX_UNCHECKED_CHARS and values * _MIN_CHARS_PER_VALUE > len(text):
-        raise ValueError(f"{values} values in {len(text)} characters are not a list of files")
+    value_count = sum(text.count(mark) for mark in ",[{")
+    if len(text) > _MAX_UNCHECKED_CHARS and value_count * _MIN_CHARS_PER_VALUE > len(text):
+        raise ValueError(f"{value_count} values in {len(text)} characters are not a list of files")
     return json.loads(text, object_pairs_hook=_parse_object, parse_constant=_reject_constant)
 
 
@@ -82,8 +90,8 @@ def _parse_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         raise ValueError(f"an object of {len(pairs)} keys")
     values = dict(pairs)
     if len(values) < len(pairs):
-        twice = next(key for i, (key, _) in enumerate(pairs) if key in dict(pairs[:i]))
-        raise ValueError(f"key {shown(twice)} appears twice in one object")
+        repeated_key = next(key for i, (key, _) in enumerate(pairs) if key in dict(pairs[:i]))
+        raise ValueError(f"key {shown(repeated_key)} appears twice in one object")
     return values
 
 
@@ -104,7 +112,7 @@ def plain(text: str) -> str:
     return text
 
 
-def inside(path: str) -> str:
+def _check_inside_root(path: str) -> str:
     """Return `path` if it stays inside its root, else raise ValueError."""
     parts = path.split("/")
     is_absolute_or_empty = not parts[0] or not path.strip("./")
@@ -141,7 +149,7 @@ def _require_unique(key: str) -> AfterValidator:
 
 
 Text = Annotated[str, AfterValidator(plain)]
-InsidePath = Annotated[Text, AfterValidator(inside)]
+InsidePath = Annotated[Text, AfterValidator(_check_inside_root)]
 Name = Annotated[Text, AfterValidator(one_part), AfterValidator(make_name_key)]
 MapKind = Annotated[str, AfterValidator(_check_map_kind)]
 Pixels = Annotated[int, Field(gt=0, le=images.MAX_PIXELS)]
@@ -171,7 +179,7 @@ class Frame:
     depth: InsidePath | None = None
     thermal: InsidePath | None = None
     maps: dict[MapKind, InsidePath] | None = field(default=None, hash=False)
-    """Its other files by kind: built-in ones, as `object_ids`, and a user's own: `edge.mask`."""
+    """Further files by kind: built-in maps, as `object_ids`, and user-defined, as `edge.mask`."""
 
     @classmethod
     def from_files(cls, name: str, files: Mapping[str, str]) -> "Frame":
@@ -179,11 +187,11 @@ class Frame:
         return cls(**arrange_fields(name, files))
 
     def get_file(self, kind: str) -> str | None:
-        """Return the path of its file of a kind; None if it has none."""
+        """Return the path of the frame's file of this kind, or None."""
         return getattr(self, kind) if kind in _FIELDS else (self.maps or {}).get(kind)
 
     def files(self) -> dict[str, str]:
-        """Return the paths of its files by kind."""
+        """Return the paths of the frame's files by kind."""
         fields = {kind: path for kind in _FIELDS if (path := getattr(self, kind)) is not None}
         return fields | self.maps if self.maps else fields
 
@@ -192,7 +200,10 @@ def arrange_fields(name: str, files: Mapping[str, str]) -> dict[str, Any]:
     """Return the fields of a frame that are not None, given its `files` by kind."""
     row: dict[str, Any] = {"name": name}
     for kind, path in files.items():
-        (row if kind in _FIELDS else row.setdefault("maps", {}))[kind] = path
+        if kind in _FIELDS:
+            row[kind] = path
+        else:
+            row.setdefault("maps", {})[kind] = path
     return row
 
 
@@ -242,7 +253,7 @@ class Video(_StrictModel):
     frames: Frames
 
     def list_names(self) -> list[str]:
-        """Return the names of its frames."""
+        """Return the frame names in order."""
         if isinstance(self.frames, FrameColumns):
             return self.frames.list_names()
         return [frame.name for frame in self.frames]
@@ -254,13 +265,13 @@ class Video(_StrictModel):
         return np.array([frame.get_file(kind) is not None for frame in self.frames], bool)
 
     def list_kinds(self) -> tuple[str, ...]:
-        """Return the kinds of files that some of its frames have."""
+        """Return the kinds of files that at least one frame has."""
         if isinstance(self.frames, FrameColumns):
             return self.frames.list_kinds()
         return arrays.sort_names(kind for frame in self.frames for kind in frame.files())
 
     def keep_frames(self, positions: Sequence[int]) -> Self:
-        """Return it with only the frames at `positions`; the caller sets its cuts and ends."""
+        """Return a copy with only the frames at `positions`. The caller updates cuts and ends."""
         if isinstance(self.frames, FrameColumns):
             return self.model_copy(update={"frames": self.frames.select(positions)})
         return self.model_copy(update={"frames": tuple(self.frames[n] for n in positions)})
@@ -270,7 +281,7 @@ class Video(_StrictModel):
         return frames.list_rows() if isinstance(frames, FrameColumns) else dump(frames)
 
     def list_ends(self) -> tuple[str, ...]:
-        """Return its frames that are the first or last annotated one of the whole video."""
+        """Return the names of the whole video's first and last annotated frame, if selected."""
         if self.ends is not None:
             return self.ends
         annotated = list(compress(self.list_names(), self.list_present("gt")))
@@ -304,20 +315,20 @@ class Selection(_StrictModel):
     option: Text | None = None
     """Any other option, such as `--sample 2 --seed 0`."""
     thresholds: dict[Text, Annotated[float, Field(allow_inf_nan=False)]] = {}
-    """The values that its quantiles had, such as `p10 of motion`."""
+    """The values of the quantiles in `where`, such as `p10 of motion`."""
     of_frames: Annotated[int, Field(gt=0)]
-    """Number of frames that it has selected from."""
+    """Number of frames before this step."""
 
 
 class _SplitHead(_StrictModel):
     dataset: Name
     split: Text | None = None
     origin: Name | None = None
-    """The dataset that its videos belong to, if that has another name, as after a hold-out."""
+    """The dataset that the videos came from, if its name differs, as after `--hold-out`."""
     root: Text | None = None
-    """Its own root, if it does not share that of the manifest, and written like that one."""
+    """Overrides the manifest's `root` for this dataset, and has the same form."""
     store: Fingerprint | None = None
-    """If its own `root` is a store, the fingerprint of that."""
+    """The fingerprint of the store, if this dataset's `root` is a store."""
     flow: FlowRecord | None = None
     masks: MaskReading | None = None
     """How masks are read, such as `grey background=0 foreground=255`; if absent, it is detected."""
@@ -336,7 +347,7 @@ class _SplitHead(_StrictModel):
 
     @property
     def original_name(self) -> str:
-        """The name of the whole dataset that it is a part of, else its own."""
+        """The name of the whole dataset that the videos came from."""
         return self.origin or self.dataset
 
     @property
@@ -357,11 +368,11 @@ class Split(_SplitHead):
 
     @property
     def stated_encoding(self) -> MaskEncoding:
-        """How its masks are read, without looking at them: white on black if it does not say."""
+        """The mask encoding in the manifest, by default white on black. No mask is opened."""
         return MaskEncoding.parse(self.masks) if self.masks else WHITE_ON_BLACK
 
     def list_kinds(self) -> tuple[str, ...]:
-        """Return the kinds of files that some of its frames have."""
+        """Return the kinds of files that at least one frame has."""
         return arrays.sort_names(kind for video in self.videos for kind in video.list_kinds())
 
     def has_any(self, kind: str) -> bool:
@@ -370,7 +381,7 @@ class Split(_SplitHead):
 
     @property
     def is_still(self) -> bool:
-        """Whether it has still images: videos of one frame, without flow or with zero flow."""
+        """Whether the dataset has still images: videos of one frame, with no or zero flow."""
         has_motion = self.flow is not None and self.flow.get("tail") != "zero"
         return not has_motion and all(len(video.frames) == 1 for video in self.videos)
 
@@ -400,7 +411,7 @@ class _ManifestHead(_StrictModel):
     made_by: Text | None = None
     """The command that made a selection or mixture; absent for complete datasets."""
     converted_by: Text | None = None
-    """The commands that made complete datasets of txt lists."""
+    """The commands that converted txt lists into this manifest."""
 
 
 class Manifest(_ManifestHead):
@@ -412,7 +423,7 @@ class Manifest(_ManifestHead):
     ]
 
     def updated(self, values: Callable[[Split], dict[str, Any]]) -> Self:
-        """Return the manifest with other `values` for the fields of each dataset."""
+        """Return a copy in which each dataset has the fields that `values(split)` returns."""
         splits = (split.model_copy(update=values(split)) for split in self.datasets)
         return self.model_copy(update={"datasets": tuple(splits)})
 
@@ -427,7 +438,7 @@ class CompactManifest(_ManifestHead):
 
 
 Outline = Manifest | CompactManifest
-"""A manifest as its file has it: with the names of datasets and videos, perhaps not of frames."""
+"""A manifest as saved, in either version. It names datasets and videos, but perhaps no frames."""
 
 
 @dataclass(frozen=True)
@@ -438,11 +449,11 @@ class Source:
     file: Path | str
     """The file or URL of the manifest, or the name of the data that it was built from."""
     root: str
-    """That of the manifest. A dataset may have its own: see `of`."""
+    """The absolute root of the manifest. A dataset may have another root: see `of`."""
     roots: Mapping[str, str] = field(default_factory=dict)
     """The root of every dataset, if they differ."""
     is_built: bool = False
-    """Whether the manifest was built from the data, and `file` only names that."""
+    """Whether the manifest exists only in memory, so that `file` names the data instead."""
 
     def of(self, split: Split) -> Self:
         """Return the same manifest with the `root` and `store` of one of its datasets."""
@@ -455,12 +466,12 @@ class Source:
 
     @property
     def location(self) -> str:
-        """The folder, or the path or URL of the store, that is its root, as users know it."""
+        """The root as users know it: a folder, or the path or URL of a store."""
         return self.store[0] if self.store else self.root
 
     @property
     def store(self) -> tuple[str, str] | None:
-        """Path or URL and fingerprint of the store that is its root; None for a root of files."""
+        """(path or URL, fingerprint) if the root is a store; None for a root of files."""
         return parse_store_root(self.root)
 
     def path(self, relative: str) -> str:
@@ -501,14 +512,15 @@ def require_flow(split: Split, root: str | Path, manifest: Path | None = None) -
     The remedy writes `manifest` again, the file that lists `split`.
     """
     if split.flow is None:
-        more = " --tail zero" if split.is_still else ""  # a still image has no second frame
-        command = flow_record.format_remedy(split.original_name, root, more, manifest)
+        flow_options = " --tail zero" if split.is_still else ""  # a still image has no second frame
+        command = flow_record.format_remedy(split.original_name, root, flow_options, manifest)
         raise DataError(f"{split.dataset} has no flow in its manifest. {command}")
-    incomplete = (video for video in split.videos if not video.list_present("flow").all())
-    missing = next((f for v in incomplete for f in v.frames if f.flow is None), None)
-    if missing is not None:
-        more = " --tail backward --force"
-        command = flow_record.format_remedy(split.original_name, root, more, manifest)
+    for video in split.videos:
+        if video.list_present("flow").all():
+            continue
+        missing = next(frame for frame in video.frames if frame.flow is None)
+        flow_options = " --tail backward --force"
+        command = flow_record.format_remedy(split.original_name, root, flow_options, manifest)
         raise DataError(
             f"{split.dataset}: frame {missing.name} has no flow (tail {split.flow.get('tail')}). "
             f"{command}"
@@ -516,9 +528,9 @@ def require_flow(split: Split, root: str | Path, manifest: Path | None = None) -
 
 
 def read_manifest(file: Path | str) -> Source:
-    """Read a manifest that lists all its frames, as those of files do. Raises DataError.
+    """Read a manifest that lists every frame. Raises DataError, also for a compact manifest.
 
-    `resolve.compact.load_manifest` also reads those that need their stores for it.
+    `resolve.compact.load_manifest` reads compact manifests too, by opening their stores.
     """
     outline = read_outline(file)
     if isinstance(outline, CompactManifest):
@@ -535,8 +547,8 @@ def read_outline(file: Path | str) -> Outline:
         # no variable keeps the bytes: with a million rows each copy takes 200 MB
         values = parse(read_text(file, limit=MAX_BYTES))
     except (ValueError, RecursionError) as error:
-        words = " ".join(str(error).split())
-        raise DataError(f"{file}: not a JSON file ({words}). Run vsodpipe manifest.") from error
+        cause = " ".join(str(error).split())
+        raise DataError(f"{file}: not a JSON file ({cause}). Run vsodpipe manifest.") from error
     with valid(f"{file}: not a valid manifest", "Rewrite it with vsodpipe manifest."):
         if isinstance(values, dict) and values.get("version") == 2:
             return CompactManifest.model_validate(values)
@@ -550,10 +562,17 @@ def attach_roots(manifest: Manifest, file: Path | str) -> Source:
         location = resolve_root(root, file)
         return location if store is None else name_store_root(location, store)
 
-    shared = locate(manifest.root, manifest.store)
-    own = {s.dataset: locate(s.root, s.store) for s in manifest.datasets if s.root is not None}
-    roots = {s.dataset: own.get(s.dataset, shared) for s in manifest.datasets} if own else {}
-    return Source(manifest, file, shared, roots)
+    shared_root = locate(manifest.root, manifest.store)
+    split_roots = {
+        split.dataset: locate(split.root, split.store)
+        for split in manifest.datasets
+        if split.root is not None
+    }
+    roots = {}
+    if split_roots:
+        for split in manifest.datasets:
+            roots[split.dataset] = split_roots.get(split.dataset, shared_root)
+    return Source(manifest, file, shared_root, roots)
 
 
 def name_store_root(url: str, fingerprint: str) -> str:
@@ -562,7 +581,7 @@ def name_store_root(url: str, fingerprint: str) -> str:
 
 
 def parse_store_root(root: str) -> tuple[str, str] | None:
-    """Return the arguments of `name_store_root`; None for a root of files."""
+    """Return (URL, fingerprint) of a root from `name_store_root`; None for a root of files."""
     if not root.startswith(f"{STORE_SCHEME}://"):
         return None
     fingerprint, _, url = root.partition("://")[2].partition("@")
@@ -574,29 +593,31 @@ def resolve_root(root: str, file: Path | str) -> str:
 
     Raises DataError if a manifest at a URL has a local root.
     """
-    scheme, remote, place = file.partition("://") if isinstance(file, str) else ("", "", "")
+    is_remote = isinstance(file, str) and "://" in file
     if "://" in root:
-        if remote and root.startswith(("file:", "local:", STORE_SCHEME)):
+        if is_remote and root.startswith(("file:", "local:", STORE_SCHEME)):
             raise DataError(f"{file}: its root {shown(root)} is a local path. Use a relative root.")
         return root
-    if not remote:
+    if not is_remote:
         return os.path.realpath(Path(file).parent / root)
+    scheme, _, address = str(file).partition("://")
+    folder = address.partition("?")[0].rpartition("/")[0]
     # the first part can be a host or bucket, which the root must not leave
-    host, _, path = place.partition("?")[0].rpartition("/")[0].partition("/")
+    host, _, path = folder.partition("/")
     joined = posixpath.normpath(posixpath.join("/", path, root)).strip("/")
     return f"{scheme}://{host}/{joined}".rstrip("/")
 
 
 @contextmanager
-def valid(place: str, remedy: str) -> Iterator[None]:
-    """Turn a pydantic error into a one-line DataError: `place`, the first fault, and `remedy`."""
+def valid(subject: str, remedy: str) -> Iterator[None]:
+    """Turn a pydantic error into a one-line DataError: `subject`, the first fault, `remedy`."""
     try:
         yield
     except ValidationError as error:
         first, *further = error.errors(include_url=False, include_input=False)
         where = ".".join(map(_format_location, first["loc"])) or "the top"
         rest = f" ({len(further)} more faults)" if further else ""
-        raise DataError(f"{place}: at {where}: {first['msg']}{rest}. {remedy}") from error
+        raise DataError(f"{subject}: at {where}: {first['msg']}{rest}. {remedy}") from error
 
 
 def _format_location(step: int | str) -> str:

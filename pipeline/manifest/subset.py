@@ -1,6 +1,8 @@
-"""Select parts of manifests and combine several manifests.
+"""Select parts of manifests and combine several manifests, for `vsodpipe manifest --name`.
 
-No image is opened.
+A selection has some of the videos (`select_split`, `select_videos`, `sample_videos`). A mixture has
+the datasets of several manifests (`join_sources`, `apply_weights`). The `check_name` functions keep
+both from overwriting the manifest of complete datasets. No image is opened.
 """
 
 import hashlib
@@ -49,26 +51,31 @@ def select_videos(manifest: Manifest, patterns: Sequence[str]) -> Manifest:
     used_patterns: set[str] = set()
 
     def is_selected(split: Split, video: Video) -> bool:
-        names = {p: f"{split.dataset}/{video.name}" if "/" in p else video.name for p in patterns}
-        matches = [p for p, name in names.items() if name == p or fnmatchcase(name, p)]
+        matches = []
+        for pattern in patterns:
+            name = f"{split.dataset}/{video.name}" if "/" in pattern else video.name
+            if name == pattern or fnmatchcase(name, pattern):
+                matches.append(pattern)
         used_patterns.update(matches)
         return bool(matches)
 
-    chosen = [
-        (split, [v for v in split.videos if is_selected(split, v)]) for split in manifest.datasets
-    ]
+    videos_by_split = []
+    for split in manifest.datasets:
+        videos = [video for video in split.videos if is_selected(split, video)]
+        videos_by_split.append((split, videos))
     for pattern in patterns:
         if pattern not in used_patterns:
             names = {video.name for split in manifest.datasets for video in split.videos}
             raise unknown("video", pattern, names)
     option = f"--video {few([shell(pattern) for pattern in patterns])}"
     return _replace_splits(
-        manifest, [keep_videos(split, videos, option) for split, videos in chosen if videos]
+        manifest,
+        [keep_videos(split, videos, option) for split, videos in videos_by_split if videos],
     )
 
 
 def keep_videos(split: Split, videos: Sequence[Video], option: str) -> Split:
-    """Return `split` with only `videos`, and marked as selected by `option` if it had others."""
+    """Return `split` with only `videos`. If any are dropped, `option` joins its `selections`."""
     if len(videos) == len(split.videos):
         return split
     selections = (*(split.selections or ()), Selection(option=option, of_frames=split.frames))
@@ -129,40 +136,51 @@ def parse_weights(texts: Sequence[str]) -> dict[str, float]:
 
 
 def join_sources(parts: Sequence[Source], name: str) -> Source:
-    """Combine the datasets of all `parts` into one manifest, whose `build.relocate` can be saved.
+    """Combine the datasets of all `parts` into one manifest; call `build.relocate` to save it.
 
-    Files share their common parent folder or URL as root, and each store is a root of its own.
-    Stores that were packed under one name get those of their files. Raises UsageError for a dataset
-    in two parts, and for files without a common parent.
+    Files share their common parent folder or URL as root, and each store is a separate root.
+    Stores with the same dataset name are renamed after their files. Raises UsageError for a
+    dataset in two parts, and for files without a common parent.
     """
-    members: dict[str, tuple[Source, Split]] = {}
+    members = _collect_datasets(parts)
+    file_roots = [part.root for part, _ in members if part.store is None]
+    if file_roots:
+        shared_root = _find_common_root(file_roots)
+    else:
+        first_part, _ = members[0]
+        shared_root = first_part.root
+    roots = {}
+    splits = []
+    for part, split in members:
+        prefix = "" if part.store else use_slashes(part.root)[len(shared_root) :].strip("/")
+        roots[split.dataset] = part.root if part.store else shared_root
+        splits.append(_prefix_split(split, prefix).model_copy(update={"root": None, "store": None}))
+    with valid(f"manifest {name}", "Choose another name."):
+        manifest = Manifest(name=name, root=shared_root, datasets=tuple(splits))
+    file = " and ".join(dict.fromkeys(str(part.file) for part in parts))
+    has_one_root = set(roots.values()) == {shared_root}
+    return Source(manifest, file, shared_root, {} if has_one_root else roots, is_built=True)
+
+
+def _collect_datasets(parts: Sequence[Source]) -> list[tuple[Source, Split]]:
+    """Return each dataset of `parts` with its source, under a unique name. Raises UsageError."""
     pairs = [(part.of(split), split) for part in parts for split in part.manifest.datasets]
+    locations: dict[str, set[str]] = {}
     for part, split in pairs:
-        namesakes = {other.location for other, s in pairs if s.dataset == split.dataset}
-        if part.store and len(namesakes) > 1:
+        locations.setdefault(split.dataset, set()).add(part.location)
+    members: dict[str, tuple[Source, Split]] = {}
+    for part, split in pairs:
+        if part.store and len(locations[split.dataset]) > 1:
             split = _name_after_store(split, part.location)
         if split.dataset in members:
-            first = members[split.dataset][0]
+            first, _ = members[split.dataset]
             can_rename = (first.store or part.store) and first.location != part.location
             raise UsageError(
                 f"{split.dataset} is in {first.file} and in {part.file}. Remove one of them"
                 f"{', or rename a store' if can_rename else ''}."
             )
         members[split.dataset] = part, split
-    file_roots = [part.root for part, _ in members.values() if part.store is None]
-    shared = _find_common_root(file_roots) if file_roots else next(iter(members.values()))[0].root
-    roots = {}
-    splits = []
-    for part, split in members.values():
-        prefix = "" if part.store else use_slashes(part.root)[len(shared) :].strip("/")
-        roots[split.dataset] = part.root if part.store else shared
-        own_root = {"root": None, "store": None}
-        splits.append(_prefix_split(split, prefix).model_copy(update=own_root))
-    with valid(f"manifest {name}", "Choose another name."):
-        manifest = Manifest(name=name, root=shared, datasets=tuple(splits))
-    file = " and ".join(dict.fromkeys(str(part.file) for part in parts))
-    has_one_root = set(roots.values()) == {shared}
-    return Source(manifest, file, shared, {} if has_one_root else roots, is_built=True)
+    return list(members.values())
 
 
 def _name_after_store(split: Split, location: str) -> Split:
@@ -180,18 +198,19 @@ def _name_after_store(split: Split, location: str) -> Split:
 
 def _find_common_root(roots: Sequence[str]) -> str:
     # commonpath would merge the slashes of a URL
-    places = [
+    url_parts = [
         root.partition("://") if "://" in root else ("", "", use_slashes(root)) for root in roots
     ]
     common = ""
     with suppress(ValueError):  # different drives, or relative and absolute paths
-        common = posixpath.commonpath([path for _, _, path in places])
-    if not common or len({scheme for scheme, _, _ in places}) > 1:
+        common = posixpath.commonpath([path for _, _, path in url_parts])
+    if not common or len({scheme for scheme, _, _ in url_parts}) > 1:
         raise UsageError(
             f"the roots of the manifests have no common parent: {few([*dict.fromkeys(roots)])}. "
             "Move the data below one folder or URL."
         )
-    return "".join(places[0][:2]) + common
+    scheme, separator, _ = url_parts[0]
+    return scheme + separator + common
 
 
 def _prefix_split(split: Split, prefix: str) -> Split:
@@ -212,18 +231,24 @@ def _prefix_split(split: Split, prefix: str) -> Split:
 
 def describe_mixed_flow(manifest: Manifest) -> str | None:
     """Return a warning if the datasets have flow with different settings, else None."""
-    kinds: dict[str, list[str]] = {}
+    datasets_by_settings: dict[str, list[str]] = {}
     for split in manifest.datasets:
         if split.flow is not None:
-            kinds.setdefault(flow_record.describe_metadata(split.flow), []).append(split.dataset)
-    if len(kinds) < 2:
+            datasets_by_settings.setdefault(flow_record.describe_metadata(split.flow), []).append(
+                split.dataset
+            )
+    if len(datasets_by_settings) < 2:
         return None
-    details = "; ".join(f"{kind} in {few(names)}" for kind, names in kinds.items())
-    return f"{manifest.name} mixes flow with {len(kinds)} different settings: {details}"
+    details = "; ".join(
+        f"{settings} in {few(names)}" for settings, names in datasets_by_settings.items()
+    )
+    return (
+        f"{manifest.name} mixes flow with {len(datasets_by_settings)} different settings: {details}"
+    )
 
 
 def check_name(name: str) -> None:
-    """Raise UsageError unless `name` can be that of a manifest's file."""
+    """Raise UsageError unless `name` is a valid file name for a manifest."""
     if not re.fullmatch(r"\w[\w.-]*", name):
         raise UsageError(f"--name {name!r}: expected letters, digits, _, - and dots.")
 

@@ -1,4 +1,8 @@
-"""The manifest of a list. One without a column of flow gets the flow that lies with its frames."""
+"""Build a manifest from a list: a text file with a row such as `img gt flow` for each frame.
+
+The entry point is `read_txt_manifest`. A list without a flow column gets the flow that is found
+beside its frames, as `vsodpipe flow` writes it.
+"""
 
 import os
 from dataclasses import replace
@@ -15,7 +19,13 @@ from vsodpipe.flows.foreign import adoption as flow_others
 from vsodpipe.flows.foreign import vector_files
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.manifest import inheritance
-from vsodpipe.manifest.build import DatasetFiles, Files, entry, group_in, with_published_flow
+from vsodpipe.manifest.build import (
+    DatasetFiles,
+    Files,
+    attach_published_flow,
+    build_split,
+    group_in,
+)
 from vsodpipe.manifest.schema import Manifest, valid
 from vsodpipe.runtime.progress import Reporter
 
@@ -31,70 +41,92 @@ def read_txt_manifest(
     Relative paths start from `root`, and `data` is the data root; see `read_list`. Raises DataError
     for invalid rows and missing files.
     """
-    listed = read_list(file, data, reporter, root)
-    record = None
+    frame_list = read_list(file, data, reporter, root)
+    flow_metadata = None
     cuts: dict[str, list[str]] = {}
-    if not listed.has_flow and any(os.path.isdir(v.place.flow_folder) for v in listed.videos):
+    if not frame_list.has_flow and any(
+        os.path.isdir(v.place.flow_folder) for v in frame_list.videos
+    ):
         try:
-            listed, record, cuts = _add_flow(listed, file, reporter)
+            frame_list, flow_metadata, cuts = _add_flow(frame_list, file, reporter)
         except DataError as error:  # the list is valid without it
             reporter.warn(f"{file}: the flow of its frames is not used: {error}")
-    base = Path(listed.root)
+    base = Path(frame_list.root)
     cards = card.load_cards(data)
-    files = {video.place.name: index_files(file, video, listed.root) for video in listed.videos}
+    files = {
+        video.place.name: index_files(file, video, frame_list.root) for video in frame_list.videos
+    }
     with valid(str(file), "Correct its rows."):
-        dataset = DatasetFiles(listed.name, files, flow=record, listed=True)
-        if record is None:
-            dataset = with_published_flow(dataset, base, UNKNOWN_METADATA, reporter)
-        split = entry(dataset, base, cards, reporter, masks_as)
+        dataset = DatasetFiles(frame_list.name, files, flow=flow_metadata, listed=True)
+        if flow_metadata is None:
+            dataset = attach_published_flow(dataset, base, UNKNOWN_METADATA, reporter)
+        split = build_split(dataset, base, cards, reporter, masks_as)
         videos = tuple(inheritance.add_cuts(v, cuts.get(v.name, ())) for v in split.videos)
         split = split.model_copy(update={"videos": videos})
-        return Manifest(name=group_in(cards, listed.name)[0], root=listed.root, datasets=(split,))
+        return Manifest(
+            name=group_in(cards, frame_list.name)[0], root=frame_list.root, datasets=(split,)
+        )
 
 
 def _add_flow(
-    listed: FrameList, file: Path, reporter: Reporter
+    frame_list: FrameList, file: Path, reporter: Reporter
 ) -> tuple[FrameList, dict[str, Any] | None, dict[str, list[str]]]:
-    """Return the list with the flow of its videos, the metadata of that, and each video's cuts.
+    """Add the flow files that lie beside the listed frames.
 
-    Raises DataError if the flow is incomplete, mixed, or of other frames.
+    Returns:
+        The list with flow, the flow metadata (None if there is no flow), and video -> names of the
+        frames that begin a new shot.
+
+    Raises DataError if the flow is incomplete, has mixed settings, or was made from other frames.
     """
-    whole = attach_own_flow(listed.describe_whole())
-    found = flow_others.find_existing_flow(whole, reporter)
-    record = flow_record.get_common_metadata(listed.name, found.records, file)
-    if record is None:
-        return listed, None, {}
+    whole_dataset = attach_own_flow(frame_list.describe_whole())
+    existing_flow = flow_others.find_existing_flow(whole_dataset, reporter)
+    flow_metadata = flow_record.get_common_metadata(frame_list.name, existing_flow.records, file)
+    if flow_metadata is None:
+        return frame_list, None, {}
     videos = []
     cuts = {}
     # the records of converted and of linked flow have other files as their sources
-    computed = {video.name for video in whole.videos if any(f.flow for f in video.frames)}
-    all_digests = hash_all_sources(whole.videos)
-    for own, video, digests in zip(listed.videos, found.dataset.videos, all_digests, strict=True):
-        sources = (found.records[video.name] or {}).get("source")
-        is_outdated = video.name in computed and sources and sources != digests
+    computed_videos = {
+        video.name for video in whole_dataset.videos if any(f.flow for f in video.frames)
+    }
+    all_digests = hash_all_sources(whole_dataset.videos)
+    for listed_video, video, digests in zip(
+        frame_list.videos, existing_flow.dataset.videos, all_digests, strict=True
+    ):
+        recorded_digests = (existing_flow.records[video.name] or {}).get("source")
+        is_outdated = (
+            video.name in computed_videos and recorded_digests and recorded_digests != digests
+        )
         flows = {frame.name: frame.flow.as_posix() for frame in video.frames if frame.flow}
-        spare = record.get("gap", 1) if record.get("tail") == "none" else 0
-        if is_outdated or len(flows) + spare < len(video.frames):
-            remedy = flow_record.format_remedy(listed.name, file)
-            raise DataError(f"that of {video.name} is incomplete, or of other frames. {remedy}")
-        rows = {name: row._replace(flow=flows.get(name, "")) for name, row in own.rows.items()}
-        videos.append(replace(own, rows=rows))
-        cuts[video.name] = _list_cuts(video, own)
-    places = {str(video.flow_base.parent) for video in whole.videos}
-    root = use_slashes(os.path.commonpath([listed.root, *places]))
-    reporter.say(f"note: {file}: using the flow of its frames, as in {whole.videos[0].flow_folder}")
-    tail = {"tail": "repeat"} if found.repeated else {}
-    return FrameList(listed.name, root, videos), record | tail, cuts
+        frames_without_flow = (
+            flow_metadata.get("gap", 1) if flow_metadata.get("tail") == "none" else 0
+        )
+        if is_outdated or len(flows) + frames_without_flow < len(video.frames):
+            remedy = flow_record.format_remedy(frame_list.name, file)
+            raise DataError(f"the flow of {video.name} is incomplete, or of other frames. {remedy}")
+        rows = {
+            name: row._replace(flow=flows.get(name, "")) for name, row in listed_video.rows.items()
+        }
+        videos.append(replace(listed_video, rows=rows))
+        cuts[video.name] = _list_cuts(video, listed_video)
+    flow_parents = {str(video.flow_base.parent) for video in whole_dataset.videos}
+    root = use_slashes(os.path.commonpath([frame_list.root, *flow_parents]))
+    reporter.say(
+        f"note: {file}: using the flow of its frames, as in {whole_dataset.videos[0].flow_folder}"
+    )
+    tail = {"tail": "repeat"} if existing_flow.repeated else {}
+    return FrameList(frame_list.name, root, videos), flow_metadata | tail, cuts
 
 
-def _list_cuts(whole: VideoFiles, listed: VideoRows) -> list[str]:
-    """Return the first listed frame from each cut on that `vsodpipe flow` has found."""
-    cuts = set(flow_record.read_cuts(whole) or ())
+def _list_cuts(whole_video: VideoFiles, listed_video: VideoRows) -> list[str]:
+    """Return the first listed frame after each shot boundary that `vsodpipe flow` has found."""
+    cuts = set(flow_record.read_cuts(whole_video) or ())
     starts = []
     is_new_shot = False
-    for frame in whole.frames:
+    for frame in whole_video.frames:
         is_new_shot |= frame.name in cuts
-        if is_new_shot and frame.name in listed.rows:
+        if is_new_shot and frame.name in listed_video.rows:
             starts.append(frame.name)
             is_new_shot = False
     return starts

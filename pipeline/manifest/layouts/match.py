@@ -1,7 +1,8 @@
-"""Find the files of each frame in a folder with a published layout.
+"""Find the files of each frame in a folder that has the layout of published code, such as DPA.
 
-Only file names are used. Frame, mask and flow are paired by video and name (`frame_names`), never
-by sorted position.
+`LayoutReader.find` matches each `PathScheme` of the layout: the path patterns of one kind of
+dataset. `split_into_official` then names datasets and videos as their cards do. Only file names are
+used. Frame, mask and flow are paired by video and name, never by sorted position.
 """
 
 import posixpath
@@ -16,7 +17,7 @@ from vsodpipe.datasets.naming import file_tree, frame_names
 from vsodpipe.datasets.naming.file_tree import Tree
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.build import DatasetFiles, Files
-from vsodpipe.manifest.layouts.table import ALIASES, LAYOUTS, FilePlaces
+from vsodpipe.manifest.layouts.table import ALIASES, LAYOUTS, PathScheme
 from vsodpipe.manifest.txt import index_files
 from vsodpipe.runtime.progress import Reporter
 
@@ -36,27 +37,27 @@ class LayoutReader:
     """The files below `folder`."""
     cards: Cards
     reporter: Reporter
-    """Is told how lists are read."""
+    """Receives notes on how txt lists are read."""
     notes: list[str] = field(default_factory=list)
-    """What was skipped."""
+    """Messages about skipped files and videos."""
     used: set[str] = field(default_factory=set)
-    """Files that an earlier place of the layout has matched, without their extensions."""
+    """Paths, without extensions, that an earlier scheme of the layout has matched."""
 
     def find(self) -> list[DatasetFiles]:
         """Return the datasets. Raises DataError for duplicate frames and invalid rows."""
-        places = LAYOUTS[self.layout].places
-        lists = {place.rows: place.train for place in places if place.rows}
+        schemes = LAYOUTS[self.layout].schemes
+        lists = {scheme.rows: scheme.train for scheme in schemes if scheme.rows}
         datasets: list[DatasetFiles] = []
         for pattern, is_train in lists.items():
             datasets += self._read_lists(pattern, is_train)
-        for place in places:
-            if not place.rows:
-                for dataset in self._find_in_place(place):
-                    datasets += self._split_by_lists(dataset, place)
+        for scheme in schemes:
+            if not scheme.rows:
+                for dataset in self._find_in_scheme(scheme):
+                    datasets += self._split_by_lists(dataset, scheme)
         return datasets
 
     def _read_lists(self, pattern: str, train: bool | None) -> Iterator[DatasetFiles]:
-        """Yield a dataset for each list `pattern`, whose rows name its files."""
+        """Yield a dataset for each txt list that matches `pattern`."""
         for values, path in file_tree.match_pattern(self.tree, pattern, {}):
             file = self.folder / path
             rows = read_rows(file, [self.folder], self.reporter)
@@ -80,109 +81,122 @@ class LayoutReader:
                 split="train" if train else "test",
             )
 
-    def _match_files(self, place: FilePlaces) -> tuple[dict[str, _Videos], dict[str, list[str]]]:
-        """Return the files in one place of the layout by dataset, and frames that name no video."""
-        first_part = place.img.split("/")[0]
+    def _match_files(self, scheme: PathScheme) -> tuple[dict[str, _Videos], dict[str, list[str]]]:
+        """Find the files that match the patterns of `scheme`.
+
+        Returns:
+            Dataset -> video -> files, and dataset -> images in a flat folder whose names are not
+            VIDEO_NUMBER.
+        """
+        first_part = scheme.img.split("/")[0]
         default_name = self.folder.resolve().name if "{" in first_part else first_part
-        sets: dict[str, _Videos] = {}
+        datasets: dict[str, _Videos] = {}
         unnumbered: dict[str, list[str]] = {}
-        for kind, pattern in place.patterns().items():
+        for kind, pattern in scheme.patterns().items():
             any_image = f"{_strip_suffix(pattern)}.*"
             for values, path in file_tree.match_pattern(self.tree, any_image, {}):
                 stem = values.pop("frame")
                 name = values.pop("set", default_name)
-                if place.is_flat:
+                if scheme.is_flat:
                     video = frame_names.parse_video_name(stem)
                 else:
-                    video = stem if place.stills else "_".join(values.values())
-                if place.is_flat and not video:
-                    unnumbered.setdefault(name, []).extend([path] if kind == "img" else [])
-                elif _strip_suffix(path) not in self.used and (kind == "img" or name in sets):
-                    files = sets.setdefault(name, {}).setdefault(video, {}).setdefault(kind, {})
+                    video = stem if scheme.stills else "_".join(values.values())
+                if scheme.is_flat and not video:
+                    unnumbered.setdefault(name, [])
+                    if kind == "img":
+                        unnumbered[name].append(path)
+                elif _strip_suffix(path) not in self.used and (kind == "img" or name in datasets):
+                    files = datasets.setdefault(name, {}).setdefault(video, {}).setdefault(kind, {})
                     earlier = files.setdefault(stem, path)
                     if earlier != path:
                         raise DataError(
                             f"{self.folder / path}: {stem} appears twice (also "
                             f"{posixpath.basename(earlier)}). Remove one."
                         )
-        return sets, unnumbered
+        return datasets, unnumbered
 
-    def _find_in_place(self, place: FilePlaces) -> Iterator[DatasetFiles]:
-        """Yield the datasets in one place of the layout."""
-        sets, unnumbered = self._match_files(place)
-        places = LAYOUTS[self.layout].places
-        if place.is_flat and any(p.stills and p.img == place.img for p in places):
-            sets = {
-                n: v for n, v in sets.items() if self._has_video_frames(n, v, unnumbered.get(n))
+    def _find_in_scheme(self, scheme: PathScheme) -> Iterator[DatasetFiles]:
+        """Yield the datasets that match `scheme`, and mark their files as used."""
+        datasets, unnumbered = self._match_files(scheme)
+        schemes = LAYOUTS[self.layout].schemes
+        # Where still images have the same pattern, their folders are left to their scheme.
+        if scheme.is_flat and any(rival.stills and rival.img == scheme.img for rival in schemes):
+            datasets = {
+                name: videos
+                for name, videos in datasets.items()
+                if self._has_video_frames(name, videos, unnumbered.get(name))
             }
-            unnumbered = {name: paths for name, paths in unnumbered.items() if name in sets}
+            unnumbered = {name: paths for name, paths in unnumbered.items() if name in datasets}
         if skipped := [path for paths in unnumbered.values() for path in paths]:
             self.notes.append(
                 f"{len(skipped)} images are skipped: their names do not end in _NUMBER "
                 f"(first: {skipped[0]})"
             )
-        for name, videos in sets.items():
-            for by_kind in videos.values():
-                self.used |= {
-                    _strip_suffix(path) for paths in by_kind.values() for path in paths.values()
-                }
-                for copy in place.again or ():
-                    self.used |= {
-                        _strip_suffix(copy.format(frame=n)) for n in by_kind.get("img", ())
-                    }
-            if place.frames_too:
+        for name, videos in datasets.items():
+            for files in videos.values():
+                self._mark_used(files, scheme)
+            if scheme.has_video_frames:
                 videos = self._drop_video_frames(name, videos)
-            if not place.stills:
+            if not scheme.stills:
                 videos = {
                     video: _index_by_frame(files, self.folder) for video, files in videos.items()
                 }
-            split = {True: "train", False: "test", None: None}[place.train]
-            yield DatasetFiles(name, videos, place.stills, split)
+            split = {True: "train", False: "test", None: None}[scheme.train]
+            yield DatasetFiles(name, videos, scheme.stills, split)
+
+    def _mark_used(self, files: Files, scheme: PathScheme) -> None:
+        """Keep later schemes from matching a video's files, or their copies among still images."""
+        for paths in files.values():
+            self.used.update(map(_strip_suffix, paths.values()))
+        for pattern in scheme.still_copies or ():
+            for frame in files.get("img", ()):
+                self.used.add(_strip_suffix(pattern.format(frame=frame)))
 
     def _has_video_frames(
-        self, name: str, videos: Mapping[str, Files], others: list[str] | None
+        self, name: str, videos: Mapping[str, Files], unnumbered: list[str] | None
     ) -> bool:
         """Return whether a flat folder has video frames, by its card or its file names."""
-        if owners := _find_cards(name, self.cards):
-            card, _ = owners[0]
+        if card_splits := _find_cards(name, self.cards):
+            card, _ = card_splits[0]
             return card.kind == "video"
-        several = all(len(files["img"]) > 1 for files in videos.values())
-        return not others and (several or any("flow" in files for files in videos.values()))
+        has_several_frames = all(len(files["img"]) > 1 for files in videos.values())
+        return not unnumbered and (
+            has_several_frames or any("flow" in files for files in videos.values())
+        )
 
     def _drop_video_frames(self, name: str, stills: dict[str, Files]) -> dict[str, Files]:
         """Remove video frames from a folder of still images, and add a note.
 
         Raises DataError if no still images are left.
         """
-        videos = {
-            sanitise_name(video): card.get_dataset_name(key)
-            for card in reversed(list(self.cards.values()))  # the first card of a video names it
-            if card.kind == "video"
-            for key, split in card.splits.items()
-            for video in split.videos
-        }
-        frames = {
-            n: videos[video]
-            for n in stills
-            if (video := sanitise_name(frame_names.parse_video_name(n))) in videos
-        }
-        if not frames:
+        dataset_by_video = {}
+        for card in reversed(list(self.cards.values())):  # the first card of a video wins
+            if card.kind == "video":
+                for key, split in card.splits.items():
+                    for video in split.videos:
+                        dataset_by_video[sanitise_name(video)] = card.get_dataset_name(key)
+        dataset_by_frame = {}
+        for stem in stills:
+            video = sanitise_name(frame_names.parse_video_name(stem))
+            if video in dataset_by_video:
+                dataset_by_frame[stem] = dataset_by_video[video]
+        if not dataset_by_frame:
             return stills
-        first = " of ".join(next(iter(frames.items())))
-        if len(frames) == len(stills):
+        first = " of ".join(next(iter(dataset_by_frame.items())))
+        if len(dataset_by_frame) == len(stills):
             raise DataError(
                 f"{self.folder}: {name} only has video frames (first: {first}). Choose a folder "
                 "that also has their flow."
             )
         self.notes.append(
-            f"{name}: {len(frames)} images are skipped: by their names they are video frames "
-            f"(first: {first})"
+            f"{name}: {len(dataset_by_frame)} images are skipped: by their names they are video "
+            f"frames (first: {first})"
         )
-        return {stem: files for stem, files in stills.items() if stem not in frames}
+        return {stem: files for stem, files in stills.items() if stem not in dataset_by_frame}
 
-    def _split_by_lists(self, dataset: DatasetFiles, place: FilePlaces) -> Iterator[DatasetFiles]:
+    def _split_by_lists(self, dataset: DatasetFiles, scheme: PathScheme) -> Iterator[DatasetFiles]:
         """Yield a dataset, or its splits if the layout has lists of videos."""
-        lists = {split: file.format(set=dataset.name) for split, file in place.lists.items()}
+        lists = {split: file.format(set=dataset.name) for split, file in scheme.lists.items()}
         lists = {split: file for split, file in lists.items() if (self.folder / file).is_file()}
         if not lists:
             yield dataset
@@ -226,38 +240,42 @@ def _index_by_frame(files: Files, folder: Path) -> Files:
     return by_frame
 
 
-def split_into_official(found: DatasetFiles, cards: Cards) -> list[DatasetFiles]:
-    """Split `found` into official datasets, with the official names of their videos.
+def split_into_official(dataset: DatasetFiles, cards: Cards) -> list[DatasetFiles]:
+    """Split `dataset` into official datasets, with the official names of their videos.
 
-    They are recognised by the folder name and the videos on the cards; unknown data keeps its name.
+    A dataset is recognised by its folder name and the videos on its card. Unknown data keeps its
+    name.
     """
-    owners = _find_cards(found.name, cards)
-    owners = [(card, split) for card, split in owners if split == found.split] or owners
+    card_splits = _find_cards(dataset.name, cards)
+    card_splits = [
+        (card, split) for card, split in card_splits if split == dataset.split
+    ] or card_splits
     by_name: dict[str, DatasetFiles] = {}
-    for video, files in found.videos.items():
-        named = []
-        for card, split in owners:
+    for video, files in dataset.videos.items():
+        candidates = []
+        for card, split in card_splits:
             official_name = _find_official_name(card, split, video)
-            if official_name is not None or len(owners) == 1:
-                named.append((card.get_dataset_name(split), official_name or video))
-        dataset, name = named[0] if len(named) == 1 else (found.name, video)
-        target = by_name.setdefault(dataset, replace(found, name=dataset, videos={}))
+            if official_name is not None or len(card_splits) == 1:
+                candidates.append((card.get_dataset_name(split), official_name or video))
+        dataset_name, name = candidates[0] if len(candidates) == 1 else (dataset.name, video)
+        target = by_name.setdefault(dataset_name, replace(dataset, name=dataset_name, videos={}))
         if name in target.videos:
-            raise DataError(f"{found.name}: two videos are named {name}. Rename one of them.")
+            raise DataError(f"{dataset.name}: two videos are named {name}. Rename one of them.")
         target.videos[name] = files
     return list(by_name.values())
 
 
 def _find_cards(name: str, cards: Cards) -> list[tuple[Card, str]]:
     """Return card and split of the datasets that a folder called `name` can contain."""
-    named = [find_card_among(dataset, cards) for dataset in ALIASES.get(name, [name])]
-    # the download of DAVIS17 has the name of DAVIS, which such a folder in a layout means
-    owners = [card for card in cards.values() if name.lower() == card.name.lower()] or [
-        card for card in cards.values() if name.lower() in map(str.lower, card.folders)
-    ]
-    return [pair for pair in named if pair is not None] or [
-        (card, split) for card in owners for split in card.splits
-    ]
+    lookups = [find_card_among(dataset, cards) for dataset in ALIASES.get(name, [name])]
+    card_splits = [pair for pair in lookups if pair is not None]
+    if card_splits:
+        return card_splits
+    # Card names come first: a folder DAVIS means DAVIS, though DAVIS17 unpacks to that name too.
+    matches = [card for card in cards.values() if name.lower() == card.name.lower()]
+    if not matches:
+        matches = [card for card in cards.values() if name.lower() in map(str.lower, card.folders)]
+    return [(card, split) for card in matches for split in card.splits]
 
 
 def _find_official_name(card: Card, split: str, video: str) -> str | None:
@@ -273,4 +291,4 @@ def _find_official_name(card: Card, split: str, video: str) -> str | None:
 
 def sanitise_name(name: str) -> str:
     """Return the name of a video without characters that some loaders cannot handle."""
-    return "".join("-" if mark in "_. \t" else mark for mark in name)
+    return "".join("-" if char in "_. \t" else char for char in name)

@@ -1,7 +1,7 @@
-"""Build a manifest for a folder in a published layout, without importing it.
+"""Build a manifest for a folder in the layout of published code, without importing the folder.
 
-Published flow images come without settings, so their metadata says that they are unknown. A
-`flow.json` next to them is used if present, also through links.
+The entry point is `read_layout`. Published flow images come without settings, so their metadata
+names an unknown engine. A `flow.json` next to the images is used if present, also through links.
 """
 
 import hashlib
@@ -20,7 +20,7 @@ from vsodpipe.datasets.naming import file_tree, flat
 from vsodpipe.datasets.naming.folders import is_flow_name, list_images
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io import images
-from vsodpipe.manifest.build import DatasetFiles, entry, split_of, with_published_flow
+from vsodpipe.manifest.build import DatasetFiles, attach_published_flow, build_split, split_of
 from vsodpipe.manifest.layouts.match import Cards, LayoutReader, split_into_official
 from vsodpipe.manifest.layouts.table import ALIASES, LAYOUTS
 from vsodpipe.manifest.schema import Manifest, valid
@@ -62,22 +62,24 @@ def read_layout(
         reader = LayoutReader(layout, root, file_tree.scan_folder(root), cards, reporter)
         datasets = reader.find()
     if not datasets:
-        raise DataError(f"{folder}: not in the layout {layout}: {LAYOUTS[layout].looks}.")
+        raise DataError(f"{folder}: not in the layout {layout}: {LAYOUTS[layout].example}.")
     _check_pairs(datasets, root)
     for note in reader.notes:
         reporter.say(f"note: {note}")
     _warn_of_unused_flow(reader, datasets, reporter)
-    published = {
+    default_flow_metadata = {
         "engine": {"engine": "unknown"},
         "layout": layout,
         "fingerprint": f"published-{layout}-{_hash_flow_files(datasets, root)}",
     }
     splits = []
-    official = [split for dataset in datasets for split in split_into_official(dataset, cards)]
-    for dataset in _make_names_unique(official, cards):
+    official_datasets = [
+        split for dataset in datasets for split in split_into_official(dataset, cards)
+    ]
+    for dataset in _make_names_unique(official_datasets, cards):
         with valid(f"{root}: {dataset.name}", "Rename the files."):
-            dataset = with_published_flow(dataset, root, published, reporter)
-            splits.append(entry(dataset, root, cards, reporter, masks_as))
+            dataset = attach_published_flow(dataset, root, default_flow_metadata, reporter)
+            splits.append(build_split(dataset, root, cards, reporter, masks_as))
     with valid(f"{folder}", "Rename the files."):
         name = root.resolve().name or layout
         return Manifest(name=name, root=root.as_posix(), datasets=tuple(splits))
@@ -96,19 +98,21 @@ def _warn_of_unused_flow(
         layout = LAYOUTS[reader.layout]
         reporter.warn(
             f"{reader.folder}: the flow in {few(unused)} is not used, as the layout of "
-            f"{layout.title} is {layout.looks}. Rename it, or name the folder of one dataset."
+            f"{layout.title} is {layout.example}. Rename it, or name the folder of one dataset."
         )
 
 
 def _check_pairs(datasets: Sequence[DatasetFiles], folder: Path) -> None:
     """Raise DataError for a mask, flow or other image without a frame."""
-    for video, files in (pair for dataset in datasets for pair in dataset.videos.items()):
-        for kind, paths in files.items():
-            if extra := [key for key in paths if key not in files.get("img", {})]:
-                raise DataError(
-                    f"{folder / paths[extra[0]]}: {len(extra)} {kind} images of {video} match no "
-                    "frame by number. Remove them, or add their frames."
-                )
+    for dataset in datasets:
+        for video, files in dataset.videos.items():
+            for kind, paths in files.items():
+                extra = [key for key in paths if key not in files.get("img", {})]
+                if extra:
+                    raise DataError(
+                        f"{folder / paths[extra[0]]}: {len(extra)} {kind} images of {video} match "
+                        "no frame by number. Remove them, or add their frames."
+                    )
 
 
 def is_single_dataset(folder: Path, data: Path | None) -> bool:
@@ -155,36 +159,40 @@ def _detect_layout(
     Raises DataError if no layout matches, or several match equally well.
     """
     tree = file_tree.scan_folder(root)
-    readings: dict[str, tuple[LayoutReader, list[DatasetFiles]]] = {}
+    results: dict[str, tuple[LayoutReader, list[DatasetFiles]]] = {}
     faults: list[DataError] = []
     for layout in LAYOUTS:
         reader = LayoutReader(layout, root, tree, cards, reporter)
         try:
-            readings[layout] = reader, reader.find()
+            results[layout] = reader, reader.find()
         except DataError as error:  # another layout may match
             faults.append(error)
     matched_files = {
         layout: sum(len(dataset.paths(kind)) for dataset in datasets for kind in arrays.FILE_KINDS)
-        for layout, (_, datasets) in readings.items()
+        for layout, (_, datasets) in results.items()
     }
-    most = max(matched_files.values(), default=0)
-    best = [layout for layout, count in matched_files.items() if count == most]
-    if not most and faults:
+    max_count = max(matched_files.values(), default=0)
+    best_layouts = [layout for layout, count in matched_files.items() if count == max_count]
+    if not max_count and faults:
         raise faults[0]
-    if not most:
-        fits = locate.find_matching_cards(tree, root.name, cards.values())
-        command = shell("vsodpipe", "import", *([fits[0]] if fits else ["--own", "NAME"]), root)
-        has_stills = any(cards[key].kind == "image" for key in fits)
-        raise (DataError if has_stills else NoLayoutError)(
+    if not max_count:
+        card_keys = locate.find_matching_cards(tree, root.name, cards.values())
+        import_args = [card_keys[0]] if card_keys else ["--own", "NAME"]
+        command = shell("vsodpipe", "import", *import_args, root)
+        has_stills = any(cards[key].kind == "image" for key in card_keys)
+        # After a NoLayoutError, discovery would take the still images for videos.
+        error_type = DataError if has_stills else NoLayoutError
+        raise error_type(
             f"{root}: matches none of the layouts {', '.join(LAYOUTS)} "
             "(docs/datasets.md). Name "
             f"the parent folder of the datasets, or import it: {command}"
         )
-    if len(best) > 1:
+    if len(best_layouts) > 1:
         raise DataError(
-            f"{root}: could be in the layout {' or '.join(best)}. Choose with --layout {best[0]}."
+            f"{root}: could be in the layout {' or '.join(best_layouts)}. Choose with --layout "
+            f"{best_layouts[0]}."
         )
-    return readings[best[0]]
+    return results[best_layouts[0]]
 
 
 def _make_names_unique(datasets: Sequence[DatasetFiles], cards: Cards) -> list[DatasetFiles]:

@@ -16,8 +16,8 @@ from vsodpipe.io.text import read_toml
 
 @with_config(ConfigDict(extra="forbid"))
 @dataclass(frozen=True, slots=True)
-class FilePlaces:
-    """File locations and requirements for one kind of dataset in a layout."""
+class PathScheme:
+    """Where a layout keeps one kind of dataset, such as training videos, and what it requires."""
 
     img: str
     gt: str
@@ -29,11 +29,11 @@ class FilePlaces:
     train: bool | None = None
     """True: only training sets; False: only others; None: all."""
     folders: Mapping[str, str] = field(default_factory=dict)
-    """Dataset -> `{set}`, if not its own name or that of its card."""
-    own_names: bool = False
+    """Dataset -> folder name for `{set}`, where that is neither the dataset's nor the card's."""
+    full_names: bool = False
     """`{set}` is the full name (DAVIS_train), not that of the card (DAVIS)."""
-    only: bool = False
-    """Only for datasets in `folders`."""
+    only_listed: bool = False
+    """The scheme applies only to the datasets in `folders`."""
     numbered: bool = False
     """Files are named VIDEO_NUMBER even in a folder per video."""
     every_mask: bool = True
@@ -42,9 +42,9 @@ class FilePlaces:
     """A file with rows `img gt flow` that defines the dataset."""
     lists: Mapping[str, str] = field(default_factory=dict)
     """Split -> file with its list of videos."""
-    again: tuple[str, str] | None = None
-    """Second copy of img and gt, among the still images."""
-    frames_too: bool = False
+    still_copies: tuple[str, str] | None = None
+    """Patterns of a second copy of img and gt, among the still images."""
+    has_video_frames: bool = False
     """The folder mixes still images and video frames."""
     note: str | None = None
     """Note shown after an export."""
@@ -56,29 +56,28 @@ class FilePlaces:
 
     def patterns(self) -> dict[str, str]:
         """Return the patterns of all file kinds."""
-        return {
-            "img": self.img,
-            "gt": self.gt,
-            **({"flow": self.flow} if self.flow else {}),
-            **self.maps,
-        }
+        patterns = {"img": self.img, "gt": self.gt}
+        if self.flow:
+            patterns["flow"] = self.flow
+        patterns.update(self.maps)
+        return patterns
 
 
 @with_config(ConfigDict(extra="forbid"))
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The layout of one code base; datasets are written to the first matching place."""
+    """The layout of one code base. A dataset is exported by the first scheme that fits."""
 
     title: str
-    looks: str
+    example: str
     """Example paths for error messages."""
-    places: tuple[FilePlaces, ...]
-    video_marks: str = ""
+    schemes: tuple[PathScheme, ...]
+    forbidden_in_videos: str = ""
     """Characters that the loader does not support in video names."""
-    frame_marks: str = ""
+    forbidden_in_frames: str = ""
     """Characters that the loader does not support in file names."""
-    why: str = ""
-    """The reason."""
+    why_forbidden: str = ""
+    """Why the loader does not support these characters, for the note about renamed videos."""
 
 
 _TABLE = read_toml(Path(__file__).with_name("layouts.toml"))
