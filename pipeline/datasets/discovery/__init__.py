@@ -1,6 +1,7 @@
 """From the paths and patterns that a user names to videos with their frames, masks and maps.
 
-`search.discover_videos` is the entry for all commands. It works in three steps:
+Read `search.py` first: `discover_videos` is the entry point for all commands, and `found.py` has
+the types of its results. Discovery has three steps:
 
 1. `local_videos`, `video_patterns` and `video_lists` find and name the videos.
 2. `mask_finder`, `mask_patterns` and `map_folders` find the files that belong to each video.

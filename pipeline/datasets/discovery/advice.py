@@ -1,4 +1,9 @@
-"""Patterns that are made from a user's files, for refusals and for names with two readings."""
+"""Infer path patterns from a user's files, to propose them in error messages and warnings.
+
+From `gt/cat_001.png` and `gt/dog_002.png`, `build_template` infers `gt/{video}_{frame}.png`. The
+`propose_` functions help where discovery found nothing, and `list_doubts` warns where frames could
+be grouped into videos in another way. `patterns.py` explains the syntax.
+"""
 
 import os
 import re
@@ -15,23 +20,27 @@ from vsodpipe.io import images
 from vsodpipe.io.files import shorten_location
 
 MAX_EXAMINED_FILES = 5000
-"""Files from which a pattern is made."""
+"""Maximum number of files from which a pattern is inferred."""
 _NUMBER = re.compile(r"([0-9]+)")
 _SPLITS = ("train", "val", "valid", "test")
 
 
 class NameTemplate:
-    """The most common form of some `paths` below the folder `base`, which differ in numbers."""
+    """The most common form of some `paths` below the folder `base`: fixed texts and numbers.
+
+    Each number is a column. `f7_obj1.png` and `f8_obj2.png` have the columns [7, 8] and [1, 2].
+    """
 
     def __init__(self, base: str, paths: Sequence[str]) -> None:
         self._base = base
-        rows_of: dict[tuple[str, ...], list[list[str]]] = {}
+        numbers_by_texts: dict[tuple[str, ...], list[list[str]]] = {}
         for path in paths:
             stem, extension = os.path.splitext(path)
             pieces = _NUMBER.split(stem)
-            rows_of.setdefault((*pieces[::2], extension), []).append(pieces[1::2])
-        self._texts = max(rows_of, key=lambda texts: len(rows_of[texts]))
-        rows = rows_of[self._texts]
+            texts = (*pieces[::2], extension)  # texts and numbers alternate
+            numbers_by_texts.setdefault(texts, []).append(pieces[1::2])
+        self._texts = max(numbers_by_texts, key=lambda texts: len(numbers_by_texts[texts]))
+        rows = numbers_by_texts[self._texts]
         self._example = rows[0]
         self.columns = [list(map(int, column)) for column in zip(*rows, strict=True)]
         """For each number in the paths, its value in each path."""
@@ -46,15 +55,21 @@ class NameTemplate:
         )
 
     def format(
-        self, frame_column: int | None, frame: str = "{frame}", other: str = "{object}"
+        self, frame_column: int | None, frame: str = "{frame}", second_number: str = "{object}"
     ) -> str:
-        """Return the pattern, quoted for a shell. `other` stands for a second varying number."""
+        """Return the pattern, quoted for a shell.
+
+        Args:
+            frame_column: The position of the frame number among the columns.
+            frame: The placeholder for the frame number.
+            second_number: The placeholder for the next varying number. Further numbers become `*`.
+        """
         pieces = [self._texts[0]]
         for position, column in enumerate(self.columns):
             if position == frame_column:
                 pieces.append(frame)
             elif len(set(column)) > 1:
-                pieces.append("*" if other in pieces else other)
+                pieces.append("*" if second_number in pieces else second_number)
             else:
                 pieces.append(self._example[position])
             pieces.append(self._texts[position + 1])
@@ -63,16 +78,18 @@ class NameTemplate:
 
 
 def build_template(files: Sequence[str], videos: Container[str], source: str = "") -> NameTemplate:
-    """Return the form of some `files`, with {video} for the `videos` below the folder `source`."""
+    """Return the template of `files`. Names of `videos` below folder `source` become {video}."""
     files = list(map(use_slashes, files))
     base = os.path.commonprefix(files).rpartition("/")[0]
-    top = use_slashes(source) if source and base.startswith(use_slashes(source)) else base
-    paths = [_insert_video(file[len(top) + 1 :], videos) for file in files]
+    top_folder = use_slashes(source) if source and base.startswith(use_slashes(source)) else base
+    paths = [_insert_video(file[len(top_folder) + 1 :], videos) for file in files]
     paths = [path for path in paths if "{video}" in path] or paths
-    shared = os.path.commonprefix(paths).rpartition("/")[0]  # numbers in it are no frames
-    if not shared:
-        return NameTemplate(top, paths)
-    return NameTemplate(f"{top}/{shared}", [path[len(shared) + 1 :] for path in paths])
+    shared_folder = os.path.commonprefix(paths).rpartition("/")[0]  # has no frame numbers
+    if not shared_folder:
+        return NameTemplate(top_folder, paths)
+    return NameTemplate(
+        f"{top_folder}/{shared_folder}", [path[len(shared_folder) + 1 :] for path in paths]
+    )
 
 
 def _insert_video(path: str, videos: Container[str]) -> str:
@@ -80,14 +97,17 @@ def _insert_video(path: str, videos: Container[str]) -> str:
     stem, extension = os.path.splitext(path)
     words = re.findall(r"[0-9]+|[^\W\d_]+|.", stem)
     spans = combinations(range(len(words) + 1), 2)
-    names = (name for start, stop in spans if (name := "".join(words[start:stop])) in videos)
+    substrings = ("".join(words[start:stop]) for start, stop in spans)
+    names = (substring for substring in substrings if substring in videos)
     name = max(names, key=len, default="")
     if not name:
         return path
-    word = rf"(?<![^\W_]){re.escape(name)}(?![^\W_])"
+    whole_word = rf"(?<![^\W_]){re.escape(name)}(?![^\W_])"
     count = 1 if name.isdecimal() else 0  # a frame may have the same number
-    marked = re.sub(word, "{video}", stem, count=count)
-    return (marked if marked != stem else stem.replace(name, "{video}", 1)) + extension
+    new_stem = re.sub(whole_word, "{video}", stem, count=count)
+    if new_stem == stem:  # no separator around the name, as in cat0001
+        new_stem = stem.replace(name, "{video}", 1)
+    return new_stem + extension
 
 
 def propose_for_files(source: Path, videos: Container[str], suffixes: Container[str]) -> str:
@@ -107,7 +127,7 @@ def propose_for_frames(folder: Path) -> str:
     """Return a sentence with a pattern for the videos below `folder`, or nothing."""
     files = _sample_files(folder, images.IMAGE_SUFFIXES | images.VIDEO_SUFFIXES)
     is_export = any(roboflow.is_exported(Path(file).stem) for file in files)
-    if is_export or os.path.exists(folder / folders.UNFINISHED):  # its names are not the fault
+    if is_export or os.path.exists(folder / folders.UNFINISHED):  # a pattern would not help
         return ""
     jpegs = [file for file in files if file.lower().endswith(images.JPEG_SUFFIXES)]
     videos = list(filter(locations.is_video_file, files))
@@ -126,18 +146,20 @@ def _propose_for_images(files: Sequence[str], folder: Path) -> str:
     paths = [Path(file).relative_to(folder) for file in files]
     paths = [p for p in paths if "gt" not in map(folders.guess_kind, p.parents)] or paths
     paths = [path for path in paths if len(path.parts) == len(paths[0].parts)]
-    levels = [set(names) for names in zip(*(path.parent.parts for path in paths), strict=True)]
+    names_by_depth = [
+        set(names) for names in zip(*(path.parent.parts for path in paths), strict=True)
+    ]
     videos = {flat.strip_number(path.stem) for path in paths} - {""}
     if len(videos) < 2:
-        videos = max(reversed(levels), key=len, default=set())
-    general = []
+        videos = max(reversed(names_by_depth), key=len, default=set())
+    wildcard_paths = []
     for path in paths:
-        pairs = zip(path.parent.parts, levels, strict=True)
+        pairs = zip(path.parent.parts, names_by_depth, strict=True)
         parents = [name if name in videos or len(level) == 1 else "*" for name, level in pairs]
-        general.append(str(Path(folder, *parents, path.name)))
-    template = build_template(general, videos, str(folder))
+        wildcard_paths.append(str(Path(folder, *parents, path.name)))
+    template = build_template(wildcard_paths, videos, str(folder))
     column = template.guess_frame_column()
-    return "" if column is None else template.format(column, other="*")
+    return "" if column is None else template.format(column, second_number="*")
 
 
 def _sample_files(folder: Path, suffixes: Container[str]) -> list[str]:
@@ -145,9 +167,11 @@ def _sample_files(folder: Path, suffixes: Container[str]) -> list[str]:
     files: list[str] = []
     for parent, subfolders, names in islice(os.walk(folder), MAX_EXAMINED_FILES):
         subfolders[:] = sorted(name for name in subfolders if not folders.is_hidden(name))
-        visible = sorted(name for name in names if not folders.is_hidden(name))
-        chosen = [name for name in visible if os.path.splitext(name)[1].lower() in suffixes]
-        files += (os.path.join(parent, name) for name in chosen)
+        visible_names = sorted(name for name in names if not folders.is_hidden(name))
+        matching_names = [
+            name for name in visible_names if os.path.splitext(name)[1].lower() in suffixes
+        ]
+        files += (os.path.join(parent, name) for name in matching_names)
         if len(files) >= MAX_EXAMINED_FILES:
             break
     return images.spaced(files, MAX_EXAMINED_FILES)
@@ -155,24 +179,29 @@ def _sample_files(folder: Path, suffixes: Container[str]) -> list[str]:
 
 def list_doubts(videos: Sequence[FoundVideo]) -> Iterator[str]:
     """Yield a warning for each way in which the frames may form other videos than were guessed."""
-    guessed = [video for video in videos if video.frames and not video.pattern]
-    for video in guessed:
-        if series := frame_names.find_series_boundary([frame.name for frame in video.frames]):
+    guessed_videos = [video for video in videos if video.frames and not video.pattern]
+    for video in guessed_videos:
+        if boundary := frame_names.find_series_boundary([frame.name for frame in video.frames]):
             template = build_template([str(frame.img) for frame in video.frames], ())
-            varying = [n for n, column in enumerate(template.columns) if len(set(column)) > 1]
-            readings = [template.format(column, other="{video}") for column in reversed(varying)]
+            varying_columns = [
+                n for n, column in enumerate(template.columns) if len(set(column)) > 1
+            ]
+            alternatives = [
+                template.format(column, second_number="{video}")
+                for column in reversed(varying_columns)
+            ]
             yield (
-                f"{video.path}: frame {series[0]} is followed by {series[1]}. If these are two "
-                f"videos, name them as {' or as '.join(readings)}"
+                f"{video.path}: frame {boundary[0]} is followed by {boundary[1]}. If these are two "
+                f"videos, name them as {' or as '.join(alternatives)}"
             )
-    splits = [video for video in guessed if video.name.lower() in _SPLITS]
+    splits = [video for video in guessed_videos if video.name.lower() in _SPLITS]
     frame_counts = Counter(frame.name for video in splits for frame in video.frames)
     if len(splits) > 1 and max(frame_counts.values()) == 1:
         yield _describe_splits(splits)
 
 
 def _describe_splits(splits: Sequence[FoundVideo]) -> str:
-    """Return the warning for folders such as train and test, which share no name of a frame."""
+    """Return the warning that folders such as train and test may hold parts of one video."""
     names = [video.name for video in splits]
     frames = [str(frame.img) for video in splits for frame in video.frames]
     masks = [
@@ -185,9 +214,12 @@ def _describe_splits(splits: Sequence[FoundVideo]) -> str:
     for option, files in (("", frames), ("--masks ", masks)):
         if files and len(set(files)) == len(files):  # else an export has several frames
             template = build_template(files, names)
-            arguments.append(option + template.format(template.guess_frame_column(), other="*"))
-    apart = " ".join(arguments)
+            arguments.append(
+                option + template.format(template.guess_frame_column(), second_number="*")
+            )
+    separating_args = " ".join(arguments)
     return (
-        f"{few(names)} are read as separate videos, as by {apart}. If the frames of one clip are "
-        f"dealt out to these splits, join them with {apart.replace('{video}', '*')}"
+        f"{few(names)} are read as separate videos, as by {separating_args}. If the frames of one "
+        "clip are dealt out to these splits, join them with "
+        f"{separating_args.replace('{video}', '*')}"
     )

@@ -1,4 +1,9 @@
-"""The videos that a source of masks is searched for, indexed by their names."""
+"""`Footage`: an index of the videos for which masks are searched, by their names and frames.
+
+An alias is a name by which a mask folder may refer to a video: `cat/video.mp4` may be `cat` or
+`video`. A neighbour is a file or folder beside the videos that the user did not name. A neighbour
+may be another video, whose masks must not be taken for those of the named videos.
+"""
 
 from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property
@@ -13,7 +18,10 @@ from vsodpipe.io.text import make_name_key
 
 
 class Footage:
-    """Some `videos`. Without `has_neighbours`, the source cannot have masks of other videos."""
+    """Answers which of the `videos` a mask file or folder belongs to.
+
+    Pass `has_neighbours=False` if the searched masks cannot include masks of other videos.
+    """
 
     def __init__(self, videos: Sequence[FoundVideo], *, has_neighbours: bool = True) -> None:
         self.videos = videos
@@ -32,11 +40,11 @@ class Footage:
     @cached_property
     def by_alias(self) -> dict[str, list[FoundVideo]]:
         """Each of the `aliases` -> the videos that have it."""
-        videos_of: dict[str, list[FoundVideo]] = {}
+        videos_by_alias: dict[str, list[FoundVideo]] = {}
         for video in self.videos:
             for alias in self.aliases[video.url]:
-                videos_of.setdefault(alias, []).append(video)
-        return videos_of
+                videos_by_alias.setdefault(alias, []).append(video)
+        return videos_by_alias
 
     @cached_property
     def frame_owners(self) -> dict[str, list[FoundVideo]]:
@@ -56,19 +64,21 @@ class Footage:
     @cached_property
     def neighbours(self) -> dict[str, Path]:
         """Name and path of the files and folders beside the videos, which may be other videos."""
+        if not self._has_neighbours:
+            return {}
         parents = set()
-        for video in self.videos if self._has_neighbours else ():
+        for video in self.videos:
             if "://" not in video.url and not (video.pattern and video.frames):
                 path = video.locate_outer_path()
                 parents.add(path.parent)
                 if folders.is_inner_name(path):  # dog/video.mp4 is beside cat/video.mp4
                     parents.add(path.parent.parent)
-        above = {folder for parent in parents for folder in (parent, *parent.parents)}
+        ancestors = {folder for parent in parents for folder in (parent, *parent.parents)}
         neighbours = {}
         for parent in parents:
             for path in folders.list_entries(parent):
                 name = make_name_key(mask_siblings.strip_suffix(path).name)
-                if name not in self.by_alias and path not in above:
+                if name not in self.by_alias and path not in ancestors:
                     neighbours[name] = path
         return neighbours
 
@@ -80,9 +90,9 @@ class Footage:
         return locations.is_video_file(str(path)) or folders.find_frame_folder(path) is not None
 
     def match_videos(self, names: Iterable[str]) -> set[str]:
-        """Return those `names` of files or folders that stand for one of the videos."""
-        known = [*self.by_alias, *self.neighbours]
-        matches = frame_names.match_names(known, names, stills=True).frames
+        """Return the file or folder `names` that refer to one of the indexed videos."""
+        video_names = [*self.by_alias, *self.neighbours]
+        matches = frame_names.match_names(video_names, names, stills=True).frames
         return {name for name, alias in matches.items() if alias in self.by_alias}
 
     def select_masks(self, paths: Collection[str]) -> set[str]:
@@ -91,7 +101,7 @@ class Footage:
         If no folder is named like one of the videos, all are kept for the only video.
         """
         folder_names = dict.fromkeys(name for path in paths for name in path.split("/")[:-1])
-        ours = self.match_videos(folder_names)
+        video_folders = self.match_videos(folder_names)
         has_exported_frames = any(map(roboflow.is_exported, self.frame_owners))
         selected = set()
         for path in paths:
@@ -99,18 +109,27 @@ class Footage:
             if has_exported_frames and roboflow.is_exported(stem):
                 is_selected = stem in self.frame_owners
             else:
-                is_selected = not ours or not parents or not ours.isdisjoint(parents)
+                is_selected = (
+                    not video_folders or not parents or not video_folders.isdisjoint(parents)
+                )
             if is_selected:
                 selected.add(path)
         return selected
 
     def find_size(self, stem: str, folder_names: Sequence[str]) -> tuple[int, int] | None:
-        """Return (height, width) for a label file, given its names; None if it is of no video."""
+        """Return (height, width) of the video that a label file belongs to; None if unclear.
+
+        Args:
+            stem: The name of the label file without its extension.
+            folder_names: The folders in the path of the label file, the outermost first.
+        """
         aliases = (name for name in map(make_name_key, folder_names) if name in self.by_alias)
         candidates = [self.frame_owners.get(stem, [])]
         for alias in reversed(list(aliases)):
             namesakes = self.by_alias[alias]
-            candidates += [namesakes, [v for v in namesakes if v.path.parent.name in folder_names]]
+            same_parent = [video for video in namesakes if video.path.parent.name in folder_names]
+            candidates += [namesakes, same_parent]
+        # The first clue that leaves exactly one video decides.
         for videos in (*candidates, self.videos):
             if len(videos) == 1:
                 return self.read_size(videos[0])

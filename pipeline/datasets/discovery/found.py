@@ -1,4 +1,9 @@
-"""What discovery finds: a video, and the files of its masks and maps."""
+"""The results of discovery: `FoundVideo`, and the `FileSet` of a video's masks or of one map.
+
+A map is a further per-pixel array, such as depth. A stamp is a file's size and version as text, by
+which a later command notices changes. A known layout is a folder structure that `catalogue` reads,
+such as VIDEO/RGB with VIDEO/GT.
+"""
 
 import os
 from collections import Counter
@@ -15,26 +20,26 @@ from vsodpipe.errors import DataError
 
 @dataclass(frozen=True, slots=True)
 class FileSet:
-    """The masks of a video, or its files of one map, before `matching` gives them frames.
+    """The masks of a video, or the files of one map, before `matching` assigns them to frames.
 
-    One of `folder`, `files` and `placed` is set.
+    Exactly one of `folder`, `files` and `placed` is set.
     """
 
     folder: str | None = None
     """A path or URL that is listed on demand, as a job may have millions of masks."""
     files: tuple[str, ...] = ()
     placed: tuple[PatternFile, ...] = ()
-    """Files whose frame and object are known."""
+    """Files whose frame and object are already known, as from a pattern."""
     source: str = ""
-    """The folder, file or pattern that they were found in; empty for a part of a known layout."""
+    """The folder, file or pattern where the files were found; empty in a known layout."""
     is_named: bool = False
     """Whether the user has named the `source`."""
     is_among_videos: bool = False
-    """Whether the `source` is the folder that has the video, and any other files."""
+    """Whether `source` is the video's parent folder, which may hold unrelated files too."""
     origins: Mapping[str, str] = field(default_factory=dict, hash=False)
     """For masks that were converted from labels: each mask -> the file of its labels."""
     omits_empty: bool = False
-    """Whether their format cannot tell a frame without objects from a frame without labels."""
+    """Whether the label format cannot tell a frame without objects from an unlabelled frame."""
 
     def list_files(self) -> list[str]:
         """Return the path or URL of each file."""
@@ -64,15 +69,15 @@ class FoundVideo:
     """A video file, or the image files of a video."""
 
     url: str
-    """An absolute path or a URL; redacted, it identifies the video in a store.
+    """An absolute path or a URL. Without credentials, this identifies the video in a store.
 
-    For frames that have no folder to themselves, it is the file of the first.
+    For frames that do not have a folder to themselves, this is the first frame's file.
     """
     name: str
     stamp: str | None = None
     """Size and version of the video, if known."""
     frames: tuple[FrameFiles, ...] = ()
-    """Empty for a video file. In a known layout, they have their maps, and may have masks."""
+    """Empty for a video file. In a known layout, the frames come with maps and perhaps masks."""
     masks: FileSet | None = None
     pattern: str = ""
     """The pattern that has named the video, if any."""
@@ -81,14 +86,14 @@ class FoundVideo:
 
     @property
     def path(self) -> Path:
-        """The video file, or the folder of the first frame. A URL gives only its names."""
+        """The video file, or the folder of the first frame. For a URL, see `locations.to_path`."""
         if self.frames:
             return self.frames[0].img.parent
         return Path(locations.to_path(self.url) if "://" in self.url else self.url)
 
     @property
     def has_masks(self) -> bool:
-        """Whether masks came with its layout, or from `--masks`, and not from nearby."""
+        """Whether a known layout or `--masks` gave masks. Masks found nearby do not count."""
         if self.masks is not None and (self.masks.is_named or not self.masks.source):
             return True
         return any(frame.gt for frame in self.frames)
@@ -125,19 +130,19 @@ def describe_file(url: str, stamp: str | None = None) -> FoundVideo:
 
 def describe_local(videos: Sequence[VideoFiles]) -> Iterator[FoundVideo]:
     """Yield the videos of a dataset with absolute paths, and without their flow."""
-    per_folder = Counter(video.frames[0].img.parent for video in videos if video.frames)
+    videos_per_folder = Counter(video.frames[0].img.parent for video in videos if video.frames)
     for video in videos:
         if video.file is not None:
             url = os.path.abspath(video.file)
             yield FoundVideo(url, video.name, locations.read_stamp(url), pattern=video.pattern)
             continue
-        first = video.frames[0].img
-        is_dealt_out = len({frame.img.parent for frame in video.frames}) > 1
-        shares_folder = video.is_flat or per_folder[first.parent] > 1 or is_dealt_out
+        first_frame = video.frames[0].img
+        spans_folders = len({frame.img.parent for frame in video.frames}) > 1
+        shares_folder = video.is_flat or videos_per_folder[first_frame.parent] > 1 or spans_folders
         is_whole_folder = len(video.frames) > 1 and not shares_folder and not video.pattern
         masks = tuple(str(mask.absolute()) for mask in video.masks)
         yield FoundVideo(
-            os.path.abspath(first.parent if is_whole_folder else first),
+            os.path.abspath(first_frame.parent if is_whole_folder else first_frame),
             video.name,
             frames=tuple(map(make_absolute, video.frames)),
             masks=FileSet(files=masks) if masks else None,
@@ -147,6 +152,6 @@ def describe_local(videos: Sequence[VideoFiles]) -> Iterator[FoundVideo]:
 
 
 def make_absolute(frame: FrameFiles) -> FrameFiles:
-    """Return the files of a frame for workers in another folder, without its flow."""
+    """Return a frame without flow and with absolute paths, for workers in another directory."""
     files = {kind: file.absolute() for kind, file in frame.files().items() if kind != "flow"}
     return FrameFiles.from_files(frame.name, files)

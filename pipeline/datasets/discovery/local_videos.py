@@ -1,4 +1,9 @@
-"""Find the videos that the user names: datasets, files, folders, globs, patterns, archives."""
+"""Find the local videos that the user names: datasets, files, folders, globs, patterns, archives.
+
+`find_videos` also looks names up in the data root, whereas `find_for_import` takes only paths. Both
+use `find_at_paths`, which decides whether a folder is one video, a dataset in a known layout, or a
+collection of videos.
+"""
 
 import glob
 import itertools
@@ -32,7 +37,7 @@ def find_videos(
     stands for its whole videos.
     """
 
-    def is_path(name: str) -> bool:  # not a dataset, or nothing that exists
+    def is_path(name: str) -> bool:
         is_dataset = catalogue.is_bare(name) and (root / name).exists()
         names_files = Path(name).exists() or glob.has_magic(name) or patterns.is_pattern(name)
         return bool(name) and not is_dataset and names_files
@@ -52,33 +57,45 @@ def find_videos(
         if dataset.is_dir() and path.exists() and not path.samefile(dataset):
             reporter.say(f"note: using the dataset {dataset}; for the folder here, write ./{name}")
     datasets = [list_videos.read_whole_videos(Path(name), root, reporter) for name in lists]
-    others = (name for name in names if name not in lists)
-    expanded = (dataset for name in others for dataset in _expand_group(name, root))
-    for are_paths, group in itertools.groupby(expanded, is_path):
-        if not are_paths:
+    video_names = (name for name in names if name not in lists)
+    expanded_names = (dataset for name in video_names for dataset in _expand_group(name, root))
+    # Consecutive paths are searched together, because they may be the frames of one video.
+    for are_paths, group in itertools.groupby(expanded_names, is_path):
+        if are_paths:
+            paths = [_fall_back_to_root(name, root) for name in group]
+            datasets += find_at_paths(
+                paths, reporter, lambda file: file.with_name(f"{file.name}_FILES")
+            )
+        else:
             datasets += [catalogue.find(name, root) for name in group]
-            continue
-        paths = []
-        for name in group:  # in the data root if it only matches there
-            has_match = Path(name).exists() or glob.glob(name, recursive=True)
-            is_there = not has_match and glob.glob(str(root / name), recursive=True)
-            paths.append(str(root / name) if is_there else name)
-        datasets += find_at_paths(
-            paths, reporter, lambda file: file.with_name(f"{file.name}_FILES")
-        )
     if len(datasets) == 1:
         return datasets[0]
-    videos: dict[Path, tuple[Dataset, VideoFiles]] = {}
-    for found in datasets:
-        for video in found.videos:
+    videos = _merge_videos(datasets)
+    title = names[0] if len(names) == 1 else f"{len(videos)} videos"
+    return Dataset(title, datasets[0].root, videos)
+
+
+def _fall_back_to_root(name: str, root: Path) -> str:
+    """Return the path or glob `name`, prefixed with the data root if it only matches there."""
+    if Path(name).exists() or glob.glob(name, recursive=True):
+        return name
+    name_in_root = str(root / name)
+    return name_in_root if glob.glob(name_in_root, recursive=True) else name
+
+
+def _merge_videos(datasets: Sequence[Dataset]) -> tuple[VideoFiles, ...]:
+    """Return the videos of all `datasets`, without duplicates and with unique names."""
+    by_flow_folder: dict[Path, tuple[Dataset, VideoFiles]] = {}
+    for dataset in datasets:
+        for video in dataset.videos:
             flow_folder = (video.flow_base / video.flow_inner).absolute()
-            if flow_folder in videos and video.frames:
-                _check_same_pattern(videos[flow_folder][1], video)
-            videos[flow_folder] = found, video
-    pairs = list(videos.values())
-    title = names[0] if len(names) == 1 else f"{len(pairs)} videos"
-    named = zip(_make_unique_names(pairs), pairs, strict=True)
-    return Dataset(title, datasets[0].root, tuple(replace(v, name=n) for n, (_, v) in named))
+            if flow_folder in by_flow_folder and video.frames:
+                _, earlier_video = by_flow_folder[flow_folder]
+                _check_same_pattern(earlier_video, video)
+            by_flow_folder[flow_folder] = dataset, video
+    pairs = list(by_flow_folder.values())
+    names = _make_unique_names(pairs)
+    return tuple(replace(video, name=name) for name, (_, video) in zip(names, pairs, strict=True))
 
 
 def _check_same_pattern(first: VideoFiles, second: VideoFiles) -> None:
@@ -91,22 +108,22 @@ def _check_same_pattern(first: VideoFiles, second: VideoFiles) -> None:
 
 
 def find_for_import(
-    paths: Sequence[str], reporter: Reporter, unpacked: Callable[[Path], Path], force: bool
+    paths: Sequence[str], reporter: Reporter, locate_unpacked: Callable[[Path], Path], force: bool
 ) -> Dataset:
     """Return the videos at `paths` with the names that `import` gives them; see `find_at_paths`.
 
     `cat/video.mp4` and `dog/video.mp4` are called cat and dog. Raises UsageError for other videos
     with the same name, and DataError for a single still image.
     """
-    datasets = find_at_paths(paths, reporter, unpacked, force=force)
-    distinct = {v.file or v.frames[0].img: v for dataset in datasets for v in dataset.videos}
-    counts = Counter(video.name for video in distinct.values())
+    datasets = find_at_paths(paths, reporter, locate_unpacked, force=force)
+    videos_by_file = {v.file or v.frames[0].img: v for dataset in datasets for v in dataset.videos}
+    name_counts = Counter(video.name for video in videos_by_file.values())
     videos: dict[str, tuple[Path, VideoFiles]] = {}
-    for video in distinct.values():
+    for video in videos_by_file.values():
         if video.file is not None and _is_still_image(video.file):
             raise DataError(f"{video.file}: is a single image. Choose the folder with frames.")
         path = video.file or video.frames[0].img.parent
-        if counts[video.name] > 1 and video.name == path.stem and folders.is_inner_name(path):
+        if name_counts[video.name] > 1 and video.name == path.stem and folders.is_inner_name(path):
             video = replace(video, name=path.parent.name)
         if video.name in videos:
             raise UsageError(
@@ -119,55 +136,57 @@ def find_for_import(
 
 def _expand_group(name: str, root: Path) -> list[str]:
     """Return the datasets of the group `name`, such as davis; else only `name`."""
-    may_be_group = (
-        catalogue.is_bare(name) and not (root / name).exists() and not Path(name).exists()
-    )
-    return (catalogue.list_group(name, root) if may_be_group else []) or [name]
+    if not catalogue.is_bare(name) or (root / name).exists() or Path(name).exists():
+        return [name]
+    return catalogue.list_group(name, root) or [name]
 
 
 def keep_videos(dataset: Dataset, names: Sequence[str]) -> Dataset:
     """Return `dataset` with only these videos. Raises UsageError for an unknown name."""
     videos = {make_name_key(video.name): video for video in dataset.videos}
-    chosen = [make_name_key(name) for name in names]
-    for key, name in zip(chosen, names, strict=True):
+    selected_keys = [make_name_key(name) for name in names]
+    for key, name in zip(selected_keys, names, strict=True):
         if key not in videos:
             raise unknown(f"video of {dataset.name}", name, videos)
-    return replace(dataset, videos=tuple(v for key, v in videos.items() if key in chosen))
+    return replace(dataset, videos=tuple(v for key, v in videos.items() if key in selected_keys))
 
 
 def _make_unique_names(pairs: Sequence[tuple[Dataset, VideoFiles]]) -> list[str]:
     """Return a unique name for each video, with as many parent folders as needed."""
     names = [video.name for _, video in pairs]
-    places = []
+    paths = []
     for dataset, video in pairs:
         folder = dataset.root.absolute()
         is_alone = len(dataset.videos) == 1 and folder.name == video.name
-        places.append((video.file or (folder if is_alone else folder / video.name)).absolute())
-    return folders.make_unique_names(names, places)
+        video_folder = folder if is_alone else folder / video.name
+        paths.append((video.file or video_folder).absolute())
+    return folders.make_unique_names(names, paths)
 
 
 def drop_results_and_proxies(paths: Sequence[Path], reporter: Reporter) -> list[Path]:
     """Return `paths` without earlier results and small copies, which an unquoted `*` matches."""
     results = [path for path in paths if ".vsod." in path.name or folders.has_record(path)]
-    unwanted = {*folders.find_proxies(paths), *(results if len(results) < len(paths) else ())}
-    if unwanted:
-        names = few(sorted(path.name for path in unwanted))
+    skipped_paths = set(folders.find_proxies(paths))
+    if len(results) < len(paths):  # a user who names only results means them
+        skipped_paths.update(results)
+    if skipped_paths:
+        names = few(sorted(path.name for path in skipped_paths))
         reporter.warn(f"left out earlier results and small copies: {names}")
-    return [path for path in paths if path not in unwanted]
+    return [path for path in paths if path not in skipped_paths]
 
 
 def find_at_paths(
     paths: Sequence[str | Path],
     reporter: Reporter,
-    unpacked: Callable[[Path], Path],
+    locate_unpacked: Callable[[Path], Path],
     *,
     force: bool = False,
 ) -> list[Dataset]:
     """Return the videos at `paths`, with a Dataset for each file, folder or layout.
 
     Images of one folder that have frame numbers are one video. Archives are unpacked to the
-    folder `unpacked(archive)`, again with `force`. What is left out or assumed is reported. Raises
-    UsageError for a glob without a match, and DataError for a path without videos.
+    folder `locate_unpacked(archive)`, again with `force`. What is left out or assumed is reported.
+    Raises UsageError for a glob without a match, and DataError for a path without videos.
     """
     datasets: list[Dataset] = []
     matches: list[Path] = []
@@ -192,21 +211,22 @@ def find_at_paths(
         if path in clips:
             datasets.append(clips[path])
         elif archive.is_archive(path):
-            folder = archive.choose_target(unpacked(path))
+            folder = archive.choose_target(locate_unpacked(path))
             archive.extract_archive(path, folder, reporter, force=force)
             datasets += _find_in_folder(folder, archive.strip_suffixes(path), reporter)
         elif folders.is_folder(path):
             datasets += _find_or_advise(path, reporter)
         else:
             datasets.append(catalogue.find(str(path), path.parent))
-    for video in (video for dataset in datasets for video in dataset.videos if video.frames):
-        if levels := images.levels(video.frames[0].img):
-            reporter.say(f"note: {video.name}: the images {levels}")
+    for dataset in datasets:
+        for video in dataset.videos:
+            if video.frames and (levels := images.levels(video.frames[0].img)):
+                reporter.say(f"note: {video.name}: the images {levels}")
     return datasets
 
 
 def _select_masks(paths: Sequence[Path], reporter: Reporter) -> set[Path]:
-    """Return those of `paths` that are the masks of others, and say so."""
+    """Return and report the `paths` that are masks of another path, as `cat_mask` of `cat`."""
     masks = mask_siblings.select_masks(paths)
     if masks:
         reporter.say(f"note: these are masks, not videos: {few(sorted(p.name for p in masks))}")
@@ -238,11 +258,11 @@ def _is_still_image(path: Path) -> bool:
 
 def _group_images_into_clips(paths: Sequence[Path], reporter: Reporter) -> dict[Path, Dataset]:
     """Return a video for each folder of which several numbered images are named."""
-    chosen: dict[Path, list[Path]] = {}
+    images_by_folder: dict[Path, list[Path]] = {}
     for path in filter(_is_still_image, dict.fromkeys(paths)):
-        chosen.setdefault(path.parent, []).append(path)
+        images_by_folder.setdefault(path.parent, []).append(path)
     clips = {}
-    for folder, files in chosen.items():
+    for folder, files in images_by_folder.items():
         count = len(files)
         if count > 1 and len(frame_names.parse_frame_numbers(path.stem for path in files)) == count:
             clips[folder] = catalogue.of_frames(folder, frame_names.sort_frames(files), folder.name)
@@ -251,19 +271,19 @@ def _group_images_into_clips(paths: Sequence[Path], reporter: Reporter) -> dict[
 
 
 def _find_or_advise(folder: Path, reporter: Reporter) -> list[Dataset]:
-    """Return the videos of a folder. Its DataError shows a pattern for the files that are there."""
+    """Return the videos of a folder. If that fails, add a proposed pattern to the DataError."""
     try:
         return _find_in_folder(folder, folder.name, reporter)
     except DataError as error:
-        if not str(error).endswith("."):  # it ends with words to copy, which are the remedy
+        if not str(error).endswith("."):  # the message already ends with a command or pattern
             raise
         raise DataError(f"{error}{advice.propose_for_frames(folder)}") from error
 
 
 def _find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset]:
-    """Return the videos of a folder: the one whose frames it has, a known layout, or several.
+    """Return the videos of a folder, which has frames, a known layout, or several videos.
 
-    `name` is that of a video with its frames directly in `folder`. Raises DataError if it has none.
+    If the folder is a single video, the video is called `name`. Raises DataError without videos.
     """
     if catalogue.is_of_pictures(folder, folder.name):
         return [catalogue.find(str(folder), folder.parent)]
@@ -271,55 +291,66 @@ def _find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset
         return [export]
     if flat.find_frame_folder(folder):
         return [catalogue.find(str(folder), folder.parent, matched=False)]
-    inside = sorted(folders.list_entries(folder), key=lambda path: images.natural_key(path.name))
-    masks = _select_masks(inside, reporter)
-    inside = [path for path in inside if path not in masks and not _is_sidecar(path)]
-    stills = [path for path in inside if _is_still_image(path)]
-    not_videos = {*stills, *folders.find_proxies(inside)}
+    entries = sorted(folders.list_entries(folder), key=lambda path: images.natural_key(path.name))
+    masks = _select_masks(entries, reporter)
+    entries = [path for path in entries if path not in masks and not _is_sidecar(path)]
+    stills = [path for path in entries if _is_still_image(path)]
+    not_videos = {*stills, *folders.find_proxies(entries)}
     suffixes = images.VIDEO_SUFFIXES | images.IMAGE_SUFFIXES
-    videos = [
+    video_files = [
         path
-        for path in inside
+        for path in entries
         if path not in not_videos and path.suffix.lower() in suffixes and path.is_file()
     ]
-    clips = {path: frames for path in inside if (frames := folders.find_frame_folder(path))}
-    named = [path for path in clips if folders.guess_kind(path) == "img"]
-    frames = folders.find_frame_folder(folder) if stills else named[0] if len(named) == 1 else None
-    if frames and len(folders.list_images(frames)) >= len(videos):
-        chosen = {*stills, frames}
-        datasets = [_load_clip(frames, folder, name)]
+    clips = {
+        path: frame_folder for path in entries if (frame_folder := folders.find_frame_folder(path))
+    }
+    image_folders = [path for path in clips if folders.guess_kind(path) == "img"]
+    frame_folder = None
+    if stills:
+        frame_folder = folders.find_frame_folder(folder)
+    elif len(image_folders) == 1:  # such as RGB or images
+        frame_folder = image_folders[0]
+    if frame_folder and len(folders.list_images(frame_folder)) >= len(video_files):
+        used_entries = {*stills, frame_folder}
+        datasets = [_load_clip(frame_folder, folder, name)]
     elif catalogue.layout_of(folder):
-        chosen = {*inside}
+        used_entries = {*entries}
         datasets = [catalogue.find(str(folder), folder.parent, matched=False)]
-        datasets += [catalogue.find(str(path), folder) for path in videos]
-    elif videos or clips:
-        chosen = {*videos, *clips}
-        datasets = [
-            _load_clip(clips[path], path, path.name)
-            if path in clips
-            else catalogue.find(str(path), folder)
-            for path in inside
-            if path in chosen
-        ]
+        datasets += [catalogue.find(str(path), folder) for path in video_files]
+    elif video_files or clips:
+        used_entries = {*video_files, *clips}
+        datasets = []
+        for path in entries:
+            if path in clips:
+                datasets.append(_load_clip(clips[path], path, path.name))
+            elif path in used_entries:
+                datasets.append(catalogue.find(str(path), folder))
     else:
-        subfolders = [path for path in inside if folders.is_folder(path)]
+        subfolders = [path for path in entries if folders.is_folder(path)]
         if len(subfolders) == 1:  # as in most archives
             return _find_in_folder(subfolders[0], subfolders[0].name, reporter)
-        if classes := [path for path in subfolders if has_video_files(path)]:  # as in Kinetics
-            _report_ignored(folder, inside, classes, reporter)
-            return [each for path in classes for each in _find_in_folder(path, path.name, reporter)]
+        if class_folders := [
+            path for path in subfolders if has_video_files(path)
+        ]:  # as in Kinetics
+            _report_ignored(folder, entries, class_folders, reporter)
+            return [
+                dataset
+                for path in class_folders
+                for dataset in _find_in_folder(path, path.name, reporter)
+            ]
         raise DataError(
             f"{folder}: no videos found. Expected frames, video files, or folders of frames."
             f"{folders.suggest_conversion(folder)}"
         )
-    _report_ignored(folder, inside, chosen, reporter)
+    _report_ignored(folder, entries, used_entries, reporter)
     return datasets
 
 
 def _report_ignored(
-    folder: Path, inside: Sequence[Path], chosen: Collection[Path], reporter: Reporter
+    folder: Path, entries: Sequence[Path], used_entries: Collection[Path], reporter: Reporter
 ) -> None:
-    if ignored := [path.name for path in inside if path not in chosen]:
+    if ignored := [path.name for path in entries if path not in used_entries]:
         reporter.say(f"note: {folder}: left out: {few(ignored)}. Name them to use them, too.")
 
 

@@ -1,4 +1,8 @@
-"""Paths and URLs of videos and masks: their names, versions and folders."""
+"""Helpers that treat local paths and URLs alike: file names, folder listings and stamps.
+
+A stamp is a file's size and version (locally, its modification time) as text. Commands compare
+stamps to notice that a video or mask has changed.
+"""
 
 import os
 from pathlib import Path, PurePosixPath
@@ -14,7 +18,7 @@ from vsodpipe.io.video import Location
 
 
 def to_path(name: str) -> PurePosixPath:
-    """Return a path or URL as a path, for its names; that of a web server without its query."""
+    """Return a path or URL as a pure path, to read its parts. A web URL loses host and query."""
     is_web = name.startswith(("http://", "https://"))
     return PurePosixPath(unquote(urlsplit(name).path) if is_web else use_slashes(name))
 

@@ -1,4 +1,8 @@
-"""The files that a folder or a pattern of `--map` has for each video."""
+"""Find each video's files in the folder or pattern of `--map NAME=SOURCE`.
+
+A map is a further per-pixel array with a file for each frame, such as depth or edges.
+`Discovery.find_map` creates the `MapFolder`, and `matching` later assigns the files to frames.
+"""
 
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -20,13 +24,18 @@ SUFFIXES = images.IMAGE_SUFFIXES | {array_files.NUMPY_SUFFIX}
 
 
 class MapFolder:
-    """The files of a map in `source`, a folder or a pattern, by video.
+    """The files of one map, by video.
 
-    In a folder, a video's files have its name in their path, or begin with its name. The only video
-    needs neither. Of several such subfolders, the one that is called like the map is taken.
+    In a folder, a file belongs to the video whose name is in the file's path or begins its name. A
+    single video needs neither. Subfolders that are named like the map are preferred.
 
-    `aliases` and `list_frames` are those of `PathPattern.assign_to_videos`, with the names of the
-    videos as keys. Raises DataError if a video has files in several folders.
+    Args:
+        name: The name and role of the map.
+        source: A folder or a pattern.
+        aliases: Video name -> the names by which files may refer to the video.
+        list_frames: Returns the frame names of a video, given its name.
+
+    Raises DataError if a video has files in several folders.
     """
 
     def __init__(
@@ -56,33 +65,41 @@ class MapFolder:
             files_of, self._unused = self._pattern.assign_to_videos(aliases, list_frames)
             self.files = {video: FileSet(placed=tuple(files_of[video])) for video in files_of}
 
+    def _scan_folders(self) -> dict[PurePosixPath, list[Path]]:
+        """Return subfolder -> map files; only the folders named like the map, if there are any."""
+        tree = {}
+        for folder, names in file_tree.scan_folder(self.root).items():
+            files = [self.root / folder / name for name in names if _is_map(name)]
+            if files:
+                tree[PurePosixPath(folder)] = files
+        map_folders = [folder for folder in tree if self.name.key in map(make_key, folder.parts)]
+        return {folder: tree[folder] for folder in map_folders} or tree
+
     def _group_files(self) -> dict[str, dict[PurePosixPath, list[Path]]]:
-        """Return video -> folder -> its files there."""
-        key = self.name.key
-        tree = {
-            PurePosixPath(folder): [self.root / folder / file for file in files if _is_map(file)]
-            for folder, files in file_tree.scan_folder(self.root).items()
-        }
-        tree = {folder: files for folder, files in tree.items() if files}
-        tree = {f: tree[f] for f in tree if key in map(make_key, f.parts)} or tree
+        """Return video -> folder -> the video's files in that folder."""
+        tree = self._scan_folders()
         videos_of = patterns.index_aliases(self._aliases)
         video_of = {alias: videos[0] for alias, videos in videos_of.items() if len(videos) == 1}
         groups: dict[str, dict[PurePosixPath, list[Path]]] = {}
         for folder, files in tree.items():
             for file in files:
-                names = (
-                    *reversed(folder.parts),
-                    frame_names.parse_video_name(file.stem),
-                    file.stem,
-                )
-                if video := next(filter(None, map(video_of.get, map(make_name_key, names))), None):
-                    groups.setdefault(video, {}).setdefault(folder, []).append(file)
+                prefix = frame_names.parse_video_name(file.stem)
+                for name in (*reversed(folder.parts), prefix, file.stem):
+                    if video := video_of.get(make_name_key(name)):
+                        groups.setdefault(video, {}).setdefault(folder, []).append(file)
+                        break
         if groups or len(self._aliases) != 1:
             return groups
+
+        # The only video gets the files at the top, or else in a subfolder named like the map.
+        (only_video,) = self._aliases
         top = PurePosixPath()
-        # such as VIDEO/EDGE, if VIDEO is named
-        chosen = [top] if top in tree else [f for f in tree if make_key(str(f)) == key]
-        return dict.fromkeys(self._aliases, {f: tree[f] for f in chosen}) if chosen else {}
+        if top in tree:
+            return {only_video: {top: tree[top]}}
+        by_folder = {
+            folder: tree[folder] for folder in tree if make_key(str(folder)) == self.name.key
+        }
+        return {only_video: by_folder} if by_folder else {}
 
     def _choose_folder(self, video: str, files: Mapping[PurePosixPath, list[Path]]) -> list[Path]:
         if len(files) > 1:
@@ -109,7 +126,9 @@ class MapFolder:
 
     def _propose_pattern(self) -> str:
         pattern = advice.propose_for_files(self.root, self._aliases, SUFFIXES)
-        return pattern and f" A pattern can name other files: --map {self.name.key}={pattern}"
+        if not pattern:
+            return ""
+        return f" A pattern can name other files: --map {self.name.key}={pattern}"
 
     def list_files(self) -> list[Path]:
         """Return the files of all videos."""
@@ -117,7 +136,7 @@ class MapFolder:
 
     @cached_property
     def array(self) -> Array:
-        """What the files hold."""
+        """The description of the array that the files hold, with its role."""
         return self.name.choose_array(self.list_files())
 
 

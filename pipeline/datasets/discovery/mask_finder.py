@@ -1,4 +1,9 @@
-"""Find the masks of each video by the names of folders: in `--masks`, or near the video."""
+"""Find the masks of each video by folder names: in `--masks`, or else near the video.
+
+The entry point is `MaskFinder.find_masks`. A source is a folder, archive or label file that may
+hold masks. A source is private if it can only have masks of one video, as `cat/GT` for `cat/RGB`. A
+sibling is a source such as `cat_mask` beside `cat`. For patterns, see `mask_patterns`.
+"""
 
 from collections import Counter
 from dataclasses import replace
@@ -19,9 +24,9 @@ from vsodpipe.runtime.progress import Reporter
 class MaskFinder:
     """Finds the masks of the videos of `footage`.
 
-    `may_be_part` says that these may be a few videos of a larger collection. A single video then
-    gets no masks from nearby that could be those of another one, and a damaged file that only lies
-    near the videos is a warning.
+    `may_be_part` says that the videos may be a few of a larger collection. A single video then gets
+    no nearby masks that could belong to another video, and a damaged file that only lies near the
+    videos causes a warning instead of an error.
     """
 
     def __init__(
@@ -33,23 +38,23 @@ class MaskFinder:
         self._may_be_part = may_be_part
         self._nearby = NearbyMasks()
         self._siblings: dict[str, Path] = {}
-        self._opened: dict[tuple[str, bool], MaskSource] = {}
-        self._unused: set[Path] = set()
-        self._unreadable: set[Path] = set()
+        self._open_sources: dict[tuple[str, bool], MaskSource] = {}
+        self._unused_sources: set[Path] = set()
+        self._unreadable_sources: set[Path] = set()
 
     def find_masks(self) -> dict[str, FileSet]:
         """Return the masks by the URL of their video. Raises DataError if that is ambiguous."""
         masks = {video.url: self._find_for_video(video) for video in self._footage.videos}
-        if self._unused:
+        if self._unused_sources:
             self._reporter.say(
-                f"note: {shorten_location(str(min(self._unused)))} is not used. If it has masks "
-                "of these videos, name it with --masks."
+                f"note: {shorten_location(str(min(self._unused_sources)))} is not used. If it has "
+                "masks of these videos, name it with --masks."
             )
         return {url: file_set for url, file_set in masks.items() if file_set is not None}
 
     def _find_for_video(self, video: FoundVideo) -> FileSet | None:
         named_source = self._request.source
-        if _is_exported(video) and (named_source or not (video.has_masks or video.pattern)):
+        if _is_roboflow_clip(video) and (named_source or not (video.has_masks or video.pattern)):
             export = roboflow.locate_export(video.frames[0].img)
             source = self._open_source(named_source or str(export), self._footage)
             masks = source.find_exported_masks(video)
@@ -59,13 +64,13 @@ class MaskFinder:
             source = self._open_source(named_source, self._footage)
             return self._take_masks(video, source, is_private=named_source == video.url)
         for path in self._nearby_sources.get(video.url, ()):
-            if path not in self._unreadable and (masks := self._search_nearby(video, path)):
+            if path not in self._unreadable_sources and (masks := self._search_nearby(video, path)):
                 return masks
         return None
 
     @cached_property
     def _clips_per_export(self) -> Counter[Path]:
-        clips = filter(_is_exported, self._footage.videos)
+        clips = filter(_is_roboflow_clip, self._footage.videos)
         return Counter(roboflow.locate_export(clip.frames[0].img) for clip in clips)
 
     @cached_property
@@ -80,7 +85,7 @@ class MaskFinder:
                 self._siblings[video.url] = sibling
                 sources.insert(0, sibling)
             if video.pattern:  # with a pattern, nothing is guessed
-                self._unused.update(sources)
+                self._unused_sources.update(sources)
             elif sources:
                 sources_of[video.url] = sources
         return sources_of
@@ -95,13 +100,14 @@ class MaskFinder:
         return videos_of
 
     def _open_source(self, source: str, footage: Footage, is_beside: bool = False) -> MaskSource:
-        if (source, is_beside) not in self._opened:
-            self._opened[source, is_beside] = MaskSource(
+        if (source, is_beside) not in self._open_sources:
+            self._open_sources[source, is_beside] = MaskSource(
                 source, footage, self._request, self._reporter, is_beside=is_beside
             )
-        return self._opened[source, is_beside]
+        return self._open_sources[source, is_beside]
 
     def _search_nearby(self, video: FoundVideo, path: Path) -> FileSet | None:
+        """Return the masks of `video` in the nearby source at `path`, or None."""
         is_sibling = path == self._siblings.get(video.url)
         if is_sibling and not self._may_be_part:
             self._reporter.say(f"note: {video.name}: taking the masks in {path}")
@@ -110,12 +116,13 @@ class MaskFinder:
         is_inside = video.locate_outer_path() in (path, path.parent) or path == video_path
         is_private = (is_sibling or is_inside) and not video.shares_folder
         footage = Footage(self._videos_near[path], has_neighbours=not is_private)
+        is_beside = path in (video_path, video_path.parent)
         try:
-            source = self._open_source(str(path), footage, path in (video_path, video_path.parent))
+            source = self._open_source(str(path), footage, is_beside)
         except DataError as error:
             if is_private or not self._may_be_part:
                 raise
-            self._unreadable.add(path)
+            self._unreadable_sources.add(path)
             self._reporter.warn(f"no masks are taken from {shorten_location(str(path))}: {error}")
             return None
         masks = self._take_masks(video, source, is_private)
@@ -126,9 +133,9 @@ class MaskFinder:
     def _take_masks(
         self, video: FoundVideo, source: MaskSource, is_private: bool
     ) -> FileSet | None:
-        """Return the masks of a video in a `source`, which has no others if it `is_private`."""
-        if named := source.list_named_folders(video):
-            candidates = source.drop_namesakes(video, named)
+        """Return the masks of `video` in `source`, or None. A private source needs no names."""
+        if named_folders := source.list_named_folders(video):
+            candidates = source.drop_namesakes(video, named_folders)
             folder = source.index.choose_folder(video.name, candidates, belongs=bool(candidates))
         elif first_mask := source.find_first_mask(video):
             return first_mask
@@ -141,13 +148,13 @@ class MaskFinder:
         return None if folder is None else source.describe_folder(folder)
 
     def _choose_for_only_video(self, video: FoundVideo, source: MaskSource) -> PurePosixPath | None:
-        """Return the folder of `source` for the only video, although none has its name."""
+        """Return the mask folder for the only video when no folder has its name; None if unsafe."""
         is_nearby = self._request.source is None
         if is_nearby and self._may_be_part and source.index.names:
             footage = self._footage
             has_neighbour = any(map(footage.is_other_video, footage.neighbours))
             if has_neighbour or any(source.index.names.values()):
-                self._unused.add(Path(source.source))
+                self._unused_sources.add(Path(source.source))
                 return None
         folder = source.index.choose_folder(video.name, [], belongs=True)
         if folder is None or source.has_files_of_neighbour(video, folder):
@@ -164,6 +171,6 @@ class MaskFinder:
         return folder
 
 
-def _is_exported(video: FoundVideo) -> bool:
+def _is_roboflow_clip(video: FoundVideo) -> bool:
     """Return whether a video is a clip of Roboflow."""
     return bool(video.frames) and all(roboflow.is_exported(f.img.stem) for f in video.frames)

@@ -1,4 +1,9 @@
-"""Which of the folders below a source of masks belongs to which video."""
+"""Decide by name which folder below a source of masks belongs to which video.
+
+In `masks/train/cat/GT`, the name `cat` identifies the video, and generic names such as `GT` are
+ignored. A video's folder may have a subfolder for each object: `cat/1`, `cat/obj_2`. `MaskSource`
+builds the index `MaskFolders`, and `MaskFinder` calls its `choose_folder`.
+"""
 
 import os
 import re
@@ -31,6 +36,12 @@ def list_masks(folder: str) -> dict[str, str]:
     return masks
 
 
+def _may_name_video(folder_name: str, source_name: str) -> bool:
+    """Return whether a folder name is neither generic, as GT, nor the name of the source."""
+    is_generic = folders.guess_kind(PurePath(folder_name)) is not None
+    return not is_generic and folder_name not in (source_name, VOC_CLASS_FOLDER)
+
+
 class MaskFolders:
     """The folders with masks below `root`, and the names in their paths.
 
@@ -51,54 +62,58 @@ class MaskFolders:
         neighbours: Collection[str] = (),
     ) -> None:
         self._root = root
-        parts = {
-            path: [
-                part
-                for part in path.parts
-                if folders.guess_kind(PurePath(part)) is None
-                and part not in (stem, VOC_CLASS_FOLDER)
-            ]
-            for path in map(PurePosixPath, paths)
+        names_by_folder = {}
+        for path in map(PurePosixPath, paths):
             # exports have the masks of classes and of objects, and sometimes the frames
-            if folders.guess_kind(path) in (None, "gt") and "SegmentationObject" not in path.parts
-        }
-        distinct = dict.fromkeys(chain.from_iterable(parts.values()))
-        video_of = frame_names.match_names([*videos, *neighbours], distinct, stills=True).frames
-        for names in parts.values():  # the object 002 of the video 001 is not the video 002
+            if folders.guess_kind(path) in (None, "gt") and "SegmentationObject" not in path.parts:
+                names_by_folder[path] = [part for part in path.parts if _may_name_video(part, stem)]
+        all_names = dict.fromkeys(chain.from_iterable(names_by_folder.values()))
+        video_of = frame_names.match_names([*videos, *neighbours], all_names, stills=True).frames
+        for (
+            names
+        ) in names_by_folder.values():  # the object 002 of the video 001 is not the video 002
             if len(names) > 1 and names[-2] in video_of and is_object_folder(names[-1]):
                 names.pop()
-        named = {path: {video_of.get(n, n) for n in names} for path, names in parts.items()}
-        self.names = {path: own for path, own in named.items() if own.isdisjoint(neighbours)}
-        """Folder -> the names in its path: of videos or others, but not usual ones such as GT."""
+        self.names: dict[PurePosixPath, set[str]] = {}
+        """Folder -> the names in its path, without generic names such as GT."""
         self._by_name: dict[str, list[PurePosixPath]] = {}
-        for path, own in self.names.items():
-            for name in own:
-                self._by_name.setdefault(name, []).append(path)
+        for path, names in names_by_folder.items():
+            matched_names = {video_of.get(name, name) for name in names}
+            if matched_names.isdisjoint(neighbours):
+                self.names[path] = matched_names
+                for name in matched_names:
+                    self._by_name.setdefault(name, []).append(path)
 
     def list_named(self, video: str) -> list[PurePosixPath]:
         """Return the folders that have the name of a video in their path."""
         return self._by_name.get(video, [])
 
     def choose_folder(
-        self, video: str, named: Sequence[PurePosixPath], belongs: bool
+        self, video: str, named_folders: Sequence[PurePosixPath], belongs: bool
     ) -> PurePosixPath | None:
-        """Return the folder of a video's masks: among those `named` like it, the outermost.
+        """Return the folder of a video's masks, or None.
 
-        If they are the folders of its objects, it is the one that has them.
-        If all masks of the source belong to the video, it may also have another name. Raises
-        DataError if there are several then.
+        That is the outermost candidate, or the parent if the candidates are folders of objects.
+
+        Args:
+            video: The name of the video.
+            named_folders: The candidates, which have the video's name in their path.
+            belongs: Whether the masks are known to belong to the video. Then all folders are
+                candidates if none is named, and unrelated candidates raise DataError.
         """
-        chosen = named or (list(self.names) if belongs else [])
-        outermost = min(chosen, key=lambda path: len(path.parts), default=None)
-        if outermost is None or all(path.is_relative_to(outermost) for path in chosen):
+        candidates = named_folders
+        if belongs and not named_folders:
+            candidates = list(self.names)
+        outermost = min(candidates, key=lambda path: len(path.parts), default=None)
+        if outermost is None or all(path.is_relative_to(outermost) for path in candidates):
             return outermost
-        is_named = bool(named) or PurePosixPath(self._root).name == video
-        has_one_parent = all(path.parent == outermost.parent for path in chosen)
-        if is_named and has_one_parent and all(is_object_folder(path.name) for path in chosen):
+        is_named = bool(named_folders) or PurePosixPath(self._root).name == video
+        has_one_parent = all(path.parent == outermost.parent for path in candidates)
+        if is_named and has_one_parent and all(is_object_folder(path.name) for path in candidates):
             return outermost.parent
         if belongs:
-            inside = few([self.locate(path) for path in chosen])
-            raise DataError(f"{video}: has masks in {inside}. Name one of them with --masks.")
+            listing = few([self.locate(path) for path in candidates])
+            raise DataError(f"{video}: has masks in {listing}. Name one of them with --masks.")
         return None
 
     def locate(self, folder: PurePosixPath) -> str:

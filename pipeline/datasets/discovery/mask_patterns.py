@@ -1,4 +1,8 @@
-"""The masks that a pattern gives each video."""
+"""Find each video's masks if `--masks` is a pattern, such as `labels/{video}/{frame}.json`.
+
+The entry point is `find_masks`. Label files among the matches are rendered to temporary mask
+images.
+"""
 
 from collections.abc import Collection
 from pathlib import Path
@@ -24,27 +28,29 @@ def find_masks(
     """
     if pattern.has("object") and not pattern.has("frame"):
         raise UsageError(f"{pattern}: has {{object}}, but no {{frame}}. Add that.")
-    files_of, unused = assign_to_footage(pattern, footage)
-    if request.is_required and not files_of:
+    files_by_url, unused_files = assign_to_footage(pattern, footage)
+    if request.is_required and not files_by_url:
         raise pattern.make_no_video_error([video.name for video in footage.videos])
-    if unused and request.is_required:
-        reporter.warn(pattern.describe_unused(unused))
+    if unused_files and request.is_required:
+        reporter.warn(pattern.describe_unused(unused_files))
     review = LabelReview(request.classes)
     masks = {}
-    for video in (video for video in footage.videos if video.url in files_of):
-        files = files_of[video.url]
+    for video in footage.videos:
+        if video.url not in files_by_url:
+            continue
+        files = files_by_url[video.url]
         if not pattern.has("frame"):
             masks[video.url] = _read_whole_video(video, files[0].file, request, reporter)
             continue
-        placed = [entry for entry in files if locations.is_image_file(entry.file)]
+        mask_files = [entry for entry in files if locations.is_image_file(entry.file)]
         labels = {entry.file: entry for entry in files if not locations.is_image_file(entry.file)}
-        origins = (
-            _convert_labels(labels, footage.read_size(video), request, review) if labels else {}
-        )
-        placed += (labels[origin]._replace(file=mask) for mask, origin in origins.items())
-        if placed:
+        origins = {}
+        if labels:
+            origins = _convert_labels(labels, footage.read_size(video), request, review)
+        mask_files += (labels[origin]._replace(file=mask) for mask, origin in origins.items())
+        if mask_files:
             masks[video.url] = FileSet(
-                placed=tuple(placed),
+                placed=tuple(mask_files),
                 source=pattern.text,
                 is_named=True,
                 origins=origins,
@@ -72,13 +78,14 @@ def _convert_labels(
     _check_local(next(iter(files)))
     masks = annotation_masks.read_frame_labels(list(map(Path, files)), size, review)
     origins = annotation_masks.write_masks(request.name_work_folder(), masks)
-    spelling = {Path(file): file for file in files}
-    return {str(mask): spelling[origin] for mask, origin in origins.items()}
+    original_spelling = {Path(file): file for file in files}
+    return {str(mask): original_spelling[origin] for mask, origin in origins.items()}
 
 
 def _read_whole_video(
     video: FoundVideo, file: str, request: MaskRequest, reporter: Reporter
 ) -> FileSet:
+    """Return the masks in `file`: a folder, export, array or mask video of the whole `video`."""
     _check_local(file)
     source = MaskSource(file, Footage([video], has_neighbours=False), request, reporter)
     folder = source.index.choose_folder(video.name, source.list_named_folders(video), belongs=True)

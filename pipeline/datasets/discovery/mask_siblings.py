@@ -1,4 +1,8 @@
-"""Masks that lie beside their video and look like another one: `cat_mask` beside `cat`."""
+"""Recognise masks that lie beside their video and look like a video: `cat_mask` beside `cat`.
+
+`select_masks` keeps such folders and files from being read as videos, and `find_masks` finds them
+for one video. Both check the pixels too, because `face_mask` may well be a real video.
+"""
 
 import re
 from collections.abc import Collection
@@ -11,31 +15,36 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import images, video
 
 SAMPLE_SIZE = 3
-"""Frames that have to look like masks."""
+"""Number of frames that are read, all of which must look like masks."""
 _ENDINGS = ("_mask", "_masks", "-mask", "-masks", "_gt", "_GT")
 _MASK_NAME = re.compile(f"(.+)(?:{'|'.join(_ENDINGS)})")
 
 
 def select_masks(paths: Collection[Path]) -> set[Path]:
-    """Return those of `paths` that are the masks of another one, by their names and pixels."""
+    """Return the `paths` that hold masks of another of the `paths`, by names and pixels."""
     videos = set(map(strip_suffix, paths))
-    names = ((path, _MASK_NAME.fullmatch(strip_suffix(path).name)) for path in paths)
-    named = (path for path, name in names if name and path.with_name(name[1]) in videos)
-    return set(filter(_shows_masks, named))
+    masks = set()
+    for path in paths:
+        match = _MASK_NAME.fullmatch(strip_suffix(path).name)
+        if match and path.with_name(match[1]) in videos and _shows_masks(path):
+            masks.add(path)
+    return masks
 
 
-def find_masks(place: Path) -> Path | None:
-    """Return the folder or video with the masks of the video at `place`, if it has one."""
-    stem = strip_suffix(place)
-    suffixes = dict.fromkeys(("", place.name.removeprefix(stem.name), ".mp4"))
+def find_masks(video_path: Path) -> Path | None:
+    """Return the folder or video file with the masks of the video at `video_path`, or None."""
+    stem = strip_suffix(video_path)
+    suffixes = dict.fromkeys(("", video_path.name.removeprefix(stem.name), ".mp4"))
     paths = (Path(f"{stem}{ending}{suffix}") for ending in _ENDINGS for suffix in suffixes)
     return next((path for path in paths if path.exists() and _shows_masks(path)), None)
 
 
 def list_masked_names(folder: Path) -> set[str]:
     """Return the names of the videos for which `find_masks` may find something in `folder`."""
-    names = (_MASK_NAME.fullmatch(strip_suffix(path).name) for path in folders.list_entries(folder))
-    return {name[1] for name in names if name}
+    matches = (
+        _MASK_NAME.fullmatch(strip_suffix(path).name) for path in folders.list_entries(folder)
+    )
+    return {match[1] for match in matches if match}
 
 
 def strip_suffix(path: Path) -> Path:
@@ -44,7 +53,7 @@ def strip_suffix(path: Path) -> Path:
 
 
 def _shows_masks(path: Path) -> bool:
-    """Return whether a folder or video has two levels: `face_mask` may well be a video."""
+    """Return whether sampled frames of a folder or video have as few grey levels as masks."""
     if path.suffix.lower() in images.VIDEO_SUFFIXES:
         frames = islice(video.frames(path), SAMPLE_SIZE)
     else:

@@ -1,4 +1,9 @@
-"""One source of masks: a folder, a URL, an archive, or labels that are converted to images."""
+"""Open one source of masks: a folder, a URL, an archive, or the export of a labelling tool.
+
+`MaskSource` unpacks archives, renders labels to temporary mask images, and indexes the folders of
+images. `MaskFinder` then asks for the `FileSet` of each video. A neighbour is a video that lies
+beside the user's videos but was not named; the masks of neighbours are left out.
+"""
 
 import os
 import uuid
@@ -42,8 +47,8 @@ class MaskRequest:
 class MaskSource:
     """The masks that `source`, an absolute path or a URL, has for the videos of `footage`.
 
-    If it `is_beside` the frames, only exports of labelling tools count. Raises DataError for
-    damaged labels.
+    `is_beside` says that `source` is the folder with the frames or videos themselves. Then only
+    exports of labelling tools count, not images. Raises DataError for damaged labels.
     """
 
     def __init__(
@@ -79,6 +84,7 @@ class MaskSource:
         )
 
     def _unpack(self, path: Path, reporter: Reporter) -> Path:
+        """Unpack `path` if it is an archive, and return the folder; return other paths as given."""
         is_array = path.suffix.lower() in annotation_masks.ARRAY_SUFFIXES  # npz is a zip
         if is_array or not archive.is_archive(path):
             return path
@@ -128,13 +134,20 @@ class MaskSource:
 
     def list_named_folders(self, video: FoundVideo) -> list[PurePosixPath]:
         """Return the folders that have a name of `video` in their path."""
-        aliases = self._footage.aliases[video.url]
-        return next(filter(None, map(self.index.list_named, aliases)), [])
+        for alias in self._footage.aliases[video.url]:
+            if named_folders := self.index.list_named(alias):
+                return named_folders
+        return []
 
-    def drop_namesakes(self, video: FoundVideo, named: list[PurePosixPath]) -> list[PurePosixPath]:
-        """Return the `named` folders without those of namesakes: `dogs/a` for `cats/a.mp4`."""
-        if len(named) == 1 and len(self.index.names[named[0]]) == 1:
-            return named
+    def drop_namesakes(
+        self, video: FoundVideo, candidates: list[PurePosixPath]
+    ) -> list[PurePosixPath]:
+        """Return the mask folders in `candidates`, except those of another video of that name.
+
+        For the video `cats/a.mp4`, this drops `dogs/a`.
+        """
+        if len(candidates) == 1 and len(self.index.names[candidates[0]]) == 1:
+            return candidates
         path = video.path
         names = {*path.parent.parts, *self._footage.aliases[video.url]}
 
@@ -143,8 +156,12 @@ class MaskSource:
             is_video = os.path.exists(namesake) and not namesake.is_relative_to(self._root)
             return is_video or name in self._footage.parent_names
 
-        named = [f for f in named if not any(map(is_other_parent, self.index.names[f] - names))]
-        return [folder for folder in named if self.index.names[folder] <= names] or named
+        extra_names = {folder: self.index.names[folder] - names for folder in candidates}
+        plausible_folders = [
+            folder for folder in candidates if not any(map(is_other_parent, extra_names[folder]))
+        ]
+        exact_folders = [folder for folder in plausible_folders if not extra_names[folder]]
+        return exact_folders or plausible_folders
 
     def has_files_of_neighbour(self, video: FoundVideo, folder: PurePosixPath) -> bool:
         """Return whether files in a `folder` are named after another video, as `bee_0001.png`."""
@@ -156,24 +173,24 @@ class MaskSource:
 
     def describe_folder(self, folder: PurePosixPath) -> FileSet:
         """Return the masks in one of the folders of `index`."""
-        return self._complete(FileSet(folder=self.index.locate(folder)))
+        return self._add_source_details(FileSet(folder=self.index.locate(folder)))
 
     def find_first_mask(self, video: FoundVideo) -> FileSet | None:
-        """Return the image that is named like the video itself, as `sample3.png`, if any."""
+        """Return the first frame's mask if it is named like the video, as `cat.png`; else None."""
         files = self._top_images.get(video.name)
         if not files or any(frame.name == video.name for frame in video.frames):
             return None
-        return self._complete(FileSet(files=tuple(files)))
+        return self._add_source_details(FileSet(files=tuple(files)))
 
     def find_exported_masks(self, video: FoundVideo) -> FileSet | None:
         """Return the masks of a clip of Roboflow, which have the unique names of its frames."""
-        placed = []
+        mask_files = []
         for frame in video.frames:
             stems = (frame.img.stem + roboflow.MASK_SUFFIX, frame.img.stem)
             files = (file for stem in stems for file in self._all_images.get(stem, ()))
             if mask := next((file for file in files if not file.samefile(frame.img)), None):
-                placed.append(PatternFile(str(mask), frame=frame.name))
-        return self._complete(FileSet(placed=tuple(placed))) if placed else None
+                mask_files.append(PatternFile(str(mask), frame=frame.name))
+        return self._add_source_details(FileSet(placed=tuple(mask_files))) if mask_files else None
 
     @cached_property
     def _top_images(self) -> dict[str, list[str]]:
@@ -190,14 +207,14 @@ class MaskSource:
                 by_stem.setdefault(file.stem, []).append(file)
         return by_stem
 
-    def _complete(self, masks: FileSet) -> FileSet:
+    def _add_source_details(self, masks: FileSet) -> FileSet:
         """Return `masks` with what is known about their source."""
-        converted = masks.list_files() if self._origins else []
+        converted_masks = masks.list_files() if self._origins else []
         return replace(
             masks,
             source=self._request.source or self.source,
             is_named=self._request.source is not None,
-            origins={file: self._origins[os.path.normpath(file)] for file in converted},
+            origins={file: self._origins[os.path.normpath(file)] for file in converted_masks},
             omits_empty=self._review.omits_empty,
         )
 

@@ -1,4 +1,9 @@
-"""Assign the masks or maps of a video to its frames: as a pattern says, or by their names."""
+"""Assign the mask or map files of one video to its frames: by a pattern, or else by their names.
+
+The entry point is `Matcher.match`; `name_rules` has the rules for names. Most of this file detects
+ambiguous numbering (from 0 or from 1? frame or object?). The resulting warning, a doubt, proposes a
+pattern for each reading. A column is one of the numbers in a file name: `f7_obj1.png` has two.
+"""
 
 import os
 import re
@@ -28,7 +33,7 @@ class FrameMatch:
     object_ids: dict[str, int] = field(default_factory=dict)
     """The ID of the object in each file, if a pattern has {object}."""
     notes: list[str] = field(default_factory=list)
-    """What was assumed."""
+    """Messages that tell the user what was assumed."""
     doubt: str = ""
     """A warning, if the names can also be read in another way."""
 
@@ -57,7 +62,7 @@ class Matcher:
         """
         if self.file_set.placed:
             names = _name_frames(frames) if isinstance(frames, int) else frames
-            return self._match_placed(names)
+            return self._match_pattern_files(names)
         if isinstance(frames, int):
             return self._match_video_file(frames, assume_zero)
         match = self._match_names(frames)
@@ -66,6 +71,7 @@ class Matcher:
 
     @cached_property
     def _urls(self) -> dict[Path, str]:
+        """Each file as a `Path`, which the name rules take -> its original path or URL."""
         return {Path(locations.to_path(url)): url for url in self.file_set.list_files()}
 
     @cached_property
@@ -83,6 +89,7 @@ class Matcher:
         return template if template.columns else None
 
     def _format_option(self, column: int | None = None, frame: str = "{frame}") -> str:
+        """Return the option with a pattern in which number `column` of the names is the frame."""
         assert self._template is not None
         column = self._template.guess_frame_column() if column is None else column
         return self.option + self._template.format(column, frame)
@@ -94,7 +101,7 @@ class Matcher:
             f"{self._format_option(frame='{frame+1}')}"
         )
 
-    def _match_placed(self, names: Sequence[str]) -> FrameMatch:
+    def _match_pattern_files(self, names: Sequence[str]) -> FrameMatch:
         match, extra = place_files(self.file_set.placed, names)
         if extra:
             file = shorten_location(self.file_set.origins.get(extra[0].file, extra[0].file))
@@ -107,7 +114,7 @@ class Matcher:
 
     def _match_names(self, names: Sequence[str]) -> FrameMatch:
         try:
-            paths_of, notes = match_to_frames(self.location, names, list(self._urls))
+            paths_by_frame, notes = match_to_frames(self.location, names, list(self._urls))
         except DataError as error:
             if self._template is None:
                 raise
@@ -117,33 +124,40 @@ class Matcher:
                 f"Or say what the names mean: {options}" if options else self._describe_starts()
             )
             raise DataError(f"{error} {remedy}") from error
-        files = {name: tuple(self._urls[p] for p in paths) for name, paths in paths_of.items()}
-        return FrameMatch(files, notes=notes, doubt=self._describe_two_numbers(names, paths_of))
+        files = {
+            name: tuple(self._urls[p] for p in paths) for name, paths in paths_by_frame.items()
+        }
+        return FrameMatch(
+            files, notes=notes, doubt=self._describe_two_numbers(names, paths_by_frame)
+        )
 
     def _match_video_file(self, length: int, assume_zero: bool) -> FrameMatch:
+        """Match the files to a video file's frames, deciding whether they count from 0 or 1."""
         paths = {path.stem: path for path in self._urls}
         positions, _ = match_by_position(self.location, _name_frames(length), list(self._urls))
-        is_counted = not positions and not frame_names.are_times(paths)  # or has object numbers
-        numbers = frame_names.parse_frame_numbers(paths) if is_counted else {}
-        first = min(numbers.values(), default=0)
-        start = 1 if first > 0 and max(numbers.values()) == length else 0
+        has_frame_numbers = not positions and not frame_names.are_times(paths)
+        numbers = frame_names.parse_frame_numbers(paths) if has_frame_numbers else {}
+        first_number = min(numbers.values(), default=0)
+        # Only a file whose number equals the length proves that the count starts at 1.
+        start = 1 if first_number > 0 and max(numbers.values()) == length else 0
         match = self._match_names(_name_frames(length, start))
         match.files = {f"{int(name) - start:05d}": files for name, files in match.files.items()}
-        if not first or f"{first - start:05d}" not in match.files:
+        if not first_number or f"{first_number - start:05d}" not in match.files:
             return match
         path = paths[list(numbers)[-1 if start else 0]]
-        if first == 1 and not start and not assume_zero:
+        if first_number == 1 and not start and not assume_zero:
             raise self._make_start_error(path)
-        frame = "the last frame" if start else f"frame {first}"
+        frame = "the last frame" if start else f"frame {first_number}"
         match.notes = [f"masks are numbered from {start}; {path.name} is {frame}"]
         if not start and not match.doubt and self._template is not None:
             match.doubt = (
-                f"{self._name_origin(path)} is taken as frame {first} of {self.name}, numbered "
-                f"from 0. {self._describe_starts()}"
+                f"{self._format_origin(path)} is taken as frame {first_number} of {self.name}, "
+                f"numbered from 0. {self._describe_starts()}"
             )
         return match
 
-    def _name_origin(self, path: Path) -> str:
+    def _format_origin(self, path: Path) -> str:
+        """Return the user's file for a message: the label file if the mask was converted."""
         url = self._urls[path]
         return redact(shorten_location(self.file_set.origins.get(url, url)))
 
@@ -157,41 +171,44 @@ class Matcher:
                 f"import that folder: {command}"
             )
         return DataError(
-            f"{self._name_origin(path)}: may belong to the first or the second frame of "
+            f"{self._format_origin(path)}: may belong to the first or the second frame of "
             f"{self.location}. {remedy}"
         )
 
     def _list_frame_columns(self, names: Sequence[str]) -> list[int]:
-        """Return which numbers in the names of the files could be those of frames."""
+        """Return the positions of the numbers in the file names that could be frame numbers."""
         numbers = set(frame_names.parse_frame_numbers(names).values())
         columns = self._template.columns if self._template else []
         return [position for position, column in enumerate(columns) if numbers.issuperset(column)]
 
     def _describe_two_numbers(
-        self, names: Sequence[str], paths_of: Mapping[str, Sequence[Path]]
+        self, names: Sequence[str], paths_by_frame: Mapping[str, Sequence[Path]]
     ) -> str:
         """Return a warning if the number that was taken for the frame may be an object's."""
-        frame_of = {path: name for name, paths in paths_of.items() for path in paths}
-        is_certain = len(paths_of) == len(names) or all(p.stem == frame_of[p] for p in frame_of)
+        frame_of = {path: name for name, paths in paths_by_frame.items() for path in paths}
+        is_certain = len(paths_by_frame) == len(names) or all(
+            p.stem == frame_of[p] for p in frame_of
+        )
         if is_certain or self._template is None or not self._template.is_complete:
             return ""
         number_of = frame_names.parse_frame_numbers(names)
-        taken = [number_of.get(frame_of.get(path, ""), -1) for path in self._urls]
+        matched_numbers = [number_of.get(frame_of.get(path, ""), -1) for path in self._urls]
         columns = self._template.columns
-        if taken not in columns:
+        if matched_numbers not in columns:
             return ""
-        may_count_objects = max(taken) <= len(set(taken))
-        others = [
+        may_count_objects = max(matched_numbers) <= len(set(matched_numbers))
+        alternative_columns = [
             position
             for position in self._list_frame_columns(names)
-            if columns[position] != taken and (may_count_objects or len(set(columns[position])) > 1)
+            if columns[position] != matched_numbers
+            and (may_count_objects or len(set(columns[position])) > 1)
         ]
-        if not others:
+        if not alternative_columns:
             return ""
         return (
-            f"{self._name_origin(next(iter(self._urls)))} has two numbers, and is read as by "
-            f"{self._format_option(columns.index(taken))}. If the other number is the frame, use "
-            f"{self._format_option(others[0])}"
+            f"{self._format_origin(next(iter(self._urls)))} has two numbers, and is read as by "
+            f"{self._format_option(columns.index(matched_numbers))}. If the other number is the "
+            f"frame, use {self._format_option(alternative_columns[0])}"
         )
 
     def _describe_ultralytics(self, names: Sequence[str], match: FrameMatch) -> str:
@@ -222,27 +239,31 @@ def _name_frames(length: int, start: int = 0) -> list[str]:
 def place_files(
     files: Sequence[PatternFile], names: Sequence[str]
 ) -> tuple[FrameMatch, list[PatternFile]]:
-    """Return the `files` of a pattern by the `names` of their frames, and those without a frame.
+    """Assign the `files` of a pattern to the frames called `names`.
+
+    Returns:
+        The match, and the files that belong to no frame.
 
     Raises DataError if one file has the name of a frame, and another file its number.
     """
     name_of = {str(number): name for name, number in frame_names.parse_frame_numbers(names).items()}
     name_of |= {name: name for name in names}
     match = FrameMatch({})
-    extra = []
-    owners: dict[tuple[str, str], str] = {}
+    unmatched_files = []
+    first_files: dict[tuple[str, str], str] = {}
     for entry in files:
         name = name_of.get(entry.frame) or name_of.get(patterns.strip_zeros(entry.frame))
         if name is None:
-            extra.append(entry)
-        elif (owner := owners.setdefault((name, entry.object), entry.file)) != entry.file:
-            raise DataError(f"{owner} and {entry.file} are both frame {name}. Remove one.")
-        else:
-            match.files[name] = (*match.files.get(name, ()), entry.file)
+            unmatched_files.append(entry)
+            continue
+        first_file = first_files.setdefault((name, entry.object), entry.file)
+        if first_file != entry.file:
+            raise DataError(f"{first_file} and {entry.file} are both frame {name}. Remove one.")
+        match.files[name] = (*match.files.get(name, ()), entry.file)
     if files and files[0].object:
         id_of = objects.number_names(entry.object for entry in files)
         match.object_ids = {entry.file: id_of[entry.object] for entry in files}
-    return match, extra
+    return match, unmatched_files
 
 
 def describe_pair(video: str, files_of: Mapping[str, Sequence[str]], file_set: FileSet) -> str:
@@ -261,8 +282,9 @@ def describe_unlabelled(count: int) -> str:
 
 
 def report_doubts(doubts: Iterable[str], reporter: Reporter) -> None:
-    """Warn of the first of the `doubts` of all videos, and count the others."""
-    first, *others = list(filter(None, doubts)) or [""]
-    if first:
-        more = f" (likewise for {counted(len(others), 'more video')})" if others else ""
-        reporter.warn(first + more)
+    """Print the first non-empty warning in `doubts` (one per video), and count the rest."""
+    warnings = [doubt for doubt in doubts if doubt]
+    if len(warnings) == 1:
+        reporter.warn(warnings[0])
+    elif warnings:
+        reporter.warn(f"{warnings[0]} (likewise for {counted(len(warnings) - 1, 'more video')})")

@@ -1,4 +1,9 @@
-"""The rules that guess the frame of a mask from its name. Other names take a pattern."""
+"""Guess the frame of each mask from its file name, if the user has given no pattern.
+
+`match_to_frames` first tries `match_by_position`, for masks that CVAT or Label Studio number by
+their position in the video. Other masks are matched by frame name or number (`frame_names`). In all
+functions, `names` are the frame names in order, and `location` is the video's path or URL.
+"""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -23,53 +28,64 @@ def match_to_frames(
     Only the names of the files matter. Raises DataError for masks without a frame, and if it is not
     certain which frame they show.
     """
-    numbered, notes = match_by_position(location, names, masks)
-    matches = numbered or frame_names.match_files(names, masks)
+    position_match, notes = match_by_position(location, names, masks)
+    matches = position_match or frame_names.match_files(names, masks)
     if matches.extra:
         raise DataError(
             f"{location}: {len(matches.extra)} masks match no frame by number (first: "
             f"{min(matches.extra)}). The {len(names)} frames are {names[0]} to {names[-1]}. Rename "
             "or remove these masks."
         )
-    if numbered is None and len(matches.files) < len(names):
+    if position_match is None and len(matches.files) < len(names):
         _check_leading_numbers(matches, set(names))
     if matches.shift:
         notes.append(f"{matches.describe_shift('mask')}: paired in order")
-    several = [
+    mask_groups = [
         files for files in matches.files.values() if len({f.with_suffix("") for f in files}) > 1
     ]
     has_folders = len({mask.parent for mask in masks}) > 1
-    if len(several) > (0 if has_folders else len(matches.files) / 2):  # one per object
-        most = max(map(len, several))
-        notes.append(f"up to {most} masks per frame are combined, such as {several[0][1]}")
-    elif numbered is None:
+    # Several masks of a frame are objects if they are in separate folders, or if that is the rule.
+    threshold = 0 if has_folders else len(matches.files) / 2
+    if len(mask_groups) > threshold:
+        max_masks = max(map(len, mask_groups))
+        notes.append(f"up to {max_masks} masks per frame are combined, such as {mask_groups[0][1]}")
+    elif position_match is None:
         matches.require_one_per_frame()
-    masked = [name in matches.files for name in names]
-    if 1 < sum(masked) < len(names) and all(masked[: sum(masked)]):
-        notes.append(f"only the first {sum(masked)} frames have masks, according to their numbers")
+    has_mask = [name in matches.files for name in names]
+    if 1 < sum(has_mask) < len(names) and all(has_mask[: sum(has_mask)]):
+        notes.append(
+            f"only the first {sum(has_mask)} frames have masks, according to their numbers"
+        )
     return matches.files, notes
 
 
 def _check_leading_numbers(matches: frame_names.FileMatch[Path], names: set[str]) -> None:
     """Raise DataError if masks are matched by their last number, but begin with a frame's name."""
-    starts = {
+    prefix_and_frame = {
         file: (file.stem.rpartition("_")[0], frame)
         for frame, files in matches.files.items()
         for file in files
     }
-    if all(start in names and start != file.parent.name for file, (start, _) in starts.items()):
-        for file, (start, frame) in starts.items():
-            if start != frame and file.stem.endswith(f"_{frame}"):
+    if all(
+        prefix in names and prefix != file.parent.name
+        for file, (prefix, _) in prefix_and_frame.items()
+    ):
+        for file, (prefix, frame) in prefix_and_frame.items():
+            if prefix != frame and file.stem.endswith(f"_{frame}"):
                 raise DataError(
                     f"{file}: is ambiguous: it may be of frame {frame}, or an object of frame "
-                    f"{start}. Name masks like their frames, in a folder for each object."
+                    f"{prefix}. Name masks like their frames, in a folder for each object."
                 )
 
 
 def match_by_position(
     location: str, names: Sequence[str], masks: Sequence[Path]
 ) -> tuple[frame_names.FileMatch[Path] | None, list[str]]:
-    """Match masks that labelling tools number by position or task, not by the names of frames."""
+    """Match masks that labelling tools number by position or task, not by frame name.
+
+    Returns:
+        The match (None if the masks are not named that way), and notes on what was assumed.
+    """
     stems = {mask.stem for mask in masks}
     if len(masks) == 1 and stems.isdisjoint(names) and _is_named_like(masks[0], location):
         note = f"{masks[0].name} is named like the video, and is taken as its first frame's mask"
@@ -82,13 +98,15 @@ def match_by_position(
         for mask in masks
     )
     notes: list[str] = []
-    if tasks := {
-        m: task for m in masks if (task := annotation_masks.LABEL_STUDIO_NAME.fullmatch(m.stem))
-    }:
-        positions, notes = _place_tasks(location, names, tasks)
+    tasks = {}
+    for mask in masks:
+        if task := annotation_masks.LABEL_STUDIO_NAME.fullmatch(mask.stem):
+            tasks[mask] = task
+    if tasks:
+        positions, notes = _find_task_positions(location, names, tasks)
         masks = [mask for mask in masks if mask in positions or mask not in tasks]
     elif stems and all(map(_CVAT_POSITION.fullmatch, stems)):
-        positions = _place_cvat_frames(names, masks)
+        positions = _find_cvat_positions(names, masks)
     elif is_cvat or all(map(_POSITION.fullmatch, stems)):
         positions = {mask: int(mask.stem[-6:]) for mask in masks}
         notes = ["frame_000000 of CVAT is taken as the first frame"] if is_cvat else []
@@ -107,7 +125,7 @@ def _is_named_like(mask: Path, location: str) -> bool:
     return mask.stem in (video.stem, video.parent.name if folders.is_inner_name(video) else None)
 
 
-def _place_tasks(
+def _find_task_positions(
     location: str, names: Sequence[str], tasks: Mapping[Path, re.Match[str]]
 ) -> tuple[dict[Path, int], list[str]]:
     """Return the frame position of Label Studio's masks, and notes on what was assumed.
@@ -115,14 +133,14 @@ def _place_tasks(
     Of several annotations of a task, the last one counts, as in JSON exports.
     """
     numbers = {mask: (int(name["task"]), int(name["annotation"])) for mask, name in tasks.items()}
-    latest = dict(sorted(numbers.values()))
-    if len(latest) != len(names):
+    last_annotations = dict(sorted(numbers.values()))
+    if len(last_annotations) != len(names):
         raise DataError(
             f"{location}: Label Studio names masks by task, not by frame, and there are "
-            f"{len(latest)} tasks for {len(names)} frames. Export them as JSON, which has the "
-            "names of the frames, and import that file."
+            f"{len(last_annotations)} tasks for {len(names)} frames. Export them as JSON, which "
+            "has the names of the frames, and import that file."
         )
-    order = {pair: position for position, pair in enumerate(latest.items())}
+    order = {pair: position for position, pair in enumerate(last_annotations.items())}
     positions = {mask: order[pair] for mask, pair in numbers.items() if pair in order}
     notes = ["the tasks of Label Studio are taken in the order of the frames"]
     if len(positions) < len(tasks):
@@ -130,7 +148,7 @@ def _place_tasks(
     return positions, notes
 
 
-def _place_cvat_frames(names: Sequence[str], masks: Sequence[Path]) -> dict[Path, int]:
+def _find_cvat_positions(names: Sequence[str], masks: Sequence[Path]) -> dict[Path, int]:
     """Return the frame position of masks from CVAT's tracks, which count the whole video from 0.
 
     A task with a start frame or a step exports only its own frames, named by these numbers.

@@ -1,4 +1,7 @@
-"""Where a video may have masks that the user has not named."""
+"""List the files and folders near a video that may hold its masks, if `--masks` is not given.
+
+`NearbyMasks` goes by names such as `masks`, `GT` or `cat_mask`. `MaskFinder` opens the candidates.
+"""
 
 from collections.abc import Sequence
 from functools import cache
@@ -19,7 +22,7 @@ _SUFFIXES = {
 
 
 class NearbyMasks:
-    """Lists each folder once, however many videos it has."""
+    """Finds candidates for masks. Folder listings are cached, as many videos share a folder."""
 
     def __init__(self) -> None:
         self._inspect_folder = cache(_inspect_folder)
@@ -35,10 +38,12 @@ class NearbyMasks:
         sources = []
         exports = []
         for folder in [parent] if is_file else [video, parent]:
-            named, has_labels = self._inspect_folder(folder)
-            sources += named
-            exports += [folder] if has_labels else []
-        return [*sources, *self._inspect_folder(parent.parent)[0], *exports]
+            mask_entries, has_labels = self._inspect_folder(folder)
+            sources += mask_entries
+            if has_labels:
+                exports.append(folder)
+        sources_above, _ = self._inspect_folder(parent.parent)
+        return [*sources, *sources_above, *exports]
 
     def find_sibling(self, video: Path) -> Path | None:
         """Return the masks that are named after a video, as `cat_mask` beside `cat`, if any."""
@@ -51,13 +56,13 @@ class NearbyMasks:
 def _inspect_folder(folder: Path) -> tuple[list[Path], bool]:
     """Return the entries of a folder that are called like masks, and whether it has label files."""
     entries = folders.list_entries(folder)
-    named = [
+    mask_entries = [
         path
         for path in entries
         if folders.KIND_OF.get(path.stem.lower()) == "gt"
         and (path.suffix.lower() in _SUFFIXES or (not path.suffix and folders.is_folder(path)))
     ]
-    return sorted(named), _has_label_files(entries)
+    return sorted(mask_entries), _has_label_files(entries)
 
 
 def _has_label_files(entries: Sequence[Path]) -> bool:

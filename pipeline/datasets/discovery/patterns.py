@@ -3,7 +3,9 @@
     labels/{video}_{frame+1}.txt
     sam/*/{video}/frame_{frame}_obj_{object}.png
 
-The syntax is that of dataset cards (`file_tree`). A pattern may also be a URL.
+The syntax is that of dataset cards (`file_tree`). A pattern may also be a URL. `PathPattern`
+lists the matching files and parses each path into a `PatternFile`. A reading is one way to parse
+a path: `a_b_1` has two for `{video}_*`. A file with several plausible readings is an error.
 """
 
 import glob
@@ -129,7 +131,7 @@ class PathPattern:
         if not self.files:
             return self.make_no_match_error()
         return DataError(
-            f"{self}: its files, such as {shorten_location(next(iter(self.files)))}, are of no "
+            f"{self}: its files, such as {shorten_location(next(iter(self.files)))}, belong to no "
             f"frame of {few(videos)}. Correct the pattern."
         )
 
@@ -163,9 +165,9 @@ class PathPattern:
         return []
 
     def read_file(self, file: str) -> PatternFile | None:
-        """Return the values in one of the `files`; None unless {frame} is a number.
+        """Parse the path of one of the `files`; None unless {frame} is a number.
 
-        Raises DataError if the name can be split in two ways.
+        Raises DataError if the path can be parsed in two ways.
         """
         return self._choose_reading(self._list_readings(file, ("frame",)))
 
@@ -190,39 +192,50 @@ class PathPattern:
         if len(aliases) > 1 and not self.has("video"):
             names = few([names[0] for names in aliases.values()])
             raise UsageError(f"{self}: is for one video, but there are {names}. Add {{video}}.")
-        keys_of = index_aliases(aliases) if self.has("video") else {"": list(aliases)}
+        keys_by_name = index_aliases(aliases) if self.has("video") else {"": list(aliases)}
         get_frames = cache(lambda key: set(list_frames(key)))
 
         def has_frame(entry: PatternFile) -> bool:
-            return any(entry.frame in get_frames(key) for key in keys_of.get(entry.video, ()))
+            return any(entry.frame in get_frames(key) for key in keys_by_name.get(entry.video, ()))
+
+        def is_video_name(name: str) -> bool:
+            return name in keys_by_name or name in neighbours
 
         assignment = Assignment({}, [])
         for file in self.files:
-            entry = self._read_known(file, lambda n: n in keys_of or n in neighbours, has_frame)
+            entry = self._parse_for_known_video(file, is_video_name, has_frame)
             if entry is None:
                 assignment.unused.append(file)
-            elif len(keys := keys_of.get(entry.video, [])) > 1:
+                continue
+            keys = keys_by_name.get(entry.video, [])  # empty for a neighbour
+            if len(keys) > 1:
                 raise DataError(
                     f"{self}: {shorten_location(file)} fits {few(keys)}, which have the same name. "
                     "Use one command for each, with its folder in the pattern."
                 )
-            elif keys:
+            if keys:
                 assignment.files.setdefault(keys[0], []).append(entry)
         for files in assignment.files.values():
             self.check_distinct(files)
         return assignment
 
-    def _read_known(
-        self, file: str, is_known: Callable[[str], bool], has_frame: Callable[[PatternFile], bool]
+    def _parse_for_known_video(
+        self,
+        file: str,
+        is_video_name: Callable[[str], bool],
+        has_frame: Callable[[PatternFile], bool],
     ) -> PatternFile | None:
-        """Return the values in a file whose video `is_known`. Numbers go before names."""
+        """Parse a path so that {video} is a known video; None if that is impossible.
+
+        {frame} and {object} are read as numbers if possible, and otherwise as names.
+        """
         numeric: tuple[str, ...] = ("frame", "object")
         if not self._compile(numeric, is_lazy=False).fullmatch(self.files[file]):
             numeric = ("frame",)
-        readings = self._list_known_readings(file, numeric, is_known)
+        readings = self._list_known_readings(file, numeric, is_video_name)
         if not readings and not self.offset:
-            named = self._list_known_readings(file, numeric[1:], is_known)
-            readings = list(filter(has_frame, named))
+            name_readings = self._list_known_readings(file, numeric[1:], is_video_name)
+            readings = list(filter(has_frame, name_readings))
         return self._choose_reading(readings)
 
     def check_distinct(self, files: list[PatternFile]) -> None:
@@ -238,20 +251,26 @@ class PathPattern:
                 )
 
     def _list_known_readings(
-        self, file: str, numeric: tuple[str, ...], is_known: Callable[[str], bool]
+        self, file: str, numeric: tuple[str, ...], is_video_name: Callable[[str], bool]
     ) -> list[PatternFile]:
-        """Return the ways to split a file's path in which the video `is_known`."""
+        """Return the readings of a path in which {video} is a known video."""
         readings = self._list_readings(file, numeric)
         if len(readings) > 1 and self.has("video"):
             candidates = dict.fromkeys(_list_substrings(self.files[file]))
-            videos = (text for text in candidates if is_known(make_name_key(text)))
+            videos = (text for text in candidates if is_video_name(make_name_key(text)))
             return [r for video in videos for r in self._list_readings(file, numeric, video)]
-        return [reading for reading in readings if is_known(reading.video)]
+        return [reading for reading in readings if is_video_name(reading.video)]
 
     def _list_readings(
         self, file: str, numeric: tuple[str, ...], video: str = ""
     ) -> list[PatternFile]:
-        """Return the first and the last way to split a file's path; one if they are the same."""
+        """Return the greedy and the lazy reading of a path; only one if both are the same.
+
+        Args:
+            file: One of the `files`.
+            numeric: The placeholders that match only digits.
+            video: If not empty, the text that {video} must be.
+        """
         readings = {}
         for is_lazy in (False, True):
             if match := self._compile(numeric, is_lazy, video).fullmatch(self.files[file]):
@@ -266,6 +285,7 @@ class PathPattern:
         return list(readings.values())
 
     def _choose_reading(self, readings: list[PatternFile]) -> PatternFile | None:
+        """Return the only reading, or None. Raises DataError if there are different readings."""
         distinct = list(dict.fromkeys(readings))
         if len(distinct) > 1:
             first, second = map(_describe_values, distinct[:2])
@@ -283,10 +303,10 @@ class PathPattern:
 def _compile_template(
     template: str, numeric: tuple[str, ...], is_lazy: bool, video: str
 ) -> re.Pattern[str]:
-    known = {"video": video} if video else {}
+    fixed_values = {"video": video} if video else {}
     return re.compile(
         file_tree.pattern_to_regex(
-            template, known, numeric, is_lazy=is_lazy, any_extension=_MEDIA_EXTENSIONS
+            template, fixed_values, numeric, is_lazy=is_lazy, any_extension=_MEDIA_EXTENSIONS
         )
     )
 
@@ -295,9 +315,9 @@ def index_aliases(aliases: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
     """Return each name -> the keys of its videos. A video's own name goes before an alias."""
     by_name: dict[str, list[str]] = {}
     by_alias: dict[str, list[str]] = {}
-    for key, (name, *others) in aliases.items():
+    for key, (name, *further_names) in aliases.items():
         by_name.setdefault(make_name_key(name), []).append(key)
-        for alias in others:
+        for alias in further_names:
             by_alias.setdefault(make_name_key(alias), []).append(key)
     return by_alias | by_name
 

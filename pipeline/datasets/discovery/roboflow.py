@@ -1,7 +1,9 @@
-"""Exports of Roboflow, whose folders mix the frames of all clips.
+"""Regroup an export of the labelling tool Roboflow, whose folders mix the frames of all clips.
 
-export/train/cat_mp4-0003_jpg.rf.HASH.jpg       frame 3 of the clip cat_mp4
-export/valid/images/cat_mp4-0004_jpg.rf.HASH.jpg
+    export/train/cat_mp4-0003_jpg.rf.HASH.jpg           frame 3 of the clip cat_mp4
+    export/valid/images/cat_mp4-0004_jpg.rf.HASH.jpg    frame 4 of the same clip
+
+The entry point is `find_clips`.
 """
 
 import re
@@ -38,17 +40,17 @@ def _locate_split(frame: Path) -> Path:
 def list_frames(folder: Path) -> list[Path]:
     """Return the frames of all splits of the export in `folder`; none if it is no export."""
     splits = (folder, *(folder / split for split in SPLITS))
-    places = (place for split in splits for place in (split, split / "images"))
-    files = [file for place in places for file in folders.list_images(place)]
+    image_dirs = (image_dir for split in splits for image_dir in (split, split / "images"))
+    files = [file for image_dir in image_dirs for file in folders.list_images(image_dir)]
     files = sorted(file for file in files if not file.stem.endswith(MASK_SUFFIX))
     return files if all(is_exported(file.stem) for file in files) else []
 
 
 def find_clips(folder: Path, name: str, reporter: Reporter) -> Dataset | None:
-    """Return the clips of the export in `folder`; None if it is none, or simply one video.
+    """Return the clips of the export in `folder`; None for other folders, or one plain video.
 
-    A clip whose frames have only numbers is called `name`. Raises DataError for several versions
-    of a frame, and for an export of still images.
+    A clip whose frames have only numbers is called `name`. Raises DataError for several versions of
+    a frame, and for an export of still images.
     """
     if not (files := list_frames(folder)):
         return None
@@ -64,15 +66,18 @@ def find_clips(folder: Path, name: str, reporter: Reporter) -> Dataset | None:
         reporter.warn(f"{folder}: left out images that belong to no clip: {few(stills)}")
     clips = {clip: frames for clip, frames in clips.items() if len(frames) > 1}
     reporter.say(f"note: {folder}: a Roboflow export of {counted(len(clips), 'clip')}, by name")
-    if dealt := [clip for clip, own in clips.items() if len(set(map(_locate_split, own))) > 1]:
+    scattered_clips = [
+        clip for clip, frames in clips.items() if len(set(map(_locate_split, frames))) > 1
+    ]
+    if scattered_clips:
         reporter.warn(
-            f"{folder}: the frames of {few(dealt)} are dealt out to {', '.join(SPLITS)}. Such a "
-            "split leaks, so each clip is joined again. To split by video, use vsodpipe manifest "
-            "--hold-out."
+            f"{folder}: the frames of {few(scattered_clips)} are dealt out to {', '.join(SPLITS)}. "
+            "Such a split leaks, so each clip is joined again. To split by video, use vsodpipe "
+            "manifest --hold-out."
         )
-    flow = folders.name_flow_beside(folder)
+    flow_folder = folders.name_flow_beside(folder)
     videos = (
-        VideoFiles(clip, flow, clip, tuple(FrameFiles(file.stem, file) for file in frames))
+        VideoFiles(clip, flow_folder, clip, tuple(FrameFiles(file.stem, file) for file in frames))
         for clip, frames in clips.items()
     )
     return Dataset(name, folder, tuple(videos))

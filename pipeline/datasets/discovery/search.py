@@ -1,8 +1,10 @@
-"""Find what a user names: the entry to discovery for `import`, `pack`, `flow` and `predict`.
+"""Find the videos and masks that a user names, for `import`, `pack`, `flow` and `predict`.
 
-discovery = discover_videos(["clips"], root, reporter)
-discovery.dataset                                     the videos with the places of their flow
-discovery.find_masks(request)                         the videos with their masks
+    discovery = discover_videos(["clips"], root, reporter)
+    discovery.dataset                # the local videos, with their flow folders
+    discovery.find_masks(request)    # all videos with their masks
+
+`ImportRules` and `PackRules` say which kinds of names these two commands accept.
 """
 
 import glob
@@ -80,7 +82,7 @@ class Discovery:
     missing: Sequence[FoundVideo] = ()
     """Video files that are named but not there, such as dangling links."""
     may_be_part: bool = True
-    """See `MaskFinder`."""
+    """Whether the videos may be a few of a collection, whose other masks may lie nearby."""
 
     @cached_property
     def videos(self) -> list[FoundVideo]:
@@ -168,32 +170,40 @@ def discover_videos(
 def _discover_for_pack(
     names: Sequence[str], root: Path, reporter: Reporter, rules: PackRules
 ) -> Discovery:
-    listed: list[FoundVideo] = []
-    local: list[str] = []
-    missing: list[FoundVideo] = []
+    listed_videos: list[FoundVideo] = []
+    local_names: list[str] = []
+    missing_videos: list[FoundVideo] = []
     for name in names:
         if patterns.is_pattern(name) and "://" in name:
-            listed += video_patterns.find_remote_videos(patterns.PathPattern(name), reporter)
+            listed_videos += video_patterns.find_remote_videos(patterns.PathPattern(name), reporter)
         elif patterns.is_pattern(name):
-            local.append(name)
+            local_names.append(name)
         elif video_lists.is_video_list(name):
             urls = video_lists.read_videos(name, reporter, rules.check_count)
-            listed += map(found.describe_file, urls)
+            listed_videos += map(found.describe_file, urls)
         elif "://" in name:
-            listed += _list_remote(name)
+            listed_videos += _list_remote(name)
         elif not _is_in_writable_folder(Path(name)) and archive.is_archive(Path(name)):
-            unpacked = partial(choose_unpacked_folder, root=root)
-            datasets = local_videos.find_at_paths([name], reporter, unpacked)
-            listed += found.describe_local([v for dataset in datasets for v in dataset.videos])
+            locate_unpacked = partial(choose_unpacked_folder, root=root)
+            datasets = local_videos.find_at_paths([name], reporter, locate_unpacked)
+            listed_videos += found.describe_local(
+                [v for dataset in datasets for v in dataset.videos]
+            )
         else:
-            present, absent = _split_off_missing(name, rules.skip_bad)
-            local += present
-            missing += (found.describe_file(os.path.abspath(file)) for file in absent)
-    matches = sum(len(glob.glob(name, recursive=True)) for name in local if glob.has_magic(name))
-    rules.check_count(len(listed) + matches)
-    dataset = local_videos.find_videos(local, root, reporter) if local else Dataset("", root, ())
-    rules.check_count(len(listed) + len(dataset.videos) + len(missing))
-    return Discovery(dataset, reporter, listed, missing)
+            existing_names, missing_files = _split_off_missing(name, rules.skip_bad)
+            local_names += existing_names
+            missing_videos += (found.describe_file(os.path.abspath(file)) for file in missing_files)
+    glob_count = sum(
+        len(glob.glob(name, recursive=True)) for name in local_names if glob.has_magic(name)
+    )
+    rules.check_count(len(listed_videos) + glob_count)
+    dataset = (
+        local_videos.find_videos(local_names, root, reporter)
+        if local_names
+        else Dataset("", root, ())
+    )
+    rules.check_count(len(listed_videos) + len(dataset.videos) + len(missing_videos))
+    return Discovery(dataset, reporter, listed_videos, missing_videos)
 
 
 def _locate_masks(source: str) -> str:
@@ -206,7 +216,11 @@ def _locate_masks(source: str) -> str:
 
 
 def _split_off_missing(name: str, skip_bad: bool) -> tuple[list[str], list[str]]:
-    """Return what a local argument names that is there, and the video files that are not."""
+    """Separate missing video files, such as dangling links, from a local path or glob.
+
+    Returns:
+        The paths or globs to search for videos, and the missing video files.
+    """
 
     def is_missing(file: str) -> bool:
         return is_video_file(file) and not os.path.exists(file)
@@ -217,9 +231,9 @@ def _split_off_missing(name: str, skip_bad: bool) -> tuple[list[str], list[str]]
         return [name], sorted(filter(is_missing, map(str, entries)))
     if glob.has_magic(name) and not os.path.lexists(name):
         matches = sorted(glob.glob(name, recursive=True), key=images.natural_key)
-        if dangling := list(filter(is_missing, matches)):
-            others = (file for file in matches if not folders.is_mask_or_result(Path(file)))
-            return [file for file in others if not is_missing(file)], dangling
+        if dangling_links := list(filter(is_missing, matches)):
+            candidates = (file for file in matches if not folders.is_mask_or_result(Path(file)))
+            return [file for file in candidates if not is_missing(file)], dangling_links
     elif is_missing(name) and (skip_bad or os.path.islink(name)):
         return [], [name]
     return [name], []
@@ -238,22 +252,20 @@ def _is_in_writable_folder(file: Path) -> bool:
 
 
 def _list_remote(url: str) -> list[FoundVideo]:
-    if not url_listing.has_wildcards(url) and is_video_file(url):
+    """Return the videos at the URL of a file, folder or glob. Raises UsageError for none."""
+    if url_listing.has_wildcards(url):
+        files = url_listing.match_files(url)
+    elif is_video_file(url):
         return [found.describe_file(url)]
-    if not url_listing.has_wildcards(url) and to_path(url).suffix.lower() in (
-        ".zip",
-        ".tar",
-        ".gz",
-        ".tgz",
-    ):
+    elif to_path(url).suffix.lower() in (".zip", ".tar", ".gz", ".tgz"):
         raise UsageError(f"{url}: archives are read from a disk only. Download it first.")
-    is_glob = url_listing.has_wildcards(url)
-    files = (url_listing.match_files if is_glob else url_listing.list_folder)(url)
-    sources = [
-        found.describe_file(file, status.stamp if (status := files[file]) else None)
-        for file in sorted(files, key=images.natural_key)
-        if is_video_file(file)
-    ]
-    if not sources:
+    else:
+        files = url_listing.list_folder(url)
+    videos = []
+    for file in sorted(files, key=images.natural_key):
+        if is_video_file(file):
+            status = files[file]
+            videos.append(found.describe_file(file, status.stamp if status else None))
+    if not videos:
         raise UsageError(f"{url}: no video files there. Check the URL, and quote a glob.")
-    return sources
+    return videos

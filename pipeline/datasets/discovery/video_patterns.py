@@ -1,4 +1,8 @@
-"""The videos that a pattern names: images with {frame}, and else video files or folders."""
+"""Find the videos that a path pattern names, on a disk or at a URL.
+
+With {frame}, as in `shots/{video}_{frame}.jpg`, each match is a frame. Without it, as in
+`clips/{video}/raw.mp4`, each match is a video file or a folder of frames.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -23,7 +27,8 @@ def find_local_videos(pattern: PathPattern, reporter: Reporter) -> Dataset:
     Raises DataError if no file matches, or if two files are the same frame or video.
     """
     base = Path(pattern.base)
-    title = (base.parent if folders.guess_kind(base) == "img" else base).name.lstrip(".") or "video"
+    title_folder = base.parent if folders.guess_kind(base) == "img" else base  # cat for cat/RGB
+    title = title_folder.name.lstrip(".") or "video"
     videos = []
     for name, files in _group_files(pattern, reporter).items():
         if pattern.has("frame"):
@@ -43,6 +48,7 @@ def find_remote_videos(pattern: PathPattern, reporter: Reporter) -> list[FoundVi
 
 
 def _group_files(pattern: PathPattern, reporter: Reporter) -> dict[str, list[PatternFile]]:
+    """Return video name -> matching files, without the results of earlier vsodpipe commands."""
     if pattern.has("object"):
         raise UsageError(f"{pattern}: {{object}} is for masks. For any other text, write *.")
     is_result = cache(lambda folder: folders.has_record(Path(folder)))
@@ -71,7 +77,7 @@ def _describe_frames(pattern: PathPattern, name: str, files: Sequence[PatternFil
     frames = []
     for entry in sorted(files, key=lambda entry: int(entry.frame)):
         if not locations.is_image_file(entry.file):
-            raise DataError(f"{entry.file}: is no image, so it is no frame. Correct {pattern}.")
+            raise DataError(f"{entry.file}: a frame must be an image. Correct {pattern}.")
         if int(entry.frame) < 0:
             raise DataError(f"{entry.file}: would be frame {entry.frame}. Correct {pattern}.")
         frames.append(FrameFiles(f"{int(entry.frame):05d}", Path(entry.file)))
