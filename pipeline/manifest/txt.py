@@ -11,7 +11,7 @@ from typing import Any
 
 from vsodpipe.datasets import card
 from vsodpipe.datasets.catalogue import VideoFiles
-from vsodpipe.datasets.lists.flow_locations import attach_own_flow
+from vsodpipe.datasets.lists.flow_locations import attach_computed_flow
 from vsodpipe.datasets.lists.videos import FrameList, VideoRows, read_list
 from vsodpipe.errors import DataError, use_slashes
 from vsodpipe.flows.compute.video_plan import hash_all_sources
@@ -79,7 +79,7 @@ def _add_flow(
 
     Raises DataError if the flow is incomplete, has mixed settings, or was made from other frames.
     """
-    whole_dataset = attach_own_flow(frame_list.describe_whole())
+    whole_dataset = attach_computed_flow(frame_list.describe_whole())
     existing_flow = flow_others.find_existing_flow(whole_dataset, reporter)
     flow_metadata = flow_record.get_common_metadata(frame_list.name, existing_flow.records, file)
     if flow_metadata is None:

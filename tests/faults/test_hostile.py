@@ -158,7 +158,7 @@ def test_pictures_of_60000_pixels(kind: str, tmp_path: Path) -> None:
         lambda: mask_survey.survey_masks([file]),
         lambda: images.read_map(file),
         lambda: mask_survey.survey_masks([file], maps=True),
-        lambda: mask_rules.linked(WHITE_ON_BLACK, (file,)),
+        lambda: mask_rules.can_link(WHITE_ON_BLACK, (file,)),
         lambda: mask_rules.read("half", (file,), (9, 9)),
     ]
     for read in readers:
@@ -565,11 +565,11 @@ def test_masks_with_huge_region_numbers(tmp_path: Path) -> None:
     assert found.dtype == np.int32 and found[1, 2] == 65536 + 2 * 256 + 3 and not found[0].any()
     dat = tmp_path / "xDef.dat"
     dat.write_text(f"Scale of region 0:\n{'9' * 5000}\nTotal number of labelled frames: 1")
-    refused(lambda: mask_rules.fbms_files(dat, 5), "expected 1 labelled frames, got 0")
+    refused(lambda: mask_rules.list_fbms_masks(dat, 5), "expected 1 labelled frames, got 0")
     dat.write_text(
         f"Total number of labelled frames: 1\nFrame number:\n0\nFile name:\na.pgm{'x' * 300}\n"
     )
-    refused(lambda: mask_rules.fbms_files(dat, 5), "which is missing")
+    refused(lambda: mask_rules.list_fbms_masks(dat, 5), "which is missing")
 
 
 def test_rows_of_one_part(tmp_path: Path) -> None:

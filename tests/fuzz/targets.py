@@ -298,7 +298,7 @@ def picture(folder: Path) -> Made:
             lambda: mask_survey.survey_masks([file]),
             lambda: images.read_map(file),
             lambda: mask_survey.survey_masks([file], maps=True),
-            lambda: mask_rules.linked(WHITE_ON_BLACK, (file,)),
+            lambda: mask_rules.can_link(WHITE_ON_BLACK, (file,)),
             lambda: mask_rules._read_regions(file),
             *(
                 lambda rule=rule: mask_rules.read(rule, (file,), (9, 12))
@@ -334,7 +334,7 @@ def fbms_dat(folder: Path) -> Made:
     )
 
     def read(file: Path) -> None:
-        for mask in mask_rules.fbms_files(file, 5).values():
+        for mask in mask_rules.list_fbms_masks(file, 5).values():
             assert mask.parent == folder
             mask_rules.read("fbms", (mask, file), (2, 2))
 

@@ -1,1 +1,6 @@
-"""Official downloads and your own videos, checked and linked into the data root."""
+"""Import datasets: check their files, and link or convert them into the data root.
+
+Read `data_folder.py` first, which writes the folder of a dataset. `official` imports the download
+of a benchmark, and `user_videos` the videos of `--own`. `source_record`, `update` and `repair` keep
+an imported dataset in step with its sources.
+"""

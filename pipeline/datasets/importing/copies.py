@@ -1,4 +1,9 @@
-"""Copies of a benchmark in none of the layouts of its card, as papers hand them out."""
+"""Import a repackaged copy of a benchmark, whose folders match none of the layouts on its card.
+
+Papers often hand out such copies. If `may_be_copy` recognises names of videos, `find_splits` lets
+`discovery` pair frames and masks. The result has the same form as that of `locate.find_splits` for
+an official download.
+"""
 
 import os
 import re
@@ -30,9 +35,11 @@ def may_be_copy(card: Card, cards: Iterable[Card], tree: Tree, name: str) -> boo
     """
     if not _has_known_videos(card, tree):
         return False
-    for other in (other for other in cards if other is not card and other.kind == "video"):
-        for files in locate.find_splits(other, tree, name).values():
-            if files.has_masks and (files.list_file or card.key in other.includes):
+    for other_card in cards:
+        if other_card is card or other_card.kind != "video":
+            continue
+        for files in locate.find_splits(other_card, tree, name).values():
+            if files.has_masks and (files.list_file or card.key in other_card.includes):
                 return False
     return True
 
@@ -42,9 +49,13 @@ def _has_known_videos(card: Card, tree: Tree) -> bool:
     names = {name for folder in tree for name in folder.split("/")}
     stems = (os.path.splitext(file)[0] for files in tree.values() for file in files)
     names.update(map(frame_names.parse_video_name, stems))
-    official = set(map(card.get_official_name, names))
-    fits_pattern = any(re.fullmatch(card.pattern, n) for n in official) if card.pattern else False
-    return card.kind == "video" and (fits_pattern or not official.isdisjoint(card.list_videos()))
+    official_names = set(map(card.get_official_name, names))
+    fits_pattern = (
+        any(re.fullmatch(card.pattern, n) for n in official_names) if card.pattern else False
+    )
+    return card.kind == "video" and (
+        fits_pattern or not official_names.isdisjoint(card.list_videos())
+    )
 
 
 def find_splits(
@@ -52,7 +63,8 @@ def find_splits(
 ) -> dict[str, SplitFiles]:
     """Return the files of each split that discovery finds in `folder`, which is called `name`.
 
-    A split is in a folder that is called like it; else its videos are those that the card lists.
+    A split's videos are in a folder named after the split. Without such folders, all splits share
+    the videos, and the lists on the card divide them later.
     """
     for base in locate.iter_base_folders(card, tree):
         splits = {}
@@ -93,20 +105,30 @@ def _describe_split(
     def index_files(paths: Sequence[str | Path]) -> Files:
         return {str(path): (os.path.relpath(path, folder),) for path in paths}
 
-    kept = {}
-    excluded = []
+    files_by_video = {}
+    excluded_videos = []
     for video in videos:
         name = card.get_official_name(video.name)
-        masks = (
-            video.masks.list_files() if video.masks else [str(f.gt) for f in video.frames if f.gt]
-        )
-        if name in split.exclude or (card.masked_only and not masks):
-            excluded.append(name)
+        if video.masks:
+            masks = video.masks.list_files()
         else:
-            kept[name] = {
+            masks = [str(frame.gt) for frame in video.frames if frame.gt]
+        if name in split.exclude or (card.masked_only and not masks):
+            excluded_videos.append(name)
+        else:
+            files_by_video[name] = {
                 "img": index_files([f.img for f in video.frames]),
                 "gt": index_files(masks),
             }
     is_shared = not root and len(card.splits) > 1
-    official = frozenset(card.list_videos() if is_shared else split.videos)
-    return SplitFiles("", root, DISCOVERED, kept, tuple(excluded), is_shared, None, official)
+    official_names = frozenset(card.list_videos() if is_shared else split.videos)
+    return SplitFiles(
+        base="",
+        root=root,
+        layout=DISCOVERED,
+        videos=files_by_video,
+        excluded=tuple(excluded_videos),
+        is_shared=is_shared,
+        list_file=None,
+        official=official_names,
+    )

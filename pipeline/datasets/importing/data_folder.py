@@ -1,4 +1,12 @@
-"""The folder of an imported dataset: links to its frames, masks in white on black, and records."""
+"""Write the folder of an imported dataset, and record the import commands that made it.
+
+    DATASET/VIDEO/RGB/     links to the frames
+    DATASET/VIDEO/GT/      masks, white on black; maps, such as depth, have further folders
+    DATASET/import.json    an `ImportCall` for each import: its arguments and videos
+
+Importers call `import_video` for each video, and then `write_record`. A `rule` says how source
+masks are read (`mask_rules`), and `target` is the folder of one video.
+"""
 
 import functools
 import json
@@ -45,7 +53,7 @@ MASKS_RECORD = ".import.json"
 
 @dataclass(frozen=True, kw_only=True)
 class ImportSettings:
-    """How to import a dataset. The first six are only for own videos."""
+    """How to import a dataset. The fields up to `remove` apply only with `--own`."""
 
     masks: Path | None = None
     """A folder, archive, video, array, export of a labelling tool, or a pattern."""
@@ -76,15 +84,15 @@ class ImportFrame:
 
     img: Path
     masks: tuple[Path, ...] = ()
-    """One, or one for each object; in FBMS, the mask and the index of its regions."""
+    """One mask, or one for each object; in FBMS, the mask and the index of its regions."""
     maps: Mapping[str, Path] = field(default_factory=dict)
-    """Its other files by kind, such as depth."""
+    """Further files by kind, such as depth."""
     name: str = ""
-    """Its name in the dataset; by default the stem of `img`."""
+    """The frame's name in the dataset; by default the stem of `img`."""
     object_ids: tuple[int, ...] = ()
     """The ID of the object in each of the `masks`, if a pattern gives it."""
     is_empty: bool = False
-    """Whether it gets an empty mask, although it has no `masks`."""
+    """Whether to write an empty mask for this frame, which has no `masks`."""
 
     @property
     def stem(self) -> str:
@@ -119,7 +127,7 @@ class ImportedDataset:
     written: tuple[str, ...] = field(default=(), compare=False)
     """The videos of this import."""
     added: tuple[str, ...] = field(default=(), compare=False)
-    """Those of them that the dataset did not have."""
+    """The `written` videos that the dataset did not have before."""
 
 
 @contextmanager
@@ -144,7 +152,7 @@ def mark_unfinished(folder: Path, force: bool) -> Iterator[None]:
     After an error, the mark stays unless the dataset is unchanged.
     """
     marker = folder / folders.UNFINISHED
-    earlier = {path.name for path in folders.list_entries(folder)}
+    names_before = {path.name for path in folders.list_entries(folder)}
     was_marked = marker.exists()
     folder.mkdir(parents=True, exist_ok=True)
     marker.touch()
@@ -154,8 +162,8 @@ def mark_unfinished(folder: Path, force: bool) -> Iterator[None]:
         for path in folder.iterdir():
             with suppress(OSError):  # only empty folders can go
                 path.rmdir()
-        after = {path.name for path in folders.list_entries(folder)}
-        if after == earlier and not was_marked and not (force and earlier):
+        names_after = {path.name for path in folders.list_entries(folder)}
+        if names_after == names_before and not was_marked and not (force and names_before):
             marker.unlink()
             with suppress(OSError):
                 folder.rmdir()
@@ -173,12 +181,12 @@ def import_video(
     """Write the folders of a video: `target`/GT and those of its maps if it has any, then RGB.
 
     Complete folders made from the same files are kept unless `force`. Raises DataError for a mask
-    that is damaged or has another size than its frame. Returns what `import_masks` returns.
+    that is damaged or has another size than its frame. Returns whether object masks overlap.
     """
     has_overlap = import_masks(rule, target, frames, force, say)
     import_maps(target, frames, force)
     # frames last: without RGB, the folder does not count as a video
-    _place_files(arrays.TABLE["img"], target, name_images(frames), force)
+    _link_files(arrays.TABLE["img"], target, name_images(frames), force)
     return has_overlap
 
 
@@ -189,18 +197,18 @@ def name_images(frames: Sequence[ImportFrame]) -> dict[str, Path]:
 
 @contextmanager
 def drop_leftovers(target: Path, say: Callable[[str], None]) -> Iterator[None]:
-    """After the block has written the video in `target`, delete what no longer belongs to it.
+    """Delete stale files of the video in `target`, after the block has rewritten the video.
 
-    That is links to masks and maps that are gone. If it has lost frames, it is also their masks and
-    maps, and all of its computed flow.
+    Broken links to masks and maps are stale. If the video has lost frames, so are the masks and
+    maps of these frames, and all computed flow.
     """
-    earlier = _list_frame_names(target)
+    old_frames = _list_frame_names(target)
     yield
-    if not earlier:
+    if not old_frames:
         return
-    lost = earlier - _list_frame_names(target)
+    lost_frames = old_frames - _list_frame_names(target)
     for folder in folders.list_entries(target):
-        if lost and (folder / folders.FLOW_RECORD).is_file():
+        if lost_frames and (folder / folders.FLOW_RECORD).is_file():
             if folder.name == "FLOW":
                 record = read_bytes(folder / folders.FLOW_RECORD)
                 write_bytes(target.parent / folders.DELETED_FLOW_RECORD, record)
@@ -208,10 +216,12 @@ def drop_leftovers(target: Path, say: Callable[[str], None]) -> Iterator[None]:
             say(f"{folder}: deleted, because the video has lost frames.")
         elif folders.guess_kind(folder) not in (None, "img", "flow"):
             files = folders.list_images(folder)
-            if stale := [file for file in files if file.stem in lost or not file.exists()]:
-                for path in [folder] if stale == files else stale:
+            if stale_files := [
+                file for file in files if file.stem in lost_frames or not file.exists()
+            ]:
+                for path in [folder] if stale_files == files else stale_files:
                     remove_atomically(path)
-                count = counted(len(stale), "file")
+                count = counted(len(stale_files), "file")
                 say(f"{folder}: deleted {count} whose frame or source is gone.")
 
 
@@ -220,20 +230,22 @@ def _list_frame_names(target: Path) -> set[str]:
 
 
 def import_maps(target: Path, frames: Sequence[ImportFrame], force: bool) -> None:
-    """Link the maps of `frames` into a folder of `target` for each kind; others there are kept."""
+    """Link the maps of `frames` into a folder of `target` for each kind. Other maps are kept."""
     files_of: dict[str, dict[str, Path]] = {}
     for frame in frames:
         for kind, file in frame.maps.items():
             files_of.setdefault(kind, {})[f"{frame.stem}{file.suffix}"] = file
     for kind, files in files_of.items():
         array = arrays.get_file_array(kind)
-        _place_files(array, target, files, force)
-        for other, folder in folders.list_map_folders(target):  # the same map in another role
-            if other != kind and arrays.get_file_array(other).key == array.key:
+        _link_files(array, target, files, force)
+        for existing_kind, folder in folders.list_map_folders(
+            target
+        ):  # the same map in another role
+            if existing_kind != kind and arrays.get_file_array(existing_kind).key == array.key:
                 remove_atomically(folder)
 
 
-def _place_files(array: arrays.Array, target: Path, files: Mapping[str, Path], force: bool) -> None:
+def _link_files(array: arrays.Array, target: Path, files: Mapping[str, Path], force: bool) -> None:
     """Link `files` by their new names into the folder of an `array`; convert those of NumPy."""
     if force or not has_exact_files(target / array.folder, files):
         with replace_atomically(target / array.folder) as partial:
@@ -253,35 +265,42 @@ def import_masks(
     force: bool,
     say: Callable[[str], None],
 ) -> bool:
-    """Write or link the masks of `frames` as `target`/GT, unless they already exist.
+    """Write or link the masks of `frames` as `target`/GT, unless that folder is up to date.
 
-    If they have none, existing ones are kept unless `force`. Masks that have changed since the last
-    import are reported to `say`. If they tell objects apart, their IDs and void pixels get folders
-    of their own. Returns whether the files of different objects overlap.
+    If no frame has a mask, an existing folder is kept unless `force`. Masks that have changed since
+    the last import are reported to `say`. Masks that tell objects apart also give folders of object
+    IDs and void pixels.
+
+    Returns:
+        Whether the mask files of different objects overlap.
     """
     gt = target / "GT"
-    masked = {f"{frame.stem}.png": frame for frame in frames if frame.masks or frame.is_empty}
-    if not masked:
+    masked_frames = {
+        f"{frame.stem}.png": frame for frame in frames if frame.masks or frame.is_empty
+    }
+    if not masked_frames:
         if force:
             _remove_objects(target)
             remove_atomically(gt)
         return False
 
     def fingerprint_inputs() -> dict[str, str]:
-        files = ({str(n): file for n, file in enumerate(f.masks)} for f in masked.values())
+        files = ({str(n): file for n, file in enumerate(f.masks)} for f in masked_frames.values())
         encoding = f"{rule}, compared with the frames" if cut_outs.is_lossy(rule) else str(rule)
         # the key is stored in records
         return {
             "their reading": encoding,
-            **dict(zip(masked, compute_fingerprints(files), strict=True)),
+            **dict(zip(masked_frames, compute_fingerprints(files), strict=True)),
         }
 
     def is_whole(_: derived.Record) -> bool:
-        complete = {path.name for path in folders.list_images(gt)} == masked.keys()
-        sources = {gt / name: frame.masks[0] for name, frame in masked.items() if frame.masks}
-        return complete and all(map(_is_placed, sources, sources.values()))
+        complete = {path.name for path in folders.list_images(gt)} == masked_frames.keys()
+        sources = {
+            gt / name: frame.masks[0] for name, frame in masked_frames.items() if frame.masks
+        }
+        return complete and all(map(_is_present, sources, sources.values()))
 
-    has_overlap = _import_objects(rule, target, masked, fingerprint_inputs, force)
+    has_overlap = _import_objects(rule, target, masked_frames, fingerprint_inputs, force)
     record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
     with derived.build_result(
         gt / MASKS_RECORD, record, fingerprint_inputs, anew=force, is_whole=is_whole, say=say
@@ -289,17 +308,17 @@ def import_masks(
         if draft is None:
             return has_overlap
 
-        def place_mask(name: str, frame: ImportFrame) -> None:
+        def write_mask(name: str, frame: ImportFrame) -> None:
             if frame.is_empty:
                 blank = np.zeros(images.image_size(frame.img), np.uint8)
                 (draft / name).write_bytes(images.encode_png(blank))
-            elif mask_rules.linked(rule, frame.masks):
+            elif mask_rules.can_link(rule, frame.masks):
                 link_or_copy(frame.masks[0], draft / name, relative=True)
             else:
                 mask = mask_rules.read_for_frame(rule, frame.masks, frame.img)
                 (draft / name).write_bytes(images.encode_png(mask))
 
-        _convert_frames(place_mask, masked)
+        _convert_frames(write_mask, masked_frames)
     return has_overlap
 
 
@@ -317,67 +336,72 @@ def _convert_frames(
 def _import_objects(
     rule: mask_rules.Rule,
     target: Path,
-    masked: Mapping[str, ImportFrame],
+    masked_frames: Mapping[str, ImportFrame],
     fingerprint_masks: Callable[[], dict[str, str]],
     force: bool,
 ) -> bool:
-    """Write the object IDs of the `masked` frames by name, and void pixels if any has some.
+    """Write the folders of object IDs and void pixels, if the masks tell objects apart.
 
-    Returns whether the files of different objects overlap.
+    `masked_frames` has the frames by the file name of their mask. Returns whether the files of
+    different objects overlap.
     """
-    frames = [frame for frame in masked.values() if frame.masks]
-    numbers = {file: n for f in frames for file, n in zip(f.masks, f.object_ids, strict=False)}
-    if not numbers and rule != "fbms":
-        numbers = objects.number_files(frame.masks for frame in frames)
+    frames = [frame for frame in masked_frames.values() if frame.masks]
+    id_by_file = {file: n for f in frames for file, n in zip(f.masks, f.object_ids, strict=False)}
+    if not id_by_file and rule != "fbms":
+        id_by_file = objects.number_files(frame.masks for frame in frames)
     id_array, void_array = (arrays.TABLE[name] for name in objects.Objects._fields)
-    is_given = any(id_array.kind in frame.maps for frame in frames)
-    if is_given or not (numbers or mask_rules.tells_objects_apart(rule, frames[0].masks[0])):
+    has_id_map = any(id_array.kind in frame.maps for frame in frames)
+    if has_id_map or not (id_by_file or mask_rules.tells_objects_apart(rule, frames[0].masks[0])):
         _remove_objects(target)
         return False
 
     def fingerprint_inputs() -> dict[str, str]:
         files = [mask_rules.locate_object_ids(frame.masks[0]) for frame in frames]
         (ids,) = compute_fingerprints([{str(n): f for n, f in enumerate(files) if f.exists()}])
-        return fingerprint_masks() | {"IDs": f"{ids} {list(numbers.values())}"}
+        return fingerprint_masks() | {"IDs": f"{ids} {list(id_by_file.values())}"}
 
     def is_whole(record: derived.Record) -> bool:
-        counts = [len(folders.list_images(target / own.folder)) for own in (id_array, void_array)]
-        if numbers and "overlaps" not in record.made:  # earlier, the higher ID won
+        counts = [
+            len(folders.list_images(target / array.folder)) for array in (id_array, void_array)
+        ]
+        if id_by_file and "overlaps" not in record.made:  # painted by an older rule
             return False
-        return counts[0] == len(masked) and counts[1] >= record.made.get("void", 0)
+        return counts[0] == len(masked_frames) and counts[1] >= record.made.get("void", 0)
 
     record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
-    note = target / id_array.folder / MASKS_RECORD
+    record_file = target / id_array.folder / MASKS_RECORD
     with derived.build_result(
-        note, record, fingerprint_inputs, anew=force, is_whole=is_whole
-    ) as ids:
-        if ids is None:
+        record_file, record, fingerprint_inputs, anew=force, is_whole=is_whole
+    ) as draft:
+        if draft is None:  # up to date
             return False
-        void = {}
-        overlapping = []
+        void_files = {}
+        overlapping_frames = []
 
         def write_objects(name: str, frame: ImportFrame) -> None:
-            if numbers or frame.is_empty:
+            if id_by_file or frame.is_empty:
                 regions = mask_rules.read_object_files(rule, frame.masks, frame.img)
-                numbered = zip(map(numbers.__getitem__, frame.masks), regions, strict=True)
-                object_ids = objects.paint_objects(numbered, images.image_size(frame.img))
+                numbered_regions = zip(
+                    map(id_by_file.__getitem__, frame.masks), regions, strict=True
+                )
+                object_ids = objects.paint_objects(numbered_regions, images.image_size(frame.img))
                 if objects.have_overlap(regions):
-                    overlapping.append(name)
+                    overlapping_frames.append(name)
             else:
                 object_ids, ignore = mask_rules.read_objects(rule, frame.masks)
                 if ignore.any():
-                    void[name] = array_files.encode_array(void_array, ignore)[1]
-            (ids / name).write_bytes(array_files.encode_array(id_array, object_ids)[1])
+                    void_files[name] = array_files.encode_array(void_array, ignore)[1]
+            (draft / name).write_bytes(array_files.encode_array(id_array, object_ids)[1])
 
-        _convert_frames(write_objects, masked)
-        record.made.update(void=len(void), overlaps=len(overlapping))
+        _convert_frames(write_objects, masked_frames)
+        record.made.update(void=len(void_files), overlaps=len(overlapping_frames))
         _remove_converted(target / void_array.folder)
-        if void and not (target / void_array.folder).exists():  # or it is a map of the user
+        if void_files and not (target / void_array.folder).exists():  # or it is a map of the user
             with replace_atomically(target / void_array.folder) as partial:
                 partial.mkdir()
-                for name, data in {**void, MASKS_RECORD: record.dump()}.items():
+                for name, data in {**void_files, MASKS_RECORD: record.dump()}.items():
                     (partial / name).write_bytes(data)
-    return bool(overlapping)
+    return bool(overlapping_frames)
 
 
 def _remove_objects(target: Path) -> None:
@@ -395,13 +419,13 @@ def has_exact_files(folder: Path, files: Mapping[str, Path]) -> bool:
     """Return whether `folder` holds exactly `files`, each as a link or a copy."""
     if not folder.is_dir() or {path.name for path in folder.iterdir()} != files.keys():
         return False
-    placed = {folder / name: source for name, source in files.items()}
-    copies = {file: source for file, source in placed.items() if not file.is_symlink()}
-    are_placed = all(_is_placed(file, source) for file, source in placed.items())
-    return are_placed and compute_digests([*copies]) == compute_digests([*copies.values()])
+    source_by_file = {folder / name: source for name, source in files.items()}
+    copies = {file: source for file, source in source_by_file.items() if not file.is_symlink()}
+    are_present = all(_is_present(file, source) for file, source in source_by_file.items())
+    return are_present and compute_digests([*copies]) == compute_digests([*copies.values()])
 
 
-def _is_placed(file: Path, source: Path) -> bool:
+def _is_present(file: Path, source: Path) -> bool:
     """Return whether `file` exists and, if it is a link, points to `source`."""
     if file.is_symlink():
         return os.path.realpath(file) == os.path.realpath(source)
@@ -426,9 +450,9 @@ class ImportCall:
     damaged: bool = False
     maps: tuple[str, ...] = ()
     videos: tuple[str, ...] | None = None
-    """The videos that it has written; None if they are unknown."""
+    """The videos that the import wrote; None if unknown."""
     removed: tuple[str, ...] = ()
-    """The videos of its sources that are left out."""
+    """The videos of the sources that `--remove` has excluded."""
     unlabelled: str | None = None
 
     @classmethod
@@ -447,11 +471,11 @@ class ImportCall:
         return call.convert_paths(lambda path: os.path.abspath(os.path.expanduser(path)))
 
     def has_sources(self, sources: Iterable[str]) -> bool:
-        """Return whether it has imported just these files, folders and globs."""
+        """Return whether this call imported exactly these files, folders and globs."""
         return set(map(os.path.realpath, self.sources)) == set(map(os.path.realpath, sources))
 
     def repeats(self, earlier: "ImportCall") -> bool:
-        """Return whether it has read all that an `earlier` call has."""
+        """Return whether this call covers all sources, masks and maps of an `earlier` call."""
         new, old = (call.convert_paths(os.path.realpath) for call in (self, earlier))
         has_videos = bool(old.sources) and set(old.sources) <= set(new.sources)
         new_maps = dict(text.split("=", 1) for text in new.maps)
@@ -460,7 +484,7 @@ class ImportCall:
         return has_videos and has_maps and _supersedes(new.masks, old.masks)
 
     def replaces_moved(self, earlier: "ImportCall") -> bool:
-        """Return whether it has written all videos of an `earlier` call whose sources are gone."""
+        """Return whether this call wrote all videos of an `earlier` one whose sources are gone."""
         is_gone = not any(map(source_record.exists, earlier.sources))
         return (
             is_gone and earlier.videos is not None and {*earlier.videos} <= {*(self.videos or ())}
@@ -477,22 +501,32 @@ class ImportCall:
         )
 
     def list_paths(self) -> list[str]:
-        """Return the files, folders and globs that it reads."""
-        maps = (text.partition("=")[2] for text in self.maps)
-        return [*self.sources, *filter(None, [self.masks]), *maps]
+        """Return the files, folders and globs of the videos, masks and maps."""
+        paths = list(self.sources)
+        if self.masks:
+            paths.append(self.masks)
+        return paths + [text.partition("=")[2] for text in self.maps]
 
     def list_arguments(self) -> list[object]:
-        """Return it as the words of `vsodpipe import` after the name."""
-        short = self.convert_paths(lambda path: str(shorten_path(Path(path))))
-        words: list[object] = [*short.sources]
-        words += [word for text in short.maps for word in ("--map", text)]
-        words += [] if short.masks is None else ["--masks", short.masks]
-        words += [word for name in self.classes for word in ("--class", name)]
-        words += [] if self.masks_as is None else ["--masks-as", self.masks_as]
-        words += [] if self.unlabelled is None else ["--unlabelled", self.unlabelled]
-        words += [] if self.stride is None else ["--stride", self.stride]
-        words += [word for name in self.removed for word in ("--remove", name)]
-        return [*words, "--damaged"] if self.damaged else words
+        """Return the command-line arguments that follow `vsodpipe import NAME`."""
+        short_call = self.convert_paths(lambda path: str(shorten_path(Path(path))))
+        values_by_flag: dict[str, Sequence[object]] = {
+            "--map": short_call.maps,
+            "--masks": [short_call.masks],
+            "--class": self.classes,
+            "--masks-as": [self.masks_as],
+            "--unlabelled": [self.unlabelled],
+            "--stride": [self.stride],
+            "--remove": self.removed,
+        }
+        words: list[object] = [*short_call.sources]
+        for flag, values in values_by_flag.items():
+            for value in values:
+                if value is not None:
+                    words += [flag, value]
+        if self.damaged:
+            words.append("--damaged")
+        return words
 
 
 def _supersedes(new: str | None, old: str | None) -> bool:
@@ -505,7 +539,7 @@ def _supersedes(new: str | None, old: str | None) -> bool:
 
 
 def read_calls(folder: Path) -> list[ImportCall]:
-    """Return the imports that made a dataset, in their order; an empty one if they are unknown."""
+    """Return the imports that made a dataset, in order; one empty call if they are unknown."""
     with suppress(DataError, OSError, KeyError, TypeError, ValueError):
         calls = read_json(folder / RECORD, "")["calls"]
         start = os.path.realpath(folder)
@@ -519,14 +553,20 @@ def read_calls(folder: Path) -> list[ImportCall]:
 def write_record(
     folder: Path, card: str | None, call: ImportCall, stride: int, files: Iterable[Path] = ()
 ) -> None:
-    """Write the record of an import to the folder of the dataset; own videos add to the others.
+    """Record an import and the state of its sources in the dataset's folder.
 
-    `files` were read besides the paths of `call`: the masks of a download, or the sources of masks
-    that were found near own videos.
+    Args:
+        folder: The folder of the dataset.
+        card: The key of the card; None for `--own`, whose calls add to the earlier calls.
+        call: The arguments of the import.
+        stride: The distance between the numbers of the imported frames.
+        files: What was read besides the paths of `call`: the masks of a download, or the mask
+            sources that were found near the user's videos.
     """
     calls = []
     videos = call.videos or ()
-    for earlier in read_calls(folder) if card is None and is_imported(folder) else []:
+    earlier_calls = read_calls(folder) if card is None and is_imported(folder) else []
+    for earlier in earlier_calls:
         if call.repeats(earlier):  # its videos stay, also if they have left their source
             videos = tuple(dict.fromkeys([*videos, *(earlier.videos or ())]))
         elif not call.replaces_moved(earlier):
@@ -547,8 +587,10 @@ def replace_calls(folder: Path, calls: Sequence[ImportCall]) -> None:
 
 
 def _write_calls(folder: Path, record: Mapping[str, object], calls: Sequence[ImportCall]) -> None:
-    named = (call.convert_paths(lambda path: name_in_project(path, folder)) for call in calls)
-    text = json.dumps({**record, "calls": list(map(asdict, named))}, indent=1)
+    relative_calls = (
+        call.convert_paths(lambda path: name_in_project(path, folder)) for call in calls
+    )
+    text = json.dumps({**record, "calls": list(map(asdict, relative_calls))}, indent=1)
     write_bytes(folder / RECORD, text.encode() + b"\n")
 
 

@@ -1,4 +1,8 @@
-"""Give the frames of own videos their masks and maps, and tell the user how they were paired."""
+"""Attach masks and maps to the frames of `import --own`, and tell the user how they were paired.
+
+`FrameLabeller` turns a video from discovery into `ImportFrame`s. It collects the notes and warnings
+of all videos, so that each is printed once. A map is a further array from `--map`, such as depth.
+"""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -15,17 +19,17 @@ from vsodpipe.runtime.progress import Reporter
 
 
 class FrameLabeller:
-    """Labels the videos of one import; `unlabelled` is the value of that option.
+    """Pairs files with frames for one import. `unlabelled` is the value of `--unlabelled`.
 
-    Its methods raise DataError for files that match no frame.
+    The methods raise DataError for files that match no frame.
     """
 
     def __init__(self, map_folders: Sequence[MapFolder], unlabelled: str | None) -> None:
         self._map_folders = map_folders
         self._unlabelled = unlabelled
         self._notes: list[str] = []
-        self._doubts: dict[str, list[str]] = {}
-        self._pairs: dict[str, str] = {}
+        self._warnings_by_option: dict[str, list[str]] = {}
+        self._example_pairs: dict[str, str] = {}
         """An example for `--masks`, and for each `--map`."""
         self._frame_count = 0
         self._omitted_count = 0
@@ -39,8 +43,8 @@ class FrameLabeller:
             )
             for frame in video.frames
         }
-        chosen = frame_names.subsample_frames(list(by_name), step)
-        return self._label_frames(video, [by_name[name] for name in chosen], list(by_name))
+        selected_names = frame_names.subsample_frames(list(by_name), step)
+        return self._label_frames(video, [by_name[name] for name in selected_names], list(by_name))
 
     def label_decoded(
         self, video: FoundVideo, length: int, files: Mapping[str, Path]
@@ -49,20 +53,26 @@ class FrameLabeller:
         return self._label_frames(video, list(map(ImportFrame, files.values())), length)
 
     def _label_frames(
-        self, video: FoundVideo, frames: list[ImportFrame], whole: Sequence[str] | int
+        self, video: FoundVideo, frames: list[ImportFrame], all_frames: Sequence[str] | int
     ) -> list[ImportFrame]:
-        """Return some `frames` with their files; `whole` has the names or the number of all."""
+        """Return `frames` with their masks and maps.
+
+        `frames` may be subsampled, so files are matched against `all_frames`: the names of all
+        frames, or the length of a video file.
+        """
         if video.masks is not None:
-            match = self._match(video, video.masks, whole, "--masks ", video.name)
+            match = self._match(video, video.masks, all_frames, "--masks ", video.name)
             frames = [_attach_masks(frame, match) for frame in frames]
             if video.masks.omits_empty and self._unlabelled is None:
                 self._omitted_count += sum(not frame.masks for frame in frames)
         if self._unlabelled == "empty" and any(frame.masks for frame in frames):
             frames = [replace(frame, is_empty=not frame.masks) for frame in frames]
-        for folder in (folder for folder in self._map_folders if video.name in folder.files):
+        for folder in self._map_folders:
+            if video.name not in folder.files:
+                continue
             option = f"--map {folder.name.key}"
             title = f"{option}, {video.name}"
-            match = self._match(video, folder.files[video.name], whole, f"{option}=", title)
+            match = self._match(video, folder.files[video.name], all_frames, f"{option}=", title)
             file_of = match.require_one_per_frame()
             for position, frame in enumerate(frames):
                 if frame.stem in file_of:
@@ -73,21 +83,26 @@ class FrameLabeller:
         return frames
 
     def _match(
-        self, video: FoundVideo, files: FileSet, whole: Sequence[str] | int, option: str, title: str
+        self,
+        video: FoundVideo,
+        files: FileSet,
+        all_frames: Sequence[str] | int,
+        option: str,
+        title: str,
     ) -> matching.FrameMatch:
-        match = matching.Matcher(video.name, str(video.path), files, option).match(whole)
+        match = matching.Matcher(video.name, str(video.path), files, option).match(all_frames)
         if match.notes:
             self._notes.append(f"{title}: {'; '.join(match.notes)}")
-        self._doubts.setdefault(option, []).append(match.doubt)
-        if option not in self._pairs and match.files:
-            self._pairs[option] = matching.describe_pair(video.name, match.files, files)
+        self._warnings_by_option.setdefault(option, []).append(match.doubt)
+        if option not in self._example_pairs and match.files:
+            self._example_pairs[option] = matching.describe_pair(video.name, match.files, files)
         return match
 
     def report(self, reporter: Reporter) -> None:
-        """Show one pair of a frame and its file, and warn of names with two readings."""
-        for pair in self._pairs.values():
+        """Print an example of a frame and its file for each option, and warn of ambiguous names."""
+        for pair in self._example_pairs.values():
             reporter.say(pair)
-        for doubts in self._doubts.values():
+        for doubts in self._warnings_by_option.values():
             matching.report_doubts(doubts, reporter)
 
     def list_notes(self) -> list[str]:

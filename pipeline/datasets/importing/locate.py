@@ -1,11 +1,14 @@
 """Find the videos of a dataset card in a download, and check that it is the right dataset.
 
-Only names are used, so archives can be checked before they are unpacked.
+`find_splits` matches the card's layouts against a `Tree` of file names, and `check_download`
+compares the result with all cards. Only names are used, so archives can be checked before they are
+unpacked. The base is the dataset's folder in the download, and a root is a split's folder in it.
 """
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from vsodpipe.datasets.card import Card, CardSplit, DownloadLayout
 from vsodpipe.datasets.naming import file_tree
@@ -53,45 +56,59 @@ class SplitFiles:
         return sum(len(kinds["img"]) for kinds in self.videos.values())
 
 
+class _Mismatch(NamedTuple):
+    """Why a download is not the expected split."""
+
+    reason: str
+    matching_cards: list[str]
+    """The cards that fit better, as `KEY` or `KEY (split NAME)`."""
+
+
 def find_splits(card: Card, source: Tree, name: str) -> dict[str, SplitFiles]:
     """Return the files of each split of `card` in `source`, a folder or archive called `name`."""
     for base in iter_base_folders(card, source):
         files = {
             key: _find_split(card, split, source, base, name) for key, split in card.splits.items()
         }
-        present = {
+        splits = {
             key: replace(split, denser=_find_denser(card, card.splits[key], split, source))
             for key, split in files.items()
             if split
         }
-        if present:  # prefer splits with their own folder to files found in the base folder
-            return {key: split for key, split in present.items() if not split.is_shared} or present
+        if splits:  # prefer splits with their own folder to files found in the base folder
+            return {key: split for key, split in splits.items() if not split.is_shared} or splits
     return {}
 
 
 def _find_denser(
-    card: Card, split: CardSplit, found: SplitFiles, source: Tree
+    card: Card, split: CardSplit, split_files: SplitFiles, source: Tree
 ) -> SplitFiles | None:
-    """Return `SplitFiles.denser`, for a dataset whose usual package skips frames."""
+    """Return another folder of the split with more frames, if the usual package skips frames."""
     if card.step == 1:
         return None
-    others = replace(split, roots=tuple(root for root in split.roots if root != found.root))
-    other = _find_split(card, others, source, found.base, "")
-    return other if other and other.count_frames() > found.count_frames() else None
+    with_other_roots = replace(
+        split, roots=tuple(root for root in split.roots if root != split_files.root)
+    )
+    candidate = _find_split(card, with_other_roots, source, split_files.base, "")
+    return (
+        candidate if candidate and candidate.count_frames() > split_files.count_frames() else None
+    )
 
 
 def iter_base_folders(card: Card, source: Tree) -> Iterator[str]:
     """Yield the folders to search: the source, then nested folders named like the dataset."""
     path = ""
-    labels = {name.lower() for name in (card.name, *card.folders)}
+    dataset_names = {name.lower() for name in (card.name, *card.folders)}
     for _ in range(MAX_BASE_DEPTH):
         yield path
-        below = (folder[len(path) :].split("/")[0] for folder in source if folder.startswith(path))
-        folders = list(dict.fromkeys(filter(None, below)))
-        named = [name for name in folders if name.lower() in labels]
-        if not named and len(folders) != 1:
+        child_names = (
+            folder[len(path) :].split("/")[0] for folder in source if folder.startswith(path)
+        )
+        folders = list(dict.fromkeys(filter(None, child_names)))
+        dataset_folders = [name for name in folders if name.lower() in dataset_names]
+        if not dataset_folders and len(folders) != 1:
             return
-        path = f"{path}{(named or folders)[0]}/"
+        path = f"{path}{(dataset_folders or folders)[0]}/"
 
 
 def _find_split(
@@ -99,28 +116,34 @@ def _find_split(
 ) -> SplitFiles | None:
     """Return the files of a split, in the first layout with masks or else the first with frames."""
     lists = (p for file in split.lists for _, p in file_tree.match_pattern(source, file, {}, base))
-    listed = next(lists, None)
+    list_file = next(lists, None)
     needs_masks = card.masked_only or card.kind == "image"
     for root in split.roots:
-        last = root.rpartition("/")[2]
+        root_name = root.rpartition("/")[2]
         # the user may have passed the folder of the split
-        is_split_folder = root and last == (base.rstrip("/").rpartition("/")[2] or name)
-        for path in (f"{base}{root}/" if root else base, *([base] if is_split_folder else [])):
+        is_split_folder = root and root_name == (base.rstrip("/").rpartition("/")[2] or name)
+        paths = [f"{base}{root}/" if root else base]
+        if is_split_folder:
+            paths.append(base)
+        for path in paths:
             without_masks = None
             for layout in card.layouts:
-                files = _collect_videos(card, layout, source, path, last or card.name)
+                files = _collect_videos(card, layout, source, path, root_name or card.name)
                 videos = {
                     video: kinds
                     for video, kinds in files.items()
                     if video not in split.exclude and (kinds["gt"] or not needs_masks)
                 }
                 skipped = tuple(video for video in files if video not in videos)
-                shared = not root and len(card.splits) > 1 and card.kind == "video"
-                names = frozenset(card.list_videos() if shared or listed else split.videos)
-                files_found = SplitFiles(base, root, layout, videos, skipped, shared, listed, names)
-                if files_found.has_masks:
-                    return files_found
-                without_masks = without_masks or (files_found if videos else None)
+                is_shared = not root and len(card.splits) > 1 and card.kind == "video"
+                names = frozenset(card.list_videos() if is_shared or list_file else split.videos)
+                split_files = SplitFiles(
+                    base, root, layout, videos, skipped, is_shared, list_file, names
+                )
+                if split_files.has_masks:
+                    return split_files
+                if videos and without_masks is None:
+                    without_masks = split_files
             if without_masks:
                 return without_masks
     return None
@@ -133,7 +156,8 @@ def _collect_videos(
     patterns = {"img": (layout.img,), "gt": layout.gt}
     patterns |= {name: (pattern,) for name, pattern in layout.maps.items()}
     files_of: dict[str, dict[str, Files]] = {}
-    for kind, pattern in ((kind, p) for kind, several in patterns.items() for p in several):
+    kind_patterns = [(kind, pattern) for kind in patterns for pattern in patterns[kind]]
+    for kind, pattern in kind_patterns:
         for values, file in file_tree.match_pattern(source, pattern, {"root": root}, path):
             parts = [v for k, v in values.items() if k not in ("frame", "object", "root")]
             video = card.get_official_name("_".join(parts))
@@ -146,10 +170,10 @@ def _collect_videos(
 
 def check_download(
     card: Card,
-    found: dict[str, SplitFiles],
+    splits: dict[str, SplitFiles],
     source: Tree,
     name: str,
-    place: str,
+    download_path: str,
     cards: Iterable[Card],
 ) -> None:
     """Raise DataError if the download is not the dataset of `card`; suggests others of `cards`.
@@ -157,43 +181,46 @@ def check_download(
     Videos are recognised by the names on the card, else by its pattern for names, still images by
     their number. Without a list of videos in the download, the names of all splits are accepted.
     """
-    others = [c for c in cards if c is not card]
-    if not found:
-        fits = find_matching_cards(source, name, others)
-        remedy = f"Unpack {card.download} from {card.home}" if card.download else f"See {card.home}"
-        hint = (
-            f"It looks like {_suggest_cards(fits, place)}."
-            if fits
-            else f"{remedy} and pass its folder."
-        )
-        expected = [e for s in card.splits.values() for e in s.lists] or [
-            f"{root}/{layout.img}".lstrip("/")
-            for layout in card.layouts
-            for root in _list_roots(card)
-        ]
+    other_cards = [candidate for candidate in cards if candidate is not card]
+    if not splits:
+        matching_cards = find_matching_cards(source, name, other_cards)
+        if matching_cards:
+            hint = f"It looks like {_suggest_cards(matching_cards, download_path)}."
+        elif card.download:
+            hint = f"Unpack {card.download} from {card.home} and pass its folder."
+        else:
+            hint = f"See {card.home} and pass its folder."
+        expected_paths = [file for card_split in card.splits.values() for file in card_split.lists]
+        if not expected_paths:
+            for layout in card.layouts:
+                expected_paths += [f"{root}/{layout.img}".lstrip("/") for root in _list_roots(card)]
         raise DataError(
-            f"{place}: not the official {card.name} folder: it has none of {few(expected, 4)}. "
-            f"{hint}"
+            f"{download_path}: not the official {card.name} folder: it has none of "
+            f"{few(expected_paths, 4)}. {hint}"
         )
-    for key, split in found.items():
+    for key, split in splits.items():
         if card.kind == "image":
             label = split.base.rstrip("/").rpartition("/")[2] or name
-            problem = _diagnose_images(card, key, split.count_frames(), label, others)
+            mismatch = _diagnose_images(card, key, split.count_frames(), label, other_cards)
         else:
-            problem = _diagnose_videos(card, split, others)
-        if problem:
-            reason, fits = problem
-            hint = f"Try {_suggest_cards(fits, place)}." if fits else "Check the download."
-            raise DataError(f"{place}: not {card.get_dataset_name(key)}: {reason}. {hint}")
+            mismatch = _diagnose_videos(card, split, other_cards)
+        if mismatch:
+            reason, matching_cards = mismatch
+            hint = (
+                f"Try {_suggest_cards(matching_cards, download_path)}."
+                if matching_cards
+                else "Check the download."
+            )
+            raise DataError(f"{download_path}: not {card.get_dataset_name(key)}: {reason}. {hint}")
 
 
 def _list_roots(card: Card) -> list[str]:
     return list(dict.fromkeys(root for split in card.splits.values() for root in split.roots))
 
 
-def _suggest_cards(fits: list[str], place: str) -> str:
-    command = shell("vsodpipe", "import", fits[0].split(" ")[0], place)
-    return f"{' or '.join(fits)}: {command}"
+def _suggest_cards(matching_cards: list[str], download_path: str) -> str:
+    command = shell("vsodpipe", "import", matching_cards[0].split(" ")[0], download_path)
+    return f"{' or '.join(matching_cards)}: {command}"
 
 
 def find_matching_cards(source: Tree, name: str, cards: Iterable[Card]) -> list[str]:
@@ -203,72 +230,83 @@ def find_matching_cards(source: Tree, name: str, cards: Iterable[Card]) -> list[
         files = find_splits(card, source, name)
         if card.kind == "video":
             shares = (_measure_known_share(card, split) for split in files.values())
-            fits = bool(files) and all(share >= MIN_KNOWN_SHARE for share in shares)
+            is_match = bool(files) and all(share >= MIN_KNOWN_SHARE for share in shares)
         else:  # many datasets use the same folder names: compare also the number of images
-            fits = any(f.root or f.count_frames() == card.splits[k].count for k, f in files.items())
-        if fits:
+            is_match = any(
+                split_files.root or split_files.count_frames() == card.splits[key].count
+                for key, split_files in files.items()
+            )
+        if is_match:
             keys.append(card.key)
     return keys
 
 
-def _measure_known_share(card: Card, found: SplitFiles) -> float:
+def _measure_known_share(card: Card, split_files: SplitFiles) -> float:
     """Return the fraction of videos that match the names or the pattern on the card."""
-    names = found.videos.keys()
-    if found.official:
-        return len(names & found.official) / len(names)
+    names = split_files.videos.keys()
+    if split_files.official:
+        return len(names & split_files.official) / len(names)
     if card.pattern:
         return sum(bool(re.fullmatch(card.pattern, name)) for name in names) / len(names)
     return 1.0
 
 
 def _diagnose_videos(
-    card: Card, found: SplitFiles, others: Sequence[Card]
-) -> tuple[str, list[str]] | None:
-    """Return why `found` is not this split, and the cards that match; None if it may be right."""
-    names = set(found.videos)
-    official = found.official
+    card: Card, split_files: SplitFiles, other_cards: Sequence[Card]
+) -> _Mismatch | None:
+    """Return why the videos are not the expected split of `card`; None if they may be."""
+    names = set(split_files.videos)
+    official = split_files.official
     if card.file is not None and not official and not card.pattern:
         return None  # a private card that names no video takes any
-    own_share = _measure_known_share(card, found)
-    shares = {
-        f"{c.key} (split {k})": len(names & split.videos.keys()) / len(names)
-        for c in (card, *others)
-        for k, split in c.splits.items()
-        if split.videos and not (c is card and split.videos.keys() <= official)
-    }
-    best = max(shares.values(), default=0.0)
+    known_share = _measure_known_share(card, split_files)
+    shares = {}
+    for candidate in (card, *other_cards):
+        for key, split in candidate.splits.items():
+            is_expected = candidate is card and split.videos.keys() <= official
+            if split.videos and not is_expected:
+                common_names = names & split.videos.keys()
+                shares[f"{candidate.key} (split {key})"] = len(common_names) / len(names)
+    best_share = max(shares.values(), default=0.0)
     # listed names count more than a matching pattern
-    if best >= MIN_KNOWN_SHARE and (best > own_share or not official):
-        fits = [split for split, share in shares.items() if share == best]
-        return f"{round(best * len(names))} of its {len(names)} videos are from another one", fits
-    if own_share == 0:
-        like = {
-            c.key
-            for c in others
-            if c.pattern and not c.list_videos() and all(re.fullmatch(c.pattern, n) for n in names)
-        }
-        first = ", ".join(sorted(names, key=images.natural_key)[:3])
-        return f"none of its {len(names)} videos ({first}) belongs to it", sorted(like)
+    if best_share >= MIN_KNOWN_SHARE and (best_share > known_share or not official):
+        matching_cards = [label for label, share in shares.items() if share == best_share]
+        count = round(best_share * len(names))
+        return _Mismatch(f"{count} of its {len(names)} videos are from another one", matching_cards)
+    if known_share == 0:
+        keys = set()
+        for candidate in other_cards:
+            if candidate.pattern and not candidate.list_videos():
+                if all(re.fullmatch(candidate.pattern, name) for name in names):
+                    keys.add(candidate.key)
+        examples = ", ".join(sorted(names, key=images.natural_key)[:3])
+        return _Mismatch(
+            f"none of its {len(names)} videos ({examples}) belongs to it", sorted(keys)
+        )
     return None
 
 
 def _diagnose_images(
-    card: Card, key: str, count: int, label: str, others: Sequence[Card]
-) -> tuple[str, list[str]] | None:
-    """Do the same as `_diagnose_videos` for `count` still images in a folder called `label`."""
-    image_cards = [c for c in (card, *others) if c.kind == "image"]
+    card: Card, key: str, count: int, label: str, other_cards: Sequence[Card]
+) -> _Mismatch | None:
+    """Return why `count` images in a folder `label` are not split `key`; None if they may be."""
+    image_cards = [candidate for candidate in (card, *other_cards) if candidate.kind == "image"]
     split = card.splits[key]
-    fits = [
-        f"{c.key} (split {k})"
-        for c in image_cards
-        for k, s in c.splits.items()
-        if s.count == count and not s.unsure and c.auxiliary == card.auxiliary
+    matching_cards = [
+        f"{candidate.key} (split {split_key})"
+        for candidate in image_cards
+        for split_key, card_split in candidate.splits.items()
+        if card_split.count == count
+        and not card_split.unsure
+        and candidate.auxiliary == card.auxiliary
     ]
-    if fits and count != split.count and not split.unsure:
-        return f"it has {count} images instead of {split.count}", fits
-    named = []
-    for c in image_cards:
-        roots = (root.rpartition("/")[2] for root in _list_roots(c) if root)
-        if label.lower() in {name.lower() for name in (c.name, *c.folders, *roots)}:
-            named.append(c.key)
-    return (f"the folder is called {label}", named) if named and card.key not in named else None
+    if matching_cards and count != split.count and not split.unsure:
+        return _Mismatch(f"it has {count} images instead of {split.count}", matching_cards)
+    cards_with_name = []
+    for candidate in image_cards:
+        roots = (root.rpartition("/")[2] for root in _list_roots(candidate) if root)
+        if label.lower() in {name.lower() for name in (candidate.name, *candidate.folders, *roots)}:
+            cards_with_name.append(candidate.key)
+    if cards_with_name and card.key not in cards_with_name:
+        return _Mismatch(f"the folder is called {label}", cards_with_name)
+    return None

@@ -8,6 +8,7 @@
     lossy     JPEG, foreground from 128, resized to the frame by nearest neighbour (YouTube-Objects)
     fbms      the regions listed in a `*Def.dat`
 
+A dataset card names its rule, and `read_for_frame` applies the rule to the masks of one frame.
 Source: documentation and public loaders of the datasets.
 """
 
@@ -42,7 +43,7 @@ Rule = str | mask_decoding.MaskEncoding
 """One of the names above, or the detected encoding for `objects` and `soft`."""
 
 
-def linked(rule: Rule, files: tuple[Path, ...]) -> bool:
+def can_link(rule: Rule, files: tuple[Path, ...]) -> bool:
     """Return whether the mask in `files` can be linked: one PNG, by its `rule` white on black.
 
     Raises DataError for a file that is not an image.
@@ -64,10 +65,12 @@ def read_for_frame(rule: Rule, files: tuple[Path, ...], frame: Path) -> Levels:
 
 
 def read(rule: Rule, files: tuple[Path, ...], size: tuple[int, int]) -> Levels:
-    """Return the mask in `files`, read by `rule`, as 0 to 255, with soft edges.
+    """Return one frame's mask as grey levels from 0 to 255; soft edges are kept.
 
-    That is one file, or one per object, or the mask and the index of its regions in FBMS. `size` is
-    the (height, width) of the frame. Raises DataError if the files do not match it.
+    Args:
+        rule: How to read the files.
+        files: One mask, one for each object, or in FBMS the mask and the index of its regions.
+        size: The (height, width) of the frame. A mask of another size raises DataError.
     """
     if rule == "union":
         union = np.zeros(size, bool)
@@ -76,15 +79,12 @@ def read(rule: Rule, files: tuple[Path, ...], size: tuple[int, int]) -> Levels:
         return _mask_to_levels(union)
     if isinstance(rule, mask_decoding.MaskEncoding):
         return np.maximum.reduce([_read_levels(rule, path, size) for path in files])
-    path, *further = files
+    path, *further_files = files
     if rule == "fbms":
-        return _mask_to_levels(
-            _require_size(
-                path, np.isin(_read_regions(path), _read_foreground_regions(*further)), size
-            )
-        )
-    if further:
-        raise DataError(f"{path}: second mask of this frame: {further[0].name}. Remove one.")
+        is_foreground = np.isin(_read_regions(path), _read_foreground_regions(*further_files))
+        return _mask_to_levels(_require_size(path, is_foreground, size))
+    if further_files:
+        raise DataError(f"{path}: second mask of this frame: {further_files[0].name}. Remove one.")
     values = _read_first_channel(path)
     if rule == "lossy":
         h, w = size
@@ -97,7 +97,7 @@ def read(rule: Rule, files: tuple[Path, ...], size: tuple[int, int]) -> Levels:
 
 
 def save_object_ids(mask: Path, ids: objects.IDs) -> None:
-    """Keep the IDs of the objects beside a mask that is white on black; add to those there are."""
+    """Save object IDs in a hidden file beside a binary mask, merged with IDs saved before."""
     file = locate_object_ids(mask)
     if file.exists():
         ids = np.where(ids > 0, ids, objects.decode_labels(file, read_bytes(file)))
@@ -123,8 +123,8 @@ def read_objects(rule: Rule, files: tuple[Path, ...]) -> objects.Objects:
         ids = np.zeros(regions.shape, np.uint16)
         for number, region in enumerate(_read_foreground_regions(files[1]), 1):
             ids[regions == region] = number
-    elif (saved := locate_object_ids(files[0])).exists():
-        ids = objects.decode_labels(saved, read_bytes(saved))
+    elif (ids_file := locate_object_ids(files[0])).exists():
+        ids = objects.decode_labels(ids_file, read_bytes(ids_file))
         is_void = ids == SAVED_VOID
         return objects.Objects(ids * ~is_void, is_void.view(np.uint8))
     else:
@@ -141,12 +141,10 @@ def read_object_files(rule: Rule, files: tuple[Path, ...], frame: Path) -> list[
 
 def _read_levels(encoding: mask_decoding.MaskEncoding, path: Path, size: tuple[int, int]) -> Levels:
     levels = _require_size(path, mask_decoding.read_soft_mask(path, encoding), size)
+    if path.suffix.lower() in LOSSLESS:
+        return levels
     # in lossy files, levels between black and white are noise
-    return (
-        levels
-        if path.suffix.lower() in LOSSLESS
-        else _mask_to_levels(levels > mask_decoding.THRESHOLD)
-    )
+    return _mask_to_levels(levels > mask_decoding.THRESHOLD)
 
 
 def _mask_to_levels(mask: Mask) -> Levels:
@@ -167,22 +165,22 @@ def _require_size(path: Path, mask: NDArray[T], size: tuple[int, int]) -> NDArra
     return mask
 
 
-def fbms_files(dat: Path, frames: int) -> dict[int, Path]:
+def list_fbms_masks(dat: Path, frames: int) -> dict[int, Path]:
     """Return the frames that `dat`, a `*Def.dat`, annotates: position from 0 -> mask file.
 
     Raises DataError for positions beyond the number of `frames`, and for missing masks.
     """
     text = _read_dat(dat)
     blocks = re.findall(r"Frame number:\s*(\d{1,9})\s*File name:[ \t]*\r?\n?[ \t]*([^\r\n]+)", text)
-    stated = re.search(r"Total number of labell?ed frames[^:]*:\s*(\d{1,9})", text)
-    if not stated or int(stated[1]) != len(blocks):
+    stated_count = re.search(r"Total number of labell?ed frames[^:]*:\s*(\d{1,9})", text)
+    if not stated_count or int(stated_count[1]) != len(blocks):
         raise DataError(
-            f"{dat}: expected {stated[1] if stated else 'a number of'} labelled frames, "
-            f"got {len(blocks)}. Restore the file."
+            f"{dat}: expected {stated_count[1] if stated_count else 'a number of'} labelled "
+            f"frames, got {len(blocks)}. Restore the file."
         )
     files: dict[int, Path] = {}
-    for position, written in blocks:
-        name = re.split(r"[/\\]", written.strip())[-1]
+    for position, listed_path in blocks:
+        name = re.split(r"[/\\]", listed_path.strip())[-1]
         file = dat.parent / name
         if int(position) >= frames or int(position) in files:
             raise DataError(

@@ -1,4 +1,9 @@
-"""Import official downloads: check them against their card, and link them into the data root."""
+"""Import the official download of a benchmark into the data root, as `vsodpipe import davis DIR`.
+
+`import_dataset` finds the splits that the dataset's card describes (`locate`), pairs frames with
+masks, and writes a folder for each split (`data_folder`). Differences from the card, such as
+missing videos, are returned as notes.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
@@ -49,15 +54,15 @@ def import_dataset(
     """
     cards = dataset_cards.load_cards(root)
     if key not in cards:
-        own = f"For your own videos: {shell('vsodpipe', 'import', '--own', key, source)}"
-        raise UsageError(f"{unknown('dataset card', key, cards)} {own}")
+        hint = f"For your own videos: {shell('vsodpipe', 'import', '--own', key, source)}"
+        raise UsageError(f"{unknown('dataset card', key, cards)} {hint}")
     card = cards[key]
     stride = settings.stride
     if stride is not None and (card.kind == "image" or stride < 1):
         raise UsageError(f"--stride {stride}: expected at least 1, and a dataset of videos.")
-    base, found = _open_download(card, cards, source, root, reporter, settings.force)
+    base, card_splits = _open_download(card, cards, source, root, reporter, settings.force)
     imported = []
-    for member, downloads in found:
+    for member, downloads in card_splits:
         imported += _import_splits(member, downloads, base, source, root, reporter, settings)
     return imported
 
@@ -73,14 +78,18 @@ def _import_splits(
 ) -> list[ImportedDataset]:
     """Import the splits of a card. `base` is the folder of the download `source`."""
     step = settings.stride or card.step
-    splits = {name: _collect_split(card, name, own, base, step) for name, own in downloads.items()}
-    listed = {video for videos, _ in splits.values() for video in videos}
-    if not listed:
+    splits = {
+        name: _collect_split(card, name, files, base, step) for name, files in downloads.items()
+    }
+    listed_videos = {video for videos, _ in splits.values() for video in videos}
+    if not listed_videos:
         raise DataError(
             f"{base}: has lists of videos, but not their frames. Choose a folder with both."
         )
-    shared = {video for files in downloads.values() if files.is_shared for video in files.videos}
-    if unlisted := sorted(shared - listed, key=images.natural_key):
+    shared_videos = {
+        video for files in downloads.values() if files.is_shared for video in files.videos
+    }
+    if unlisted := sorted(shared_videos - listed_videos, key=images.natural_key):
         reporter.say(f"note: {len(unlisted)} videos belong to no split: {few(unlisted)}")
     imported = []
     for name in card.splits:
@@ -94,22 +103,33 @@ def _import_splits(
         added = tuple(video for video in written if not (folder / video).exists())
         _write_split(videos, downloads[name].layout.mask, folder, reporter, settings)
         if card.kind == "video":
-            masks = (mask for own in videos.values() for frame in own for mask in frame.masks)
+            masks = (
+                mask
+                for video_frames in videos.values()
+                for frame in video_frames
+                for mask in frame.masks
+            )
             call = data_folder.ImportCall.from_settings([str(source)], settings)
             data_folder.write_record(folder, card.key, call, step, masks)
-        count = len(videos) if card.kind == "video" else 0
-        frames = sum(map(len, videos.values()))
+        video_count = len(videos) if card.kind == "video" else 0
+        frame_count = sum(map(len, videos.values()))
         notes += map_notes
-        imported.append(ImportedDataset(folder.name, folder, count, frames, notes, written, added))
+        imported.append(
+            ImportedDataset(folder.name, folder, video_count, frame_count, notes, written, added)
+        )
     return imported
 
 
 def _open_download(
     card: Card, cards: Mapping[str, Card], source: Path, root: Path, reporter: Reporter, force: bool
 ) -> tuple[Path, list[tuple[Card, dict[str, SplitFiles]]]]:
-    """Return the folder of a download, and the splits of the card and of those that it includes.
+    """Find and check the splits in a download; an archive is unpacked after the check.
 
-    An archive is unpacked after a check. If no layout of the card has masks, discovery is tried.
+    If no layout of the card finds masks, the download is tried as a repackaged copy.
+
+    Returns:
+        The folder with the files, and pairs of a card and its splits: for `card` and for the cards
+        that it includes.
     """
     is_archive = archive.is_archive(source)
     if is_archive:
@@ -125,29 +145,35 @@ def _open_download(
             "path."
         )
     family = [card, *(cards[key] for key in card.includes if key in cards)]
-    searched = [(member, locate.find_splits(member, tree, name)) for member in family]
+    search_results = [(member, locate.find_splits(member, tree, name)) for member in family]
     base = root / data_folder.UNPACKED_FOLDER / card.key / name if is_archive else source
     needs_unpacking = is_archive
-    has_masks = any(files.has_masks for _, splits in searched for files in splits.values())
+    has_masks = any(files.has_masks for _, splits in search_results for files in splits.values())
     if not has_masks and copies.may_be_copy(card, cards.values(), tree, name):
         if needs_unpacking:
             archive.extract_archive(source, base, reporter, force=force)
             needs_unpacking = False
-        if discovered := copies.find_splits(card, base, tree, name, reporter):
-            searched = [(card, discovered)]
-    found = [(member, splits) for member, splits in searched if splits] or searched[:1]
-    for member, splits in found:
+        if copy_splits := copies.find_splits(card, base, tree, name, reporter):
+            search_results = [(card, copy_splits)]
+    # If nothing was found, the check of the first card raises the error.
+    card_splits = [
+        (member, splits) for member, splits in search_results if splits
+    ] or search_results[:1]
+    for member, splits in card_splits:
         locate.check_download(member, splits, tree, name, str(source), cards.values())
-    for member in (member for member, splits in searched if not splits):
-        reporter.say(f"note: {member.name} is left out: {source} has no {member.layouts[0].gt[0]}")
+    for member, splits in search_results:
+        if not splits:
+            reporter.say(
+                f"note: {member.name} is left out: {source} has no {member.layouts[0].gt[0]}"
+            )
     if needs_unpacking:
         archive.extract_archive(source, base, reporter, force=force)
-    return base, found
+    return base, card_splits
 
 
 def _name_maps(videos: Videos) -> tuple[Videos, tuple[str, ...]]:
-    """Return frames whose maps have their kinds in place of the names on the card, and notes."""
-    frames = [frame for own in videos.values() for frame in own]
+    """Return the videos with maps keyed by kind (`edge.mask`), not as on the card, and notes."""
+    frames = [frame for video_frames in videos.values() for frame in video_frames]
     kinds = {}
     notes = []
     for name in dict.fromkeys(name for frame in frames for name in frame.maps):
@@ -156,52 +182,66 @@ def _name_maps(videos: Videos) -> tuple[Videos, tuple[str, ...]]:
         kinds[name] = array.kind
         if array.is_own:
             notes.append(user_maps.describe_map(array, len(files), len(frames), is_detected=False))
+
+    def rename_maps(frame: ImportFrame) -> ImportFrame:
+        return replace(frame, maps={kinds[name]: path for name, path in frame.maps.items()})
+
     renamed = {
-        video: [replace(f, maps={kinds[name]: p for name, p in f.maps.items()}) for f in own]
-        for video, own in videos.items()
+        video: list(map(rename_maps, video_frames)) for video, video_frames in videos.items()
     }
     return renamed, tuple(notes)
 
 
 def _collect_split(
-    card: Card, key: str, found: SplitFiles, base: Path, step: int
+    card: Card, key: str, split_files: SplitFiles, base: Path, step: int
 ) -> tuple[Videos, tuple[str, ...]]:
     """Return the videos of one split, after reading the headers of their files, and notes."""
     split = card.splits[key]
-    rule = found.layout.mask
-    names: Iterable[str] = split.videos if found.is_shared else found.videos
-    if found.list_file:
-        names = dataset_cards.read_video_list(base / found.list_file, found.videos)
+    rule = split_files.layout.mask
+    names: Iterable[str] = split.videos if split_files.is_shared else split_files.videos
+    if split_files.list_file:
+        names = dataset_cards.read_video_list(base / split_files.list_file, split_files.videos)
     videos = {}
     notes = []
-    dense = {}
-    if found.denser is not None and step % card.step:
-        dense = found.denser.videos
-        notes.append(f"the frames are those of {found.denser.root}, the masks of {found.root}")
-        if lacking := [video for video in found.videos if video not in dense]:
-            notes.append(f"not in {found.denser.root}, and so with fewer frames: {few(lacking)}")
-    elif found.denser is not None:
-        notes.append(f"{found.denser.root} is not used; --stride 1 imports its frames")
-    for video in (name for name in names if name in found.videos):
-        kinds = found.videos[video]
-        if video in dense:
-            kinds = {**kinds, "img": kinds["img"] | dense[video]["img"]}
+    dense_videos = {}
+    if split_files.denser is not None and step % card.step:
+        dense_videos = split_files.denser.videos
+        notes.append(
+            f"the frames are those of {split_files.denser.root}, the masks of {split_files.root}"
+        )
+        if sparse_videos := [video for video in split_files.videos if video not in dense_videos]:
+            notes.append(
+                f"not in {split_files.denser.root}, and so with fewer frames: {few(sparse_videos)}"
+            )
+    elif split_files.denser is not None:
+        notes.append(f"{split_files.denser.root} is not used; --stride 1 imports its frames")
+    for video in names:
+        if video not in split_files.videos:
+            continue
+        files_by_kind = split_files.videos[video]
+        if video in dense_videos:
+            files_by_kind = {
+                **files_by_kind,
+                "img": files_by_kind["img"] | dense_videos[video]["img"],
+            }
         if card.kind == "image":
-            frames, remarks = _collect_stills(kinds, base)
+            frames, video_notes = _collect_stills(files_by_kind, base)
         else:
-            frames, remarks = _collect_frames(rule, video, kinds, base, step)
-        notes += remarks
+            frames, video_notes = _collect_frames(rule, video, files_by_kind, base, step)
+        notes += video_notes
         if frames:
             videos[video] = frames
-    if found.excluded:
-        notes.append(f"left out, because of the card or missing masks: {few(list(found.excluded))}")
+    if split_files.excluded:
+        notes.append(
+            f"left out, because of the card or missing masks: {few(list(split_files.excluded))}"
+        )
     if videos:
         if rule == "fbms":
             notes.append(
                 "masks: all regions in Def.dat except 0 (and 2, 4 in marple2; 2 in marple7, 10 and "
                 "13)"
             )
-        if found.layout is copies.DISCOVERED:
+        if split_files.layout is copies.DISCOVERED:
             notes += _describe_copy(videos)
         if step > 1:
             notes.append(f"only frames whose numbers are {step} apart are imported (--stride)")
@@ -219,17 +259,17 @@ def _describe_copy(videos: Videos) -> list[str]:
 
 
 def _collect_frames(
-    rule: str, video: str, kinds: dict[str, Files], base: Path, step: int
+    rule: str, video: str, files_by_kind: dict[str, Files], base: Path, step: int
 ) -> tuple[list[ImportFrame], list[str]]:
     """Return the frames of a video with their masks, and notes on them."""
-    image_files = [base / path for paths in kinds["img"].values() for path in paths]
-    gt = [base / path for paths in kinds["gt"].values() for path in paths]
+    image_files = [base / path for paths in files_by_kind["img"].values() for path in paths]
+    gt = [base / path for paths in files_by_kind["gt"].values() for path in paths]
     frames = frame_names.sort_frames(image_files)
     notes = []
     if rule == "fbms" and gt:
         names = list(frames)
         (dat,) = gt
-        index = mask_rules.fbms_files(dat, len(frames))
+        index = mask_rules.list_fbms_masks(dat, len(frames))
         masks_of: dict[str, tuple[Path, ...]] = {
             names[position]: (file, dat) for position, file in index.items()
         }
@@ -243,31 +283,33 @@ def _collect_frames(
             notes.append(f"{video}: {len(masks.extra)} masks match no frame by number")
         masks_of = masks.files
     maps: dict[str, dict[str, Path]] = {}
-    for kind in kinds.keys() - {"img", "gt"}:
-        files = [base / path for paths in kinds[kind].values() for path in paths]
+    for kind in files_by_kind.keys() - {"img", "gt"}:
+        files = [base / path for paths in files_by_kind[kind].values() for path in paths]
         for name, file in frame_names.pair_files(frames, files, f"{kind} image").items():
             maps.setdefault(name, {})[kind] = file
-    chosen = [
+    import_frames = [
         ImportFrame(frames[name], masks_of.get(name, ()), maps.get(name, {}))
         for name in frame_names.subsample_frames(list(frames), step)
     ]
-    for frame in chosen:
-        if rule != "lossy" and (wrong := frame.describe_size_mismatch()):
-            raise DataError(f"{wrong}. Resize one of them.")
-    return chosen, notes
+    for frame in import_frames:
+        if rule != "lossy" and (mismatch := frame.describe_size_mismatch()):
+            raise DataError(f"{mismatch}. Resize one of them.")
+    return import_frames, notes
 
 
-def _collect_stills(kinds: dict[str, Files], base: Path) -> tuple[list[ImportFrame], list[str]]:
+def _collect_stills(
+    files_by_kind: dict[str, Files], base: Path
+) -> tuple[list[ImportFrame], list[str]]:
     """Return still images with masks and other inputs, paired by file stem, and notes."""
     stills = []
     mismatches = []
-    for stem, paths in kinds["img"].items():
+    for stem, paths in files_by_kind["img"].items():
         if len(paths) > 1:
             raise DataError(f"{base / paths[1]}: appears twice (also {paths[0]}). Remove one.")
-        masks = tuple(base / path for path in kinds["gt"].get(stem, ()))
+        masks = tuple(base / path for path in files_by_kind["gt"].get(stem, ()))
         maps = {
             kind: base / files[stem][0]
-            for kind, files in kinds.items()
+            for kind, files in files_by_kind.items()
             if kind not in ("img", "gt") and stem in files
         }
         still = ImportFrame(base / paths[0], masks, maps)
@@ -276,7 +318,10 @@ def _collect_stills(kinds: dict[str, Files], base: Path) -> tuple[list[ImportFra
             mismatches.append(problem)
         else:
             stills.append(still)
-    missing = {kind: len(kinds["img"].keys() - files.keys()) for kind, files in kinds.items()}
+    missing = {
+        kind: len(files_by_kind["img"].keys() - files.keys())
+        for kind, files in files_by_kind.items()
+    }
     notes = [f"{count} images have no {kind}" for kind, count in missing.items() if count]
     if mismatches:
         notes.append(
@@ -300,25 +345,25 @@ def _compare_with_card(
         yield f"{len(missing)} of the {len(split.videos)} official videos are missing"
     elif not split.videos and split.count not in (None, len(videos)):
         yield f"{len(videos)} videos instead of {split.count}"
-    if split.videos and (foreign := [video for video in videos if video not in split.videos]):
-        yield f"not in the official split: {few(foreign)}"
+    if split.videos and (extra_videos := [video for video in videos if video not in split.videos]):
+        yield f"not in the official split: {few(extra_videos)}"
     if split.frames:
         yield from _truncate_notes(
             f"{video} has {len(frames)} frames instead of {split.videos[video]}"
             for video, frames in videos.items()
             if split.videos.get(video) not in (None, len(frames))
         )
-    masks = {video: sum(bool(f.masks) for f in frames) for video, frames in videos.items()}
+    mask_counts = {video: sum(bool(f.masks) for f in frames) for video, frames in videos.items()}
     if card.annotation == "dense":
         yield from _truncate_notes(
-            f"{video}: {len(frames) - masks[video]} frames have no mask"
+            f"{video}: {len(frames) - mask_counts[video]} frames have no mask"
             for video, frames in videos.items()
-            if masks[video] < len(frames)
+            if mask_counts[video] < len(frames)
         )
         return
-    if not missing and split.masks not in (None, sum(masks.values())):
-        yield f"{sum(masks.values())} masks instead of {split.masks}"
-    if without_masks := [video for video, count in masks.items() if not count]:
+    if not missing and split.masks not in (None, sum(mask_counts.values())):
+        yield f"{sum(mask_counts.values())} masks instead of {split.masks}"
+    if without_masks := [video for video, count in mask_counts.items() if not count]:
         yield f"without any mask: {few(without_masks)}"
 
 

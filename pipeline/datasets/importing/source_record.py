@@ -1,9 +1,10 @@
-"""What an imported dataset remembers of its sources, to tell when they have changed.
+"""Record the state of an imported dataset's source files, to tell later when they have changed.
 
-A linked file needs no digest, as the dataset shows its present content. So the record has the
-digests of the files that were converted, and the names of the files in their folders. A folder that
-is gone is no change, unless the dataset links to it: datasets are made to travel. A pattern is
-recorded like a folder that has its matches.
+`record_places` and `record_files` write the record, and `list_changed` compares it with the disk.
+For each source folder, the record has a hash of the file names, and digests of the files that were
+converted. Linked files need no digest, because the dataset shows their current content. A pattern
+is recorded like a folder that holds its matches. A missing folder is not a change, since datasets
+are copied to other machines; `repair` looks for broken links.
 """
 
 import glob
@@ -32,44 +33,51 @@ _OUTPUT_FOLDERS = ("manifests", "runs")
 """Folders of the project that may lie below a source."""
 
 
-class _Folder(BaseModel):
+class _FolderState(BaseModel):
+    """The state of one source folder at the time of the import."""
+
     names: str | None = None
-    """A hash of the names of its files; None if only some of them were named."""
+    """A hash of the file names; None if the user named only some files of the folder."""
     digests: dict[str, str] = {}
+    """File name -> digest of the content, for converted files."""
     inner: list[str] | None = None
-    """Its folders, if it was named and has any; a further one may be a new video."""
+    """The subfolders, if the user named the whole folder. A new subfolder may be a new video."""
     stamps: dict[str, str] = {}
-    """Size and time of its video files, which are not read again while they keep these."""
+    """Size and time of each video file. While these stay the same, the file is not hashed again."""
     sample: tuple[str, str] | None = None
     """Name and digest of one linked file, by which the folder is recognised after a renaming."""
 
 
-_RECORD = TypeAdapter(dict[str, _Folder])
+_RECORD = TypeAdapter(dict[str, _FolderState])
 
 
-def record_places(dataset: Path, places: Iterable[str]) -> None:
-    """Remember the files at `places`, which are files, folders, globs and patterns."""
+def record_places(dataset: Path, sources: Iterable[str]) -> None:
+    """Record the files at `sources` (files, folders, globs, patterns) in the folder `dataset`."""
     files = []
-    listed = []
-    parents = {}
+    listed_folders = []
+    subfolders_by_parent = {}
     outputs = {os.path.realpath(path) for path in (dataset.parent, *_OUTPUT_FOLDERS)}
-    for place in places:
-        if patterns.is_pattern(place):
-            listed.append(Path(place))
-        for path in _expand(place):
+    for source in sources:
+        if patterns.is_pattern(source):
+            listed_folders.append(Path(source))
+        for path in _expand(source):
             if os.path.isfile(path):
                 files.append(Path(path))
-            for folder, inner, _ in os.walk(path):
-                inner[:] = (n for n in inner if not _is_left_out(Path(folder, n), outputs))
-                if inner:
-                    parents[Path(folder)] = sorted(inner)
+            for folder, subfolders, _ in os.walk(path):
+                subfolders[:] = (
+                    n for n in subfolders if not _is_left_out(Path(folder, n), outputs)
+                )
+                if subfolders:
+                    subfolders_by_parent[Path(folder)] = sorted(subfolders)
                 if names := _list_names(Path(folder)):
                     files += (Path(folder, name) for name in names)
-                    listed.append(Path(folder))
-    record_files(dataset, files, {folder: hash_names(_list_names(folder)) for folder in listed})
+                    listed_folders.append(Path(folder))
+    record_files(
+        dataset, files, {folder: hash_names(_list_names(folder)) for folder in listed_folders}
+    )
     record = _read_record(dataset)
-    for parent, own in parents.items():
-        record.setdefault(name_in_project(parent, dataset), _Folder()).inner = own
+    for parent, subfolder_names in subfolders_by_parent.items():
+        record.setdefault(name_in_project(parent, dataset), _FolderState()).inner = subfolder_names
     _write_record(dataset, record)
 
 
@@ -86,38 +94,35 @@ def _expand(source: str) -> list[str]:
 
 def read_samples(dataset: Path) -> dict[Path, str]:
     """Return the path and the digest of one linked file of each source folder."""
-    start = os.path.realpath(dataset)
+    dataset_dir = os.path.realpath(dataset)
     return {
-        Path(os.path.realpath(os.path.join(start, folder, entry.sample[0]))): entry.sample[1]
+        Path(os.path.realpath(os.path.join(dataset_dir, folder, entry.sample[0]))): entry.sample[1]
         for folder, entry in _read_record(dataset).items()
         if entry.sample is not None
     }
 
 
 def record_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]) -> None:
-    """Remember source `files`, and the hashes of the `names` in folders, besides the others."""
-    linked = {
-        os.path.realpath(path)
-        for folder, _, own in os.walk(dataset)
-        for name in own
-        if os.path.islink(path := os.path.join(folder, name))
-    }
-    converted = []
+    """Add source `files` to the record. `names` has folder -> hash of its file names."""
+    link_targets = _list_link_targets(dataset)
+    converted_files = []
     samples: dict[Path, Path] = {}
     for file in files:
-        if os.path.realpath(file) in linked:
+        if os.path.realpath(file) in link_targets:
             samples.setdefault(file.parent, file)
         elif file.is_file():
-            converted.append(file)
-    fresh = {folder: _Folder(names=digest) for folder, digest in names.items()}
+            converted_files.append(file)
+    new_entries = {folder: _FolderState(names=digest) for folder, digest in names.items()}
     for file, digest in zip(samples.values(), compute_digests([*samples.values()]), strict=True):
-        fresh.setdefault(file.parent, _Folder()).sample = file.name, digest
-    for file in (file for file in converted if file.suffix.lower() in images.VIDEO_SUFFIXES):
-        fresh.setdefault(file.parent, _Folder()).stamps[file.name] = str(read_time_stamp(str(file)))
-    for file, digest in zip(converted, compute_digests(converted), strict=True):
-        fresh.setdefault(file.parent, _Folder()).digests[file.name] = digest
+        new_entries.setdefault(file.parent, _FolderState()).sample = file.name, digest
+    for file in converted_files:
+        if file.suffix.lower() in images.VIDEO_SUFFIXES:
+            entry = new_entries.setdefault(file.parent, _FolderState())
+            entry.stamps[file.name] = str(read_time_stamp(str(file)))
+    for file, digest in zip(converted_files, compute_digests(converted_files), strict=True):
+        new_entries.setdefault(file.parent, _FolderState()).digests[file.name] = digest
     record = _read_record(dataset)
-    for folder, entry in fresh.items():
+    for folder, entry in new_entries.items():
         name = name_in_project(folder, dataset)
         if entry.names is None and name in record:
             record[name].digests |= entry.digests
@@ -128,41 +133,64 @@ def record_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]
     _write_record(dataset, record)
 
 
-def forget_patterns(dataset: Path, kept: Iterable[str]) -> None:
-    """Forget the patterns that are not among the `kept` paths, as later ones have replaced them."""
-    names = {name_in_project(path, dataset) for path in kept}
+def _list_link_targets(dataset: Path) -> set[str]:
+    """Return the real paths of the files that the links in a dataset point to."""
+    targets = set()
+    for folder, _, names in os.walk(dataset):
+        for name in names:
+            path = os.path.join(folder, name)
+            if os.path.islink(path):
+                targets.add(os.path.realpath(path))
+    return targets
+
+
+def forget_patterns(dataset: Path, active_sources: Iterable[str]) -> None:
+    """Remove the recorded patterns that are not in `active_sources`, as others replaced them."""
+    names = {name_in_project(path, dataset) for path in active_sources}
     record = _read_record(dataset)
-    start = os.path.realpath(dataset)
-    dropped = {n for n in record.keys() - names if patterns.is_pattern(os.path.join(start, n))}
-    if dropped:
-        _write_record(dataset, {name: record[name] for name in record if name not in dropped})
+    dataset_dir = os.path.realpath(dataset)
+    stale_patterns = {
+        n for n in record.keys() - names if patterns.is_pattern(os.path.join(dataset_dir, n))
+    }
+    if stale_patterns:
+        _write_record(
+            dataset, {name: record[name] for name in record if name not in stale_patterns}
+        )
 
 
 def forget_videos(
-    dataset: Path, videos: Collection[str], dropped: Iterable[str], kept: Iterable[str]
+    dataset: Path,
+    videos: Collection[str],
+    dropped_sources: Iterable[str],
+    active_sources: Iterable[str],
 ) -> None:
-    """Forget the sources of removed `videos`, so that changes of them are not reported.
+    """Remove the sources of deleted videos from the record, so their changes are not reported.
 
-    These are the files and folders with their names, and the places that are `dropped` but not
-    `kept`.
+    Args:
+        dataset: The folder of the dataset.
+        videos: The names of the deleted videos.
+        dropped_sources: The paths of the imports that have no video left.
+        active_sources: The paths of the other imports. Below these, only files and folders that are
+            named like the `videos` are removed.
     """
-    old, places = ([Path(os.path.realpath(path)) for path in paths] for paths in (dropped, kept))
+    dropped_paths = [Path(os.path.realpath(path)) for path in dropped_sources]
+    active_paths = [Path(os.path.realpath(path)) for path in active_sources]
 
     def is_forgotten(path: Path) -> bool:
-        inner = [path.relative_to(place) for place in places if path.is_relative_to(place)]
-        if not inner:
-            return any(map(path.is_relative_to, old))
-        return all({*own.parts, own.stem}.intersection(videos) for own in inner)
+        subpaths = [path.relative_to(base) for base in active_paths if path.is_relative_to(base)]
+        if not subpaths:
+            return any(map(path.is_relative_to, dropped_paths))
+        return all({*subpath.parts, subpath.stem}.intersection(videos) for subpath in subpaths)
 
     record = {}
     for name, entry in _read_record(dataset).items():
         folder = Path(os.path.realpath(dataset / name))
         digests = {f: digest for f, digest in entry.digests.items() if not is_forgotten(folder / f)}
-        present = _list_names(folder)
+        current_names = _list_names(folder)
         if is_forgotten(folder):
             entry.names = entry.inner = entry.sample = None
-        elif entry.names == hash_names({*present, *(entry.digests.keys() - digests.keys())}):
-            entry.names = hash_names(present)  # the file of a video was deleted first
+        elif entry.names == hash_names({*current_names, *(entry.digests.keys() - digests.keys())}):
+            entry.names = hash_names(current_names)  # the file of a video was deleted first
         if digests or entry.names or entry.inner or entry.sample:
             stamps = {file: stamp for file, stamp in entry.stamps.items() if file in digests}
             record[name] = entry.model_copy(update={"digests": digests, "stamps": stamps})
@@ -171,27 +199,27 @@ def forget_videos(
 
 def list_changed(dataset: Path, limit: TimeLimit = NO_LIMIT) -> list[Path]:
     """Return the source files of a dataset that have changed, and folders with other files."""
-    start = os.path.realpath(dataset)
+    dataset_dir = os.path.realpath(dataset)
     entries = _load_entries(dataset)  # validating them all may take seconds
     folders = []
     files: list[Path] = []
     for part in limit.split(list(entries), "source folders"):
         digests: dict[str, str] = {}
         for name, entry in _validate_entries({name: entries[name] for name in part}).items():
-            folder = os.path.normpath(os.path.join(start, name))
+            folder = os.path.normpath(os.path.join(dataset_dir, name))
             names = _list_names(folder) if entry.names is not None else []
             if names and hash_names(names) != entry.names:
                 folders.append(Path(folder))
             if entry.inner is not None:
                 folders += _list_new_folders(Path(folder), entry.inner, dataset)
-            digests |= _list_suspects(os.path.join(folder, ""), entry, limit)
+            digests |= _list_files_to_hash(os.path.join(folder, ""), entry, limit)
         pairs = zip(digests.items(), compute_digests(digests), strict=True)
         files += (Path(file) for (file, recorded), digest in pairs if digest != recorded)
     return folders + files
 
 
-def _list_suspects(prefix: str, entry: _Folder, limit: TimeLimit) -> dict[str, str]:
-    """Return path and digest of the files that are there, except videos that are untouched."""
+def _list_files_to_hash(prefix: str, entry: _FolderState, limit: TimeLimit) -> dict[str, str]:
+    """Return path -> recorded digest of readable files, except videos with an unchanged stamp."""
     return {
         prefix + name: entry.digests[name]
         for names in limit.split(list(entry.digests), "source files")
@@ -207,20 +235,20 @@ def hash_record(dataset: Path) -> str:
     return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:16]
 
 
-def _list_new_folders(parent: Path, known: Collection[str], dataset: Path) -> list[Path]:
-    """Return the folders in `parent` that are not `known`, and have files to import."""
+def _list_new_folders(parent: Path, recorded_names: Collection[str], dataset: Path) -> list[Path]:
+    """Return the unrecorded subfolders of `parent` that have files to import."""
     outputs = {os.path.realpath(path) for path in (dataset.parent, *_OUTPUT_FOLDERS)}
     _, inner, _ = next(os.walk(parent), ("", [], []))
-    new = (parent / name for name in sorted(set(inner) - set(known)))
+    new_folders = (parent / name for name in sorted(set(inner) - set(recorded_names)))
     return [
         folder
-        for folder in new
+        for folder in new_folders
         if not _is_left_out(folder, outputs)
-        and any(_list_names(Path(below)) for below, _, _ in os.walk(folder))
+        and any(_list_names(Path(subfolder)) for subfolder, _, _ in os.walk(folder))
     ]
 
 
-def _read_record(dataset: Path) -> dict[str, _Folder]:
+def _read_record(dataset: Path) -> dict[str, _FolderState]:
     """Return the record by folder; earlier versions wrote none."""
     return _validate_entries(_load_entries(dataset))
 
@@ -231,24 +259,24 @@ def _load_entries(dataset: Path) -> dict[str, object]:
     return {}
 
 
-def _validate_entries(entries: dict[str, object]) -> dict[str, _Folder]:
+def _validate_entries(entries: dict[str, object]) -> dict[str, _FolderState]:
     with suppress(ValidationError):
         return _RECORD.validate_python(entries)
     return {}
 
 
-def _write_record(dataset: Path, record: dict[str, _Folder]) -> None:
+def _write_record(dataset: Path, record: dict[str, _FolderState]) -> None:
     values = _RECORD.dump_python(record, exclude_defaults=True)
     write_bytes(dataset / FILE, json.dumps(values).encode())
 
 
 def _is_left_out(folder: Path, outputs: set[str]) -> bool:
-    is_ours = folder.name.endswith(("_FILES", ".zarr")) or "FLOW" in folder.name
-    return folder.name.startswith(".") or is_ours or os.path.realpath(folder) in outputs
+    is_output = folder.name.endswith(("_FILES", ".zarr")) or "FLOW" in folder.name
+    return folder.name.startswith(".") or is_output or os.path.realpath(folder) in outputs
 
 
 def _list_names(folder: Path | str) -> list[str]:
-    """Return the names of the files in a folder that an import may read, or a pattern's."""
+    """Return the names of the importable files in a folder, or the matches of a pattern."""
     if patterns.is_pattern(folder):
         return list(patterns.PathPattern(folder).files.values())
     with suppress(OSError), os.scandir(folder) as entries:

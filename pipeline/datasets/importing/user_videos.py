@@ -1,8 +1,9 @@
-"""Import your own videos, without a dataset card: link frames, and decode video files.
+"""Import the user's videos, which have no dataset card: link frames, and decode video files.
 
-vsodpipe import --own holiday my_clips/ --masks my_masks/
-datasets/holiday/surf/RGB/00000.jpg
-datasets/holiday/surf/GT/00000.png
+    vsodpipe import --own holiday my_clips/ --masks my_masks/
+
+writes `datasets/holiday/surf/RGB/00000.jpg`, `datasets/holiday/surf/GT/00000.png` and so on. The
+entry point is `import_own`.
 """
 
 import os
@@ -50,14 +51,14 @@ RECORD = ".source.json"
 
 def import_own(
     name: str,
-    places: Sequence[str],
+    sources: Sequence[str],
     root: Path,
     reporter: Reporter,
     settings: ImportSettings = DEFAULT_SETTINGS,
 ) -> ImportedDataset:
     """Import videos with their masks as dataset `name` of the data root.
 
-    `discovery` finds the videos at `places`, with their masks and maps; archives are unpacked below
+    `discovery` finds the videos at `sources` with their masks and maps; archives are unpacked below
     the data root. Frames and maps are linked; video files are decoded to JPEG (quality 95, full
     chroma), numbered from 0. Masks are written as white on black. Their encoding is detected for
     each video (`mask_survey`), or given by `settings.masks_as`.
@@ -68,44 +69,44 @@ def import_own(
     """
     check_name(name, root)
     folder = root / name
-    if not places:
+    if not sources:
         update.remove_videos(folder, update.choose_removed(folder, settings.remove, ()), reporter)
         return _summarize_dataset(folder, ())
-    earlier = {make_name_key(path.name) for path in folders.list_entries(folder)}
-    written, notes = _add_videos(folder, places, reporter, settings)
-    added = tuple(video for video in written if make_name_key(video) not in earlier)
-    return replace(_summarize_dataset(folder, notes), written=written, added=added)
+    old_videos = {make_name_key(path.name) for path in folders.list_entries(folder)}
+    written_videos, notes = _add_videos(folder, sources, reporter, settings)
+    new_videos = tuple(video for video in written_videos if make_name_key(video) not in old_videos)
+    return replace(_summarize_dataset(folder, notes), written=written_videos, added=new_videos)
 
 
 def _add_videos(
-    folder: Path, places: Sequence[str], reporter: Reporter, settings: ImportSettings
+    folder: Path, sources: Sequence[str], reporter: Reporter, settings: ImportSettings
 ) -> tuple[tuple[str, ...], list[str]]:
-    """Write the videos at `places` to the dataset in `folder`; return their names, and notes."""
+    """Write the videos at `sources` to the dataset in `folder`; return their names, and notes."""
     name = folder.name
     mask_survey.check_choice(settings.masks_as)
-    if any(Path(place).resolve() == folder.resolve() for place in places):
+    if any(Path(source).resolve() == folder.resolve() for source in sources):
         raise UsageError(f"{folder}: is already in the data root, so there is nothing to import.")
     maps = user_maps.parse_options(settings.maps or ())
-    work = folder.parent / data_folder.UNPACKED_FOLDER / name
+    work_dir = folder.parent / data_folder.UNPACKED_FOLDER / name
     step = settings.stride or 1
-    with _remove_afterwards(work / annotation_masks.FOLDER) as mask_folder:
-        rules = search.ImportRules(work, settings.force)
-        discovery = search.discover_videos(places, folder.parent, reporter, rules)
+    with _remove_afterwards(work_dir / annotation_masks.FOLDER) as mask_folder:
+        rules = search.ImportRules(work_dir, settings.force)
+        discovery = search.discover_videos(sources, folder.parent, reporter, rules)
         names = [video.name for video in discovery.videos]
-        removed = _choose_left_out(folder, places, names, settings, reporter)
+        removed = _choose_left_out(folder, sources, names, settings, reporter)
         masks = None if settings.masks is None else str(settings.masks)
-        unpack = partial(_locate_unpacked_masks, work)
+        unpack = partial(_locate_unpacked_masks, work_dir)
         request = MaskRequest(masks, mask_folder.absolute(), unpack, settings.classes or ())
         # Discovery knows all videos, so that it gives none the masks of one that is left out.
         videos = [video for video in discovery.find_masks(request) if video.name not in removed]
         _check_mask_options(videos, settings)
         labeller = FrameLabeller(_open_map_folders(maps, folder, discovery), settings.unlabelled)
         # before anything is written, as names that do not fit are the most common fault
-        linked = {
+        frames_by_video = {
             video.name: labeller.label_images(video, step) for video in videos if video.frames
         }
         call = replace(
-            data_folder.ImportCall.from_settings(places, settings),
+            data_folder.ImportCall.from_settings(sources, settings),
             videos=tuple(video.name for video in videos),
             removed=tuple(video for video in names if video in removed),
         )
@@ -116,7 +117,7 @@ def _add_videos(
         ):
             writer = _VideoImporter(settings, labeller, reporter, counter)
             for video in videos:
-                writer.import_video(video, linked.get(video.name, ()), folder / video.name)
+                writer.import_video(video, frames_by_video.get(video.name, ()), folder / video.name)
             update.remove_videos(folder, removed, reporter)
             update.warn_of_differences(folder, call, reporter)
             if videos:
@@ -125,14 +126,14 @@ def _add_videos(
     labeller.report(reporter)
     if writer.overlapping:
         reporter.warn(f"{name}: {objects.describe_overlap(writer.overlapping)}")
-    for video in videos[:1]:
-        _note_unused_folders(name, places, video, maps, reporter)
+    if videos:
+        _note_unused_folders(name, sources, videos[0], maps, reporter)
     return call.videos or (), labeller.list_notes()
 
 
-def _locate_unpacked_masks(work: Path, file: Path) -> Path:
-    # imported masks may be links, so no other archive may take its place
-    return work / f"masks-{archive.strip_suffixes(file)}-{compute_digests([file])[0][-8:]}"
+def _locate_unpacked_masks(work_dir: Path, file: Path) -> Path:
+    # Imported masks may link into this folder, so the digest keeps other archives out of it.
+    return work_dir / f"masks-{archive.strip_suffixes(file)}-{compute_digests([file])[0][-8:]}"
 
 
 def _list_nearby_sources(videos: Sequence[FoundVideo]) -> list[Path]:
@@ -143,56 +144,65 @@ def _list_nearby_sources(videos: Sequence[FoundVideo]) -> list[Path]:
 
 def _choose_left_out(
     folder: Path,
-    places: Sequence[str],
-    offered: Sequence[str],
+    sources: Sequence[str],
+    source_videos: Sequence[str],
     settings: ImportSettings,
     reporter: Reporter,
 ) -> set[str]:
-    """Return the videos that the dataset is not to have: by `--remove`, now or earlier."""
-    removed = set(update.choose_removed(folder, settings.remove or (), offered))
-    earlier = [] if settings.force else update.list_left_out(folder, places, offered)
-    if unnamed := [name for name in earlier if name not in removed]:
+    """Return the videos that `--remove` excludes, in this command or in an earlier import."""
+    removed = set(update.choose_removed(folder, settings.remove or (), source_videos))
+    removed_earlier = [] if settings.force else update.list_left_out(folder, sources, source_videos)
+    if still_removed := [name for name in removed_earlier if name not in removed]:
         reporter.say(
-            f"note: {folder} stays without {few(unnamed)}. To undo a --remove, import that video "
-            "alone, or add --force."
+            f"note: {folder} stays without {few(still_removed)}. To undo a --remove, import that "
+            "video alone, or add --force."
         )
-    return removed.union(earlier)
+    return removed.union(removed_earlier)
 
 
 def _summarize_dataset(folder: Path, notes: Sequence[str]) -> ImportedDataset:
     """Count all videos of a dataset, with those of earlier imports."""
     names = update.list_videos(folder)
-    frames = sum(len(folders.list_images(folder / video / "RGB")) for video in names)
-    masks = {video: len(folders.list_images(folder / video / "GT")) for video in names}
-    masked = sum(masks.values())
-    counts = [f"{masked} of {frames} frames have a mask"]
-    if masked and (without_masks := [video for video, count in masks.items() if not count]):
-        counts.append(f"without any mask: {few(without_masks)}")
-    return ImportedDataset(folder.name, folder, len(names), frames, (*counts, *notes))
+    frame_count = sum(len(folders.list_images(folder / video / "RGB")) for video in names)
+    mask_counts = {video: len(folders.list_images(folder / video / "GT")) for video in names}
+    mask_total = sum(mask_counts.values())
+    mask_notes = [f"{mask_total} of {frame_count} frames have a mask"]
+    if mask_total and (
+        without_masks := [video for video, count in mask_counts.items() if not count]
+    ):
+        mask_notes.append(f"without any mask: {few(without_masks)}")
+    return ImportedDataset(folder.name, folder, len(names), frame_count, (*mask_notes, *notes))
 
 
 def _open_map_folders(
     maps: Mapping[user_maps.MapName, Path], dataset: Path, discovery: search.Discovery
 ) -> list[MapFolder]:
-    """Return the files of each map. One that the folder `dataset` has already keeps its role."""
+    """Return the files of each `--map`. A map that `dataset` already has keeps its role."""
     videos = folders.list_entries(dataset) if maps else []
     kinds = {kind for video in videos for kind, _ in folders.list_map_folders(video)}
-    known = {arrays.get_file_array(kind).name for kind in kinds}
-    return [discovery.find_map(name.inherit_role(known), source) for name, source in maps.items()]
+    existing_maps = {arrays.get_file_array(kind).name for kind in kinds}
+    return [
+        discovery.find_map(name.inherit_role(existing_maps), source)
+        for name, source in maps.items()
+    ]
 
 
 def _note_unused_folders(
     name: str,
-    places: Sequence[str],
+    sources: Sequence[str],
     video: FoundVideo,
     maps: Iterable[user_maps.MapName],
     reporter: Reporter,
 ) -> None:
     folder = Path(os.path.abspath(video.path))
-    parents = (Path(place) for place in places if Path(os.path.abspath(place)) in folder.parents)
+    parents = (
+        Path(source) for source in sources if Path(os.path.abspath(source)) in folder.parents
+    )
     root = next(parents, video.path.parent)
-    command = ("import", "--own", name, *places)
-    user_maps.note_unused_folders(video.path, root, (own.key for own in maps), command, reporter)
+    command = ("import", "--own", name, *sources)
+    user_maps.note_unused_folders(
+        video.path, root, (map_name.key for map_name in maps), command, reporter
+    )
 
 
 @contextmanager
@@ -202,9 +212,9 @@ def _remove_afterwards(folder: Path) -> Iterator[Path]:
         yield folder
     finally:
         remove(folder)
-        for above in (folder.parent, folder.parent.parent):
+        for parent in (folder.parent, folder.parent.parent):
             with suppress(OSError):
-                above.rmdir()
+                parent.rmdir()
 
 
 def _check_mask_options(videos: Sequence[FoundVideo], settings: ImportSettings) -> None:
@@ -251,9 +261,9 @@ class _VideoImporter:
     """The videos in which the files of different objects overlap."""
 
     def import_video(self, video: FoundVideo, frames: Sequence[ImportFrame], target: Path) -> None:
-        """Write a video to the folder `target`. A video file has no `frames` yet.
+        """Write a video to the folder `target`. For a video file, `frames` is empty.
 
-        Its masks there are kept if there are no new ones.
+        Masks in `target` are kept if the video has no new masks.
         """
         with data_folder.drop_leftovers(target, self.reporter.say):
             if frames:
@@ -279,13 +289,13 @@ class _VideoImporter:
         is_linked = data_folder.has_exact_files(rgb, data_folder.name_images(frames))
         if not is_linked and not force and rgb.is_dir():
             links = [file for file in folders.list_images(rgb) if file.is_symlink()]
-            places = set(map(os.path.realpath, {frame.img.parent for frame in frames}))
+            source_folders = set(map(os.path.realpath, {frame.img.parent for frame in frames}))
             if links and not any(file.exists() for file in links):
                 raise UsageError(
                     f"{rgb}: its frames were in {_locate_origin(links[0])}, which is "
                     f"gone. To use those in {video.path}, add --force."
                 )
-            if not links or not places.issuperset(map(_locate_origin, links)):
+            if not links or not source_folders.issuperset(map(_locate_origin, links)):
                 raise _make_conflict_error(video, rgb)
             self.reporter.say(
                 f"{rgb}: recreating it, because frames in {video.path} were added or removed."
@@ -298,12 +308,12 @@ class _VideoImporter:
     def _save_frames(self, frames: Iterator[Image], folder: Path) -> int:
         """Write every `stride`-th frame as JPEG, in threads; return the number of all `frames`."""
         step = self.settings.stride or 1
-        start = list(islice(frames, 1))
-        pixels = max((image.shape[0] * image.shape[1] for image in start), default=1)
+        first_frames = list(islice(frames, 1))
+        pixels = max((image.shape[0] * image.shape[1] for image in first_frames), default=1)
         threads = choose_threads(THREAD_BYTES_PER_PIXEL * pixels)
         length = 0
         with run_behind(threads, 2 * threads) as run:
-            for image in chain(start, frames):
+            for image in chain(first_frames, frames):
                 if length % step == 0:
                     run(partial(_save_jpeg, image, folder / f"{length:05d}.jpg"))
                 length += 1
@@ -316,11 +326,13 @@ class _VideoImporter:
         say = self.reporter.say
         settings = self.settings
         step = settings.stride or 1
-        earlier = derived.read_record(rgb / RECORD)
-        record = _make_record(video, step, earlier)
-        is_other = earlier is None or earlier.inputs.keys() != record.inputs.keys()
-        is_other = is_other and not _has_moved_with_project(video, earlier, target.parent)
-        if rgb.is_dir() and is_other and not settings.force:
+        old_record = derived.read_record(rgb / RECORD)
+        record = _make_record(video, step, old_record)
+        is_other_video = old_record is None or old_record.inputs.keys() != record.inputs.keys()
+        is_other_video = is_other_video and not _has_moved_with_project(
+            video, old_record, target.parent
+        )
+        if rgb.is_dir() and is_other_video and not settings.force:
             raise _make_conflict_error(video, rgb)
 
         def refuse(damage: str) -> None:
@@ -329,14 +341,14 @@ class _VideoImporter:
         with derived.build_result(
             rgb / RECORD,
             record,
-            lambda: _make_record(video, step, earlier).inputs,
+            lambda: _make_record(video, step, old_record).inputs,
             anew=settings.force,
             is_whole=lambda old: len(folders.list_images(rgb)) == old.made.get("frames"),
             say=say,
         ) as draft:
             length = 0
-            if draft is None and earlier is not None:
-                length = earlier.made["length"]
+            if draft is None and old_record is not None:
+                length = old_record.made["length"]
                 self.counter.advance(video_files.length(video.path))
             elif draft is not None:
                 warn = self.reporter.warn if settings.damaged else refuse
@@ -366,8 +378,8 @@ def _check_sizes(video: str, frames: Sequence[ImportFrame]) -> None:
     card_file = f"{dataset_cards.PRIVATE_FOLDER}/NAME.toml"
     remedy = f"Resize it. Your own still images need a card: {card_file} in the data root."
     for frame in frames:
-        other = images.image_size(frame.img)
-        images.check_size(frame.img, other, size, like, remedy)
+        frame_size = images.image_size(frame.img)
+        images.check_size(frame.img, frame_size, size, like, remedy)
         if mismatch := frame.describe_size_mismatch():
             raise DataError(f"{mismatch}. Resize one of them.")
         for file in frame.maps.values():
@@ -383,23 +395,26 @@ def _make_conflict_error(video: FoundVideo, rgb: Path) -> UsageError:
 
 
 def _has_moved_with_project(
-    video: FoundVideo, earlier: derived.Record | None, folder: Path
+    video: FoundVideo, old_record: derived.Record | None, folder: Path
 ) -> bool:
-    """Return whether a video file is the recorded one, at its place in a copy of the project."""
-    if earlier is None or not data_folder.is_imported(folder):
+    """Return whether a video file has its recorded relative path, in a moved or copied project."""
+    if old_record is None or not data_folder.is_imported(folder):
+        return False
+    path_ending = f"{os.sep}{shorten_path(video.path)}"
+    if not any(name.endswith(path_ending) for name in old_record.inputs):
         return False
     calls = (call for call in data_folder.read_calls(folder) if video.name in (call.videos or ()))
-    inner = f"{os.sep}{shorten_path(video.path)}"
-    return any(name.endswith(inner) for name in earlier.inputs) and any(
-        Path(os.path.realpath(video.path)).is_relative_to(os.path.realpath(place))
-        for call in calls
-        for place in call.list_paths()
-    )
+    sources = (os.path.realpath(source) for call in calls for source in call.list_paths())
+    real_path = Path(os.path.realpath(video.path))
+    return any(real_path.is_relative_to(source) for source in sources)
 
 
-def _make_record(video: FoundVideo, stride: int, earlier: derived.Record | None) -> derived.Record:
+def _make_record(
+    video: FoundVideo, stride: int, old_record: derived.Record | None
+) -> derived.Record:
     """Return the record of a video file; one that was only moved keeps its recorded path."""
     (digest,) = compute_digests([video.path])
-    names = [name for name, old in earlier.inputs.items() if old == digest] if earlier else []
-    inputs = {(names or [str(video.path)])[0]: digest}
+    old_inputs = old_record.inputs if old_record else {}
+    old_paths = (path for path, old_digest in old_inputs.items() if old_digest == digest)
+    inputs = {next(old_paths, str(video.path)): digest}
     return derived.Record("vsodpipe import", {"stride": stride}, inputs)

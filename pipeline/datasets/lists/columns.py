@@ -1,6 +1,7 @@
-"""What the columns of a list hold: by its header, else by their folders and a few of their files.
+"""Decide which column of a list of frames has the images, the masks and the flow.
 
-The kind of a column is that of its files, such as img or gt. It is empty for one that is ignored.
+`parse_header` reads a header row. Without a header, `infer_kinds` goes by folder names and by the
+pixels of a few files. A kind is `img`, `gt`, `flow` or a map; an ignored column has an empty kind.
 """
 
 import re
@@ -51,24 +52,26 @@ def parse_header(cells: Sequence[str]) -> list[str]:
 
 
 def infer_kinds(samples: dict[int, list[str]], file: Path, reporter: Reporter) -> dict[str, int]:
-    """Return the column of each kind in the list `file`, given a few files of each column.
+    """Return kind -> column index for the list `file`. `samples` has a few files of each column.
 
-    A folder such as GT decides. The other columns have the usual order, unless their files fit
-    another one better. Whatever is unusual is reported.
+    A folder name such as GT decides. The other columns have the usual order, unless their pixels
+    fit another order better. Whatever is unusual is reported.
     """
-    named = _read_folder_names(list(samples.values()))
+    folder_kinds = _read_folder_names(list(samples.values()))
     contents = [_classify_files(files) for files in samples.values()]
 
     def count_fits(kinds: Sequence[str]) -> int:
         return sum(_KIND_OF_CONTENT.get(c) == k for c, k in zip(contents, kinds, strict=True))
 
     columns = {}
-    best = max(_list_orders(named), key=count_fits)
-    for column, kind, name, content in zip(samples, best, named, contents, strict=True):
+    best_order = max(_list_orders(folder_kinds), key=count_fits)
+    for column, kind, folder_kind, content in zip(
+        samples, best_order, folder_kinds, contents, strict=True
+    ):
         is_no_flow = kind == "flow" and content not in ("flow images", "")
         # other programs give flow other colours
         may_be_flow = content == "colour images" and column == USUAL_ORDER.index("flow")
-        if not kind or (is_no_flow and not name and not may_be_flow):
+        if not kind or (is_no_flow and not folder_kind and not may_be_flow):
             if samples[column]:
                 reporter.warn(
                     f"{file}: column {column + 1} is ignored: it has {content or 'files'}, such "
@@ -77,42 +80,44 @@ def infer_kinds(samples: dict[int, list[str]], file: Path, reporter: Reporter) -
                 )
             continue
         columns[kind] = column
-        if is_no_flow and (not name or content in ("masks", "edge maps")):
+        if is_no_flow and (not folder_kind or content in ("masks", "edge maps")):
             reporter.warn(
                 f"{file}: column {column + 1} is read as flow, but looks like {content}, such as "
                 f"{samples[column][0]}. Name the columns in a first row; `other` ignores one."
             )
-    used = [kind for kind, column in columns.items() if samples[column]]
-    usual = dict(zip(USUAL_ORDER, samples, strict=False))
-    if any(usual.get(kind) != columns[kind] for kind in used):
-        order = ", ".join(f"{kind} in column {columns[kind] + 1}" for kind in used)
+    used_kinds = [kind for kind, column in columns.items() if samples[column]]
+    usual_columns = dict(zip(USUAL_ORDER, samples, strict=False))
+    if any(usual_columns.get(kind) != columns[kind] for kind in used_kinds):
+        order = ", ".join(f"{kind} in column {columns[kind] + 1}" for kind in used_kinds)
         reporter.say(f"note: {file}: by its folders and files, it has {order}")
     return columns
 
 
 def _read_folder_names(samples: Sequence[Sequence[str]]) -> list[str]:
-    """Return the kind that the folders of each column are named after, if no other's are."""
+    """Return the kind that each column's folders are named after; empty if none or not unique."""
     paths = [files[0].lower().split("/")[:-1] if files else [] for files in samples]
-    shared = Counter(next(filter(None, paths)))
+    shared_folders = Counter(next(filter(None, paths)))
     for parts in filter(None, paths):
-        shared &= Counter(parts)
+        shared_folders &= Counter(parts)
     kinds = []
     for parts in paths:
-        own = list(Counter(parts) - shared)[::-1]
-        usual = next(filter(None, map(folders.KIND_OF.get, own)), "")
-        kinds.append("flow" if any(map(folders.is_flow_name, own)) else usual)
+        distinct_folders = list(Counter(parts) - shared_folders)[::-1]
+        folder_kind = next(filter(None, map(folders.KIND_OF.get, distinct_folders)), "")
+        kinds.append("flow" if any(map(folders.is_flow_name, distinct_folders)) else folder_kind)
     kinds = [kind if kinds.count(kind) == 1 else "" for kind in kinds]
     may_have_frames = any(p and kind in ("img", "") for p, kind in zip(paths, kinds, strict=True))
     return kinds if may_have_frames else [""] * len(kinds)
 
 
-def _list_orders(named: Sequence[str]) -> Iterator[list[str]]:
-    """Yield all ways to give kinds to the columns that are not `named`, the usual one first."""
-    free = [kind for kind in USUAL_ORDER if kind not in named]
-    count = named.count("")
-    for order in dict.fromkeys(permutations(free + [""] * (count - len(free)), count)):
-        rest = iter(order)
-        if "img" in (kinds := [kind or next(rest) for kind in named]):
+def _list_orders(folder_kinds: Sequence[str]) -> Iterator[list[str]]:
+    """Yield all ways to fill the empty entries of `folder_kinds`, the usual order first."""
+    free_kinds = [kind for kind in USUAL_ORDER if kind not in folder_kinds]
+    open_count = folder_kinds.count("")
+    free_kinds += [""] * (open_count - len(free_kinds))  # surplus columns are ignored
+    for order in dict.fromkeys(permutations(free_kinds, open_count)):
+        fillers = iter(order)
+        kinds = [kind or next(fillers) for kind in folder_kinds]
+        if "img" in kinds:
             yield kinds
 
 
@@ -122,6 +127,7 @@ def _classify_files(files: Sequence[str]) -> Content:
 
 
 def _classify_image(file: str) -> Content:
+    """Guess from its colours what an image shows; empty if it is blank or unreadable."""
     try:
         image = images.read_image(Path(file))
     except DataError:  # reported where its pixels are needed

@@ -1,4 +1,8 @@
-"""Where the flow of a listed video lies: where `catalogue` has it for the video's folder."""
+"""Locate the flow of a video whose frames a txt list names.
+
+The flow folder is the same as if the user had named the folder of the frames, such as `cat/FLOW`
+for `cat/RGB`. So a list and its folders share the flow that `vsodpipe flow` computes.
+"""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -12,26 +16,30 @@ from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 
 
-def locate_video(frames: Path, find_layout: Callable[[Path], VideoLayout | None]) -> VideoFiles:
-    """Return the name of the video in the folder `frames` and the place of its flow, no frames.
+def locate_video(
+    frame_folder: Path, find_layout: Callable[[Path], VideoLayout | None]
+) -> VideoFiles:
+    """Return a `VideoFiles` with the name and flow folder of a video, but without frames.
 
     `find_layout` is `catalogue.layout_of`, which the caller can cache for many videos.
     """
-    place = catalogue.locate_in_layout(frames)
-    if place is None and folders.guess_kind(frames.parent) == "img":
-        with suppress(DataError):  # then it is in no dataset, but a folder of frames all the same
-            layout = find_layout(frames.parents[1])
-            if layout and layout.img == f"{frames.parent.name}/{{video}}":
-                place = frames.parents[1], layout, frames.name
-    if place is not None:
-        folder, layout, name = place
+    layout_match = catalogue.locate_in_layout(frame_folder)
+    if layout_match is None and folders.guess_kind(frame_folder.parent) == "img":
+        with suppress(DataError):  # not a dataset, so treat it as a plain folder of frames
+            layout = find_layout(frame_folder.parents[1])
+            if layout and layout.img == f"{frame_folder.parent.name}/{{video}}":
+                layout_match = frame_folder.parents[1], layout, frame_folder.name
+    if layout_match is not None:
+        folder, layout, name = layout_match
         return VideoFiles(name, *layout.flow_place(folder, name))
-    video = frames.parent if folders.guess_kind(frames) == "img" else frames
-    return VideoFiles(video.name, folders.name_flow_beside(frames))
+    video_folder = (
+        frame_folder.parent if folders.guess_kind(frame_folder) == "img" else frame_folder
+    )
+    return VideoFiles(video_folder.name, folders.name_flow_beside(frame_folder))
 
 
-def attach_own_flow(dataset: Dataset) -> Dataset:
-    """Return `dataset` with the finished flow images of vsodpipe, named like their frames."""
+def attach_computed_flow(dataset: Dataset) -> Dataset:
+    """Return `dataset` with the flow images of each video that `vsodpipe flow` has finished."""
 
     @lru_cache(maxsize=1)  # the videos of a flat folder share it
     def index_images(folder: Path) -> dict[str, Path]:

@@ -1,4 +1,8 @@
-"""Find the files of a txt list on this disk, even if it was written on another computer."""
+"""Find the files of a txt list on this disk, even if the list was written on another computer.
+
+`PathResolver` reads `D:/data/DAVIS/bear/00000.jpg` as `ROOT/DAVIS/bear/00000.jpg` if that exists.
+It also tolerates backslashes, `~`, variables, and another case or Unicode form of the names.
+"""
 
 import os
 import re
@@ -25,13 +29,13 @@ class PathResolver:
     """
 
     def __init__(
-        self, file: Path, first: str, roots: Sequence[Path], say: Callable[[str], None]
+        self, file: Path, first_frame: str, roots: Sequence[Path], say: Callable[[str], None]
     ) -> None:
         self.file = file
         self.say: Callable[[str], None] | None = say
         self.list_names = lru_cache(maxsize=64)(_list_names)
         self.resolve_folder = cache(self._resolve_folder)
-        for spelling in dict.fromkeys((first, _localise_path(first))):
+        for spelling in dict.fromkeys((first_frame, _localise_path(first_frame))):
             # try the whole path first, then ever shorter endings of it
             parts = spelling.lstrip("/").split("/")
             tails = [
@@ -41,29 +45,32 @@ class PathResolver:
                 for root in map(os.path.abspath, roots):
                     if os.path.isfile(self.find_spelling(os.path.join(root, tail)) or ""):
                         self.root = root
-                        self.is_local = spelling == first
+                        self.is_local = spelling == first_frame
                         self.foreign_prefix = spelling.removesuffix(tail)
                         return
-        raise _first_frame_error(file, first, roots)
+        raise _first_frame_error(file, first_frame, roots)
 
-    def find(self, path: str, number: int) -> str:
-        """Return a file's absolute path as this disk spells it, with slashes; empty for none."""
+    def find(self, path: str, row_number: int) -> str:
+        """Return the absolute path, with slashes, of a listed file; empty for an empty `path`.
+
+        Raises DataError if the file is missing. Only the first rewritten path is reported.
+        """
         if not path:
             return ""
-        local = path if self.is_local else _localise_path(path)
-        expected = os.path.normpath(
-            os.path.join(self.root, local.removeprefix(self.foreign_prefix))
+        local_path = path if self.is_local else _localise_path(path)
+        expected_path = os.path.normpath(
+            os.path.join(self.root, local_path.removeprefix(self.foreign_prefix))
         )
-        spelling = self.find_spelling(expected)
+        spelling = self.find_spelling(expected_path)
         if spelling is None:
             if _NON_UTF8.search(path):
-                raise text.make_encoding_error(self.file, number)
-            raise DataError(f"{self.file}: row {number}: {shown(path)} not found. Restore it.")
-        found = use_slashes(spelling)
-        if self.say and (self.foreign_prefix or local != path or spelling != expected):
-            self.say(f"{self.file}: {shown(path)} is read as {found}, and others likewise")
+                raise text.make_encoding_error(self.file, row_number)
+            raise DataError(f"{self.file}: row {row_number}: {shown(path)} not found. Restore it.")
+        resolved_path = use_slashes(spelling)
+        if self.say and (self.foreign_prefix or local_path != path or spelling != expected_path):
+            self.say(f"{self.file}: {shown(path)} is read as {resolved_path}, and others likewise")
             self.say = None
-        return found
+        return resolved_path
 
     def find_spelling(self, path: str) -> str | None:
         """Return the spelling of an absolute path on this disk, whatever its accents and case."""
@@ -80,7 +87,9 @@ class PathResolver:
             return self.find_spelling(path)
         # Windows and macOS find a folder in any case, but its name becomes that of a video
         ignores_case = os.path.isdir(path.swapcase())
-        return (ignores_case and self.find_spelling(path)) or path
+        if ignores_case:
+            return self.find_spelling(path) or path
+        return path
 
 
 def _list_names(folder: str) -> dict[str, str]:
@@ -101,18 +110,19 @@ def _localise_path(path: str) -> str:
     return re.sub(r"^[A-Za-z]:/*", "/", path)
 
 
-def _first_frame_error(file: Path, first: str, roots: Sequence[Path]) -> DataError:
-    if _NON_UTF8.search(first):
+def _first_frame_error(file: Path, first_frame: str, roots: Sequence[Path]) -> DataError:
+    if _NON_UTF8.search(first_frame):
         return text.make_encoding_error(file, 1)
     cause = ""
-    if variable := re.search(r"\$\w+|\$\{\w+\}|%\w+%", _localise_path(first)):
+    if variable := re.search(r"\$\w+|\$\{\w+\}|%\w+%", _localise_path(first_frame)):
         cause = f" {variable[0]} is not set here."
-    elif first.startswith("~"):
+    elif first_frame.startswith("~"):
         cause = f" ~ is the home folder {os.path.expanduser('~')}."
-    elif "\\" in first:
+    elif "\\" in first_frame:
         cause = " It is a path of Windows."
     where = f"{roots[0]}, every folder above it and {roots[-1]}" if roots[1:] else roots[0]
     return DataError(
-        f"{file}: first frame {shown(first)} not found (looked in {where}).{cause} Name the folder "
-        f"that the paths are relative to: {shell('vsodpipe', 'manifest', file, '--root', 'FOLDER')}"
+        f"{file}: first frame {shown(first_frame)} not found (looked in {where}).{cause} Name the "
+        "folder that the paths are relative to: "
+        f"{shell('vsodpipe', 'manifest', file, '--root', 'FOLDER')}"
     )

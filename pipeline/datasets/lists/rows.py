@@ -4,7 +4,8 @@
 
 Cells are separated by blanks, tabs, commas or semicolons and may be in quotes; `-` means no file.
 Empty rows, rows starting with `#` and titles are ignored. A header may name the columns. Paths may
-be of Windows or of another computer, if their last parts fit the files here.
+be of Windows or of another computer, if their last parts fit the files here. The entry point is
+`read_rows`. A title is any row above the first row with an image, and the header is one of these.
 """
 
 import os
@@ -31,7 +32,7 @@ _NUMBER_CELL = re.compile(r"-?\d+(\.\d+)?")
 
 
 class Row(NamedTuple):
-    """The absolute paths of a frame's files, with slashes; empty for those that it lacks."""
+    """The absolute paths of a frame's files, with slashes. A missing file is an empty string."""
 
     img: str
     gt: str = ""
@@ -40,7 +41,7 @@ class Row(NamedTuple):
     """Kind and path of its other files, such as depth."""
 
     def files(self) -> dict[str, str]:
-        """Return the paths that it has, by kind."""
+        """Return the non-empty paths by kind."""
         paths = (("img", self.img), ("gt", self.gt), ("flow", self.flow), *self.maps)
         return {kind: path for kind, path in paths if path}
 
@@ -61,8 +62,11 @@ def read_rows(file: Path, roots: Sequence[Path], reporter: Reporter) -> list[Row
     """
     titles, lines = _split_lines(file)
     header, columns = _find_header(titles, lines[-1])
-    if skipped := len(titles) - (header is not None):
-        reporter.say(f"note: {file}: skipped {counted(skipped, 'row')} above row {lines[0].number}")
+    skipped_count = len(titles) if header is None else len(titles) - 1
+    if skipped_count:
+        reporter.say(
+            f"note: {file}: skipped {counted(skipped_count, 'row')} above row {lines[0].number}"
+        )
     width = len(header.cells) if header else max(len(line.cells) for line in lines)
     if header:
         ignored = [shown(c) for n, c in enumerate(header.cells) if n not in columns.values()]
@@ -70,16 +74,16 @@ def read_rows(file: Path, roots: Sequence[Path], reporter: Reporter) -> list[Row
         reporter.say(
             f"note: {file}: row {header.number} names the columns: {', '.join(columns)}{rest}"
         )
-    with_files = list(columns.values()) or _list_file_columns(file, lines[0], width, reporter)
+    file_columns = list(columns.values()) or _list_file_columns(file, lines[0], width, reporter)
     for line in lines:
-        _check_line(file, line, with_files, width)
-    first = lines[0].get_cell(columns.get("img", with_files[0]))
-    if not first:
+        _check_line(file, line, file_columns, width)
+    first_frame = lines[0].get_cell(columns.get("img", file_columns[0]))
+    if not first_frame:
         raise _make_row_error(file, lines[0])
-    resolver = PathResolver(file, first, roots, lambda words: reporter.say(f"note: {words}"))
-    resolver.find(first, lines[0].number)  # its note has the first frame as the example
+    resolver = PathResolver(file, first_frame, roots, lambda words: reporter.say(f"note: {words}"))
+    resolver.find(first_frame, lines[0].number)  # its note has the first frame as the example
     if not header:
-        samples = {column: _sample_files(lines, column, resolver) for column in with_files}
+        samples = {column: _sample_files(lines, column, resolver) for column in file_columns}
         columns = list_columns.infer_kinds(samples, file, reporter)
     rows = []
     for line in lines:
@@ -102,8 +106,13 @@ def _split_lines(file: Path) -> tuple[list[_Line], list[_Line]]:
         set(re.findall(r"\.\w+", line.content.lower()))
         for line in lines[: text.MAX_HEADER_ROWS + 1]
     ]
-    first = next((n for n, own in enumerate(suffixes) if own & images.IMAGE_SUFFIXES), None)
-    if first is None and any(own & images.VIDEO_SUFFIXES - {".gif"} for own in suffixes):
+    data_start = next(
+        (n for n, line_suffixes in enumerate(suffixes) if line_suffixes & images.IMAGE_SUFFIXES),
+        None,
+    )
+    if data_start is None and any(
+        line_suffixes & images.VIDEO_SUFFIXES - {".gif"} for line_suffixes in suffixes
+    ):
         raise DataError(
             f"{file}: lists video files, not frames. Pack them, and then name the store: "
             f"{shell('vsodpipe', 'pack', file, '--engine', 'raft_large')}"
@@ -113,11 +122,14 @@ def _split_lines(file: Path) -> tuple[list[_Line], list[_Line]]:
             f"{file}: row {lines[0].number}: expected `img gt flow` or a video file, got only the "
             f"header {shown(lines[0].content)}. Add a row for each."
         )
-    if first is None:  # images of a rare format
-        first = int(len(lines) > 1 and not suffixes[0])
+    if data_start is None:  # images of a rare format
+        has_title = len(lines) > 1 and not suffixes[0]
+        data_start = 1 if has_title else 0
     # lists that were joined repeat their header
-    titles = {line.content for line in lines[:first]}
-    return lines[:first], [line for line in lines[first:] if line.content not in titles] or lines
+    titles = {line.content for line in lines[:data_start]}
+    return lines[:data_start], [
+        line for line in lines[data_start:] if line.content not in titles
+    ] or lines
 
 
 def _detect_separator(line: str) -> str:
@@ -139,9 +151,9 @@ def _find_header(titles: Sequence[_Line], sample: _Line) -> tuple[_Line | None, 
 
     Columns that have something other than files in the row `sample` have no kind.
     """
-    files = sum(bool(_FILE_CELL.fullmatch(cell)) for cell in sample.cells)
+    file_count = sum(bool(_FILE_CELL.fullmatch(cell)) for cell in sample.cells)
     header = None
-    best: dict[str, int] = {}
+    best_columns: dict[str, int] = {}
     for title in titles:
         columns = {
             kind: column
@@ -149,12 +161,18 @@ def _find_header(titles: Sequence[_Line], sample: _Line) -> tuple[_Line | None, 
             if kind and _FILE_CELL.fullmatch(sample.get_cell(column) or "-")
         }
         # a sentence such as `Frames of pets` names only one of several columns
-        is_sentence = len(columns) == 1 and " ".join(title.cells) == title.content and files > 1
+        is_sentence = (
+            len(columns) == 1 and " ".join(title.cells) == title.content and file_count > 1
+        )
         is_too_short = len(title.cells) < len(sample.cells)
-        if "img" in columns and len(columns) >= len(best) and not (is_sentence or is_too_short):
+        if (
+            "img" in columns
+            and len(columns) >= len(best_columns)
+            and not (is_sentence or is_too_short)
+        ):
             header = title
-            best = columns
-    return header, best
+            best_columns = columns
+    return header, best_columns
 
 
 def _list_file_columns(file: Path, line: _Line, width: int, reporter: Reporter) -> list[int]:
@@ -167,8 +185,8 @@ def _list_file_columns(file: Path, line: _Line, width: int, reporter: Reporter) 
     return [column for column in range(width) if column not in numbers]
 
 
-def _check_line(file: Path, line: _Line, with_files: Sequence[int], width: int) -> None:
-    paths = [path for column in with_files if (path := line.get_cell(column))]
+def _check_line(file: Path, line: _Line, file_columns: Sequence[int], width: int) -> None:
+    paths = [path for column in file_columns if (path := line.get_cell(column))]
     if any("://" in path for path in paths):
         raise DataError(
             f"{file}: row {line.number}: expected file paths, got {shown(line.content)}. "
@@ -187,5 +205,5 @@ def _make_row_error(file: Path, line: _Line) -> DataError:
 
 
 def _sample_files(lines: Sequence[_Line], column: int, resolver: PathResolver) -> list[str]:
-    chosen = images.spaced([line for line in lines if line.get_cell(column)], SAMPLED_FILES)
-    return [resolver.find(line.cells[column], line.number) for line in chosen]
+    sampled_lines = images.spaced([line for line in lines if line.get_cell(column)], SAMPLED_FILES)
+    return [resolver.find(line.cells[column], line.number) for line in sampled_lines]

@@ -1,6 +1,8 @@
-"""The videos of a list. They have the names, and their flow has the place, that folders give them.
+"""Group the rows of a txt list into videos. The entry point is `read_list`.
 
-So flow that was computed for a list serves its folder and every other list of it, and vice versa.
+A listed video gets the same name and flow folder as if the user had named its folder. So flow that
+was computed for a list also serves the folder and other lists of it, and vice versa. A flat folder
+holds the frames of several videos, named VIDEO_NUMBER.
 """
 
 import os
@@ -24,7 +26,7 @@ from vsodpipe.runtime.progress import Reporter
 SAMPLED_SIZES = 8
 """Images of a folder whose sizes are read to tell still images from frames."""
 MIN_STILL_SIZES = 3
-"""Different sizes among them from which they are still images; a second may be a faulty frame."""
+"""Number of different sizes that indicates still images. Two sizes may mean a faulty frame."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,13 +34,13 @@ class VideoRows:
     """A video of a list."""
 
     place: VideoFiles
-    """Its name and the location of its flow, without frames."""
+    """The video's name and flow folder, without frames."""
     folder: Path
     """The folder of its frames."""
     rows: dict[str, Row]
     """By the name of the frame, in order."""
     prefix: str | None = None
-    """If other videos share the folder, its name in those of its files; empty for a still image."""
+    """VIDEO in the file names of a flat folder; empty for a still image; otherwise None."""
 
 
 @dataclass(frozen=True)
@@ -52,11 +54,11 @@ class FrameList:
 
     @property
     def has_flow(self) -> bool:
-        """Whether it has a column of flow."""
+        """Whether any row names a flow file."""
         return any(row.flow for video in self.videos for row in video.rows.values())
 
     def describe_listed(self) -> Dataset:
-        """Return its videos with the files that it names."""
+        """Return the videos with exactly the files that the list names."""
         videos = []
         for video in self.videos:
             frames = tuple(
@@ -67,9 +69,9 @@ class FrameList:
         return Dataset(self.name, Path(self.root), tuple(videos))
 
     def describe_whole(self) -> Dataset:
-        """Return its videos with all frames of their folders, and no other files.
+        """Return the videos with all frames of their folders, listed or not, and no other files.
 
-        This is what gets flow, as that of some frames must not replace that of the video.
+        Flow is computed for these, so that the flow of a subset never replaces a video's flow.
         """
 
         @lru_cache(maxsize=1)
@@ -111,34 +113,39 @@ def read_list(
     """
     roots = [start] if start is not None else [*Path(os.path.abspath(file)).parents, Path.cwd()]
     rows = read_rows(file, roots, reporter)
-    official = {
-        owner.get_dataset_name(split).lower(): (owner.get_dataset_name(split), owner.kind)
-        for owner in card.load_cards(data).values()
-        for split in owner.splits
+    official_datasets = {
+        dataset_card.get_dataset_name(split).lower(): (
+            dataset_card.get_dataset_name(split),
+            dataset_card.kind,
+        )
+        for dataset_card in card.load_cards(data).values()
+        for split in dataset_card.splits
     }
-    name, kind = official.get(file.stem.lower(), (file.stem, ""))
+    name, kind = official_datasets.get(file.stem.lower(), (file.stem, ""))
     videos = group_rows(file, rows, reporter, are_stills=kind == "image")
     return FrameList(name, _find_common_folder(file, rows), videos)
 
 
 def read_whole_videos(file: Path, data: Path, reporter: Reporter) -> Dataset:
     """Return the videos of a list for computing their flow; see `FrameList.describe_whole`."""
-    listed = read_list(file, data, reporter)
-    whole = listed.describe_whole()
-    unlisted = sum(len(v.frames) for v in whole.videos) - sum(len(v.rows) for v in listed.videos)
-    if unlisted:
+    frame_list = read_list(file, data, reporter)
+    whole_dataset = frame_list.describe_whole()
+    unlisted_count = sum(len(v.frames) for v in whole_dataset.videos) - sum(
+        len(v.rows) for v in frame_list.videos
+    )
+    if unlisted_count:
         reporter.say(
             f"note: {file}: flow leads to the next frame of a video, and is also computed for "
-            f"{counted(unlisted, 'frame')} that the list leaves out"
+            f"{counted(unlisted_count, 'frame')} that the list leaves out"
         )
-    for video in listed.videos:
+    for video in frame_list.videos:
         flow = next((row.flow for row in video.rows.values() if row.flow), None)
         if flow and Path(flow).parent != video.place.flow_folder:
             reporter.warn(
                 f"{file}: names other flow, such as {flow}. For the new flow, remove that column."
             )
             break
-    return whole
+    return whole_dataset
 
 
 def _find_common_folder(file: Path, rows: Sequence[Row]) -> str:
@@ -163,21 +170,22 @@ def group_rows(
         by_folder.setdefault(os.path.dirname(row.img), []).append(row)
     find_layout = cache(catalogue.layout_of)
     videos: list[VideoRows] = []
-    unequal = []
-    for path, own in by_folder.items():
+    mixed_size_folders = []
+    for path, folder_rows in by_folder.items():
         folder = Path(path)
-        by_name = _name_rows(file, own)
+        by_name = _name_rows(file, folder_rows)
         if are_stills or catalogue.is_of_pictures(folder.parent, folder.parent.name):
             videos += _list_stills(folder, by_name)
             continue
-        inside = list(_find_in_folder(folder, by_name, file.stem, find_layout))
-        if _has_many_sizes(max(inside, key=lambda video: len(video.rows))):
-            unequal.append(path)
-            inside = _list_stills(folder, by_name)
-        videos += inside
-    if unequal:
+        folder_videos = list(_find_in_folder(folder, by_name, file.stem, find_layout))
+        if _has_many_sizes(max(folder_videos, key=lambda video: len(video.rows))):
+            mixed_size_folders.append(path)
+            folder_videos = _list_stills(folder, by_name)
+        videos += folder_videos
+    if mixed_size_folders:
         reporter.say(
-            f"note: {file}: read as still images, as their sizes differ: {few(unequal, 3)}"
+            f"note: {file}: read as still images, as their sizes differ: "
+            f"{few(mixed_size_folders, 3)}"
         )
     positions = {row.img: position for position, row in enumerate(rows)}
     videos.sort(key=lambda video: min(positions[row.img] for row in video.rows.values()))
@@ -202,7 +210,10 @@ def _sort_rows(rows: Mapping[str, Row]) -> dict[str, Row]:
 
 def _list_stills(folder: Path, rows: Mapping[str, Row]) -> list[VideoRows]:
     flow = folder.with_name("FLOW") if folder.name == "RGB" else folders.name_flow_beside(folder)
-    return [VideoRows(VideoFiles(n, flow, n), folder, {n: row}, "") for n, row in rows.items()]
+    return [
+        VideoRows(VideoFiles(name, flow, name), folder, {name: row}, "")
+        for name, row in rows.items()
+    ]
 
 
 def _has_many_sizes(video: VideoRows) -> bool:
@@ -227,43 +238,53 @@ def _find_in_folder(
         is_dataset = len(by_video) > 1 and folder.parent.name.lower() == dataset.lower()
         has_several = flat.are_frames(by_video) and flat.are_several_videos(by_video)
         if is_flat or is_dataset or has_several:
-            beside = folders.name_flow_beside(folder)
-            flow = flat.find_flow_folder(folder.parent) if is_flat else beside
+            flow_beside = folders.name_flow_beside(folder)
+            flow_folder = flat.find_flow_folder(folder.parent) if is_flat else flow_beside
             for name, files in by_video.items():
-                own = _sort_rows({file.stem: rows[file.stem] for file in files})
-                yield VideoRows(VideoFiles(name, flow, name, is_flat=is_flat), folder, own, name)
+                video_rows = _sort_rows({file.stem: rows[file.stem] for file in files})
+                yield VideoRows(
+                    VideoFiles(name, flow_folder, name, is_flat=is_flat), folder, video_rows, name
+                )
             return
     yield VideoRows(locate_video(folder, find_layout), folder, _sort_rows(rows))
 
 
 def _name_videos(file: Path, videos: Sequence[VideoRows], reporter: Reporter) -> list[VideoRows]:
     """Return `videos` with unique names."""
-    own_names = Counter(video.place.name for video in videos)
-    parents = Counter(video.folder.parent.name for video in videos)
-    places = []
+    name_counts = Counter(video.place.name for video in videos)
+    parent_counts = Counter(video.folder.parent.name for video in videos)
+    video_paths = []
     for video in videos:
         folder = video.folder
         if video.prefix is not None:
-            places.append(folder / video.place.name)
+            video_paths.append(folder / video.place.name)
             continue
         is_inside_video = folder.name != video.place.name
-        if not video.place.flow_inner and folder.parent.name and parents[folder.parent.name] == 1:
+        if (
+            not video.place.flow_inner
+            and folder.parent.name
+            and parent_counts[folder.parent.name] == 1
+        ):
             # VIDEO/left/00000.jpg, if other videos have that folder too, or the masks are beside it
             masks = (Path(row.gt).parent for row in video.rows.values() if row.gt)
             mask_folder = next(masks, folder)
             is_beside = mask_folder != folder and mask_folder.parent == folder.parent
-            is_inside_video |= is_beside or own_names[folder.name] > 1
-        places.append(folder.parent if is_inside_video else folder)
-    plain = [make_name_key(place.name) for place in places]
-    names = folders.make_unique_names(plain, places)
-    renamed = {new: v for v, old, new in zip(videos, plain, names, strict=True) if old != new}
-    for video in renamed.values():
+            is_inside_video |= is_beside or name_counts[folder.name] > 1
+        video_paths.append(folder.parent if is_inside_video else folder)
+    base_names = [make_name_key(path.name) for path in video_paths]
+    names = folders.make_unique_names(base_names, video_paths)
+    renamed_videos = {
+        new: v for v, old, new in zip(videos, base_names, names, strict=True) if old != new
+    }
+    for video in renamed_videos.values():
         # the flow of a flat folder is recorded under the name of its video
         if video.place.is_flat or len(set(names)) < len(names):
             raise DataError(
                 f"{file}: two videos are called {video.place.name}, one of them in {video.folder}. "
                 "Use two lists."
             )
-    if renamed:
-        reporter.say(f"note: {file}: videos of the same name are called {few(list(renamed))}")
+    if renamed_videos:
+        reporter.say(
+            f"note: {file}: videos of the same name are called {few(list(renamed_videos))}"
+        )
     return [replace(v, place=replace(v.place, name=n)) for v, n in zip(videos, names, strict=True)]

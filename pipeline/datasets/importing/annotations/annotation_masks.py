@@ -1,6 +1,9 @@
-"""Convert annotations to mask images: exports of labelling tools, mask videos and arrays.
+"""Convert annotations to mask images: exports of labelling tools, mask videos and NumPy arrays.
 
-They are written to a temporary folder, as `VIDEO/FRAME.tif`, and then imported like other masks.
+`convert_annotations` tries a `_read_` function for each format until one yields masks. The masks go
+to a temporary folder, as `VIDEO/FRAME.tif`, and are then imported like any mask images. Throughout,
+`source` is the file or folder with the annotations, `footage` has the videos that need masks, and
+`review` selects classes and collects warnings.
 """
 
 import io
@@ -57,13 +60,13 @@ class NamedMask(NamedTuple):
     """A mask that is converted from an annotation."""
 
     origin: Path
-    """The file that it is converted from."""
+    """The annotation file."""
     name: str
-    """Its path without a suffix."""
+    """The relative path of the mask without a suffix: `VIDEO/FRAME` or `FRAME`."""
     pixels: NDArray[Any]
     """(H, W) or (H, W, 3)."""
     object_ids: objects.IDs | None = None
-    """Those of an export, whose `pixels` are white on black."""
+    """The object ID of each pixel, if known. `pixels` is then white on black."""
     is_noisy: bool = False
     """Whether the mask is a frame of a compressed video."""
 
@@ -80,11 +83,19 @@ def convert_annotations(
     *,
     is_beside: bool,
 ) -> dict[Path, Path]:
-    """Convert the annotations among the `files` of `source` to mask images in the folder `target`.
+    """Convert the annotations among `files` to mask images. Raises DataError for a damaged file.
 
-    Returns each new mask with the file that it comes from; nothing if the files are mask images
-    already, or no labels. Only the videos of `footage` are rendered. If `source` `is_beside` the
-    frames, only exports of labelling tools count. Raises DataError for a damaged file.
+    Args:
+        source: The file or folder with the annotations.
+        files: The files of `source`.
+        target: The folder for the mask images.
+        footage: The videos whose masks are rendered.
+        review: Selects classes, and collects warnings.
+        is_beside: Whether `source` is the folder of the frames or videos themselves. Then only
+            exports of labelling tools count.
+
+    Returns:
+        Each new mask -> its annotation file. Empty if the files are mask images, or no labels.
     """
     has_masks = not is_beside and any(map(is_mask_image, files))
     are_labels = not is_beside and not has_masks
@@ -102,7 +113,7 @@ def convert_annotations(
             return origins
     if are_labels:
         tables = (file for file in files if file.suffix.lower() in TABLE_SUFFIXES)
-        review.unread |= {file: _explain_table(file) for file in tables}
+        review.unread_files |= {file: _explain_table(file) for file in tables}
     return {}
 
 
@@ -121,22 +132,22 @@ def read_frame_labels(
         suffix = file.suffix.lower()
         if suffix in LABEL_SUFFIXES:
             frames = (frame for _, frame in label_files.read_export(file, review))
-            found = [_render_frame(file, name, f, numbers, review) for f in islice(frames, 2)]
-            if not found:
-                review.unread[file] = label_files.explain_unread(file, is_label_file=True)
+            masks = [_render_frame(file, name, f, numbers, review) for f in islice(frames, 2)]
+            if not masks:
+                review.unread_files[file] = label_files.explain_unread(file, is_label_file=True)
         elif suffix in ARRAY_SUFFIXES:
             arrays = (_array_to_levels(file, array) for array in _load_arrays(file).values())
-            found = [_join_layers(file, name, levels, review) for levels in arrays]
+            masks = [_join_layers(file, name, levels, review) for levels in arrays]
         elif suffix in images.VIDEO_SUFFIXES:
             decoded = islice(_decode_masks(file), 2)
-            found = [NamedMask(file, name, mask, is_noisy=True) for mask in decoded]
+            masks = [NamedMask(file, name, mask, is_noisy=True) for mask in decoded]
         elif file in yolo_files:
             continue
         else:
             raise DataError(f"{file}: not a known kind of mask; {label_files.OTHER_FORMAT_REMEDY}.")
-        if len(found) > 1:
+        if len(masks) > 1:
             raise DataError(f"{file}: has several frames. Remove {{frame}} from the pattern.")
-        yield from found
+        yield from masks
 
 
 def write_masks(folder: Path, named_masks: Iterable[NamedMask]) -> dict[Path, Path]:
@@ -164,18 +175,18 @@ def is_mask_image(file: Path) -> bool:
         return True
 
 
-def _write_mask(folder: Path, named: NamedMask) -> Path:
-    """Write a mask, and return its file; several of the same frame are joined.
+def _write_mask(folder: Path, named_mask: NamedMask) -> Path:
+    """Write a mask and return its file. Masks of the same frame are merged.
 
-    The import links PNG, but copies TIFF, so this file can be deleted afterwards. WebP is lossless
-    here, but counts as lossy: the levels in compressed videos are noise.
+    The format is TIFF, because the import would link a PNG, and this file is temporary. Frames of
+    mask videos are lossless WebP, which the import treats as lossy: their grey levels are noise.
     """
-    suffix = ".webp" if named.is_noisy else ".tif"
-    file = folder / (named.name + suffix)
+    suffix = ".webp" if named_mask.is_noisy else ".tif"
+    file = folder / (named_mask.name + suffix)
     file.parent.mkdir(parents=True, exist_ok=True)
-    mask = named.pixels
-    if named.object_ids is not None:
-        mask_rules.save_object_ids(file, named.object_ids)
+    mask = named_mask.pixels
+    if named_mask.object_ids is not None:
+        mask_rules.save_object_ids(file, named_mask.object_ids)
     if file.exists():
         mask = np.maximum(mask, mask_decoding.read_soft_mask(file, mask_decoding.WHITE_ON_BLACK))
     buffer = io.BytesIO()
@@ -199,23 +210,31 @@ def _read_label_exports(
     source: Path,
     review: LabelReview,
 ) -> NamedMasks:
-    """Yield the masks that the exports of labelling tools have for the videos of `footage`."""
+    """Yield the masks that the exports of labelling tools have for the videos of `footage`.
+
+    `are_labels` says that all files are meant as labels, so unknown formats are reported.
+    `has_masks` says that `source` also has mask images.
+    """
     names_of: dict[Path, list[str]] = {}
     has_objects = False
-    for file in (file for file in files if file.suffix.lower() in LABEL_SUFFIXES):
+    for file in files:
+        if file.suffix.lower() not in LABEL_SUFFIXES:
+            continue
         for name, frame in _list_export(file, source, review):
             names_of.setdefault(file, []).append(name)
             has_objects |= frame.has_objects
         if file not in names_of:
             is_label_file = are_labels or file.stem in footage.frame_owners
-            review.unread[file] = label_files.explain_unread(file, is_label_file)
-    if not has_objects and (has_masks or any(review.unread.values())):
+            review.unread_files[file] = label_files.explain_unread(file, is_label_file)
+    if not has_objects and (has_masks or any(review.unread_files.values())):
         return  # empty frames alone would hide that the objects are elsewhere
-    wanted = footage.select_masks(list(chain.from_iterable(names_of.values())))
+    selected_names = footage.select_masks(list(chain.from_iterable(names_of.values())))
     numbers: _ObjectNumbers = {}
-    for file in (file for file, names in names_of.items() if not wanted.isdisjoint(names)):
+    for file, names in names_of.items():
+        if selected_names.isdisjoint(names):
+            continue
         for name, frame in _list_export(file, source, review):
-            if name in wanted:
+            if name in selected_names:
                 yield _render_frame(file, name, frame, numbers, review)
 
 
@@ -226,8 +245,8 @@ def _list_export(
     for name, frame in label_files.read_export(file, review):
         if isinstance(name, int):
             # every export is called annotations.xml, so its folder tells the video
-            inside = [] if file == source else _list_video_folders(source, file)
-            name = "/".join((*inside[-1:], file.stem, CVAT_POSITION_NAME.format(name)))
+            video_folders = [] if file == source else _list_video_folders(source, file)
+            name = "/".join((*video_folders[-1:], file.stem, CVAT_POSITION_NAME.format(name)))
         yield _prefix_video_folder(name, file, source), frame
 
 
@@ -235,16 +254,16 @@ def _read_yolo(
     footage: Footage, files: Sequence[Path], source: Path, review: LabelReview
 ) -> NamedMasks:
     """Yield the masks in YOLO's label files."""
-    texts = [file for file in files if file.suffix.lower() == yolo.SUFFIX]
-    names = _name_ultralytics_files(texts, footage)
+    text_files = [file for file in files if file.suffix.lower() == yolo.SUFFIX]
+    names = _name_ultralytics_files(text_files, footage)
     shared_folders = {file.parent for file in names}
-    for file in texts:
+    for file in text_files:
         if file.parent not in shared_folders or file.stem in footage.frame_owners:
             names[file] = _prefix_video_folder(file.stem, file, source)
-    wanted = footage.select_masks(list(names.values()))
+    selected_names = footage.select_masks(list(names.values()))
     groups: dict[tuple[str, tuple[int, int]], dict[Path, str]] = {}
     for file, name in names.items():
-        if name not in wanted:
+        if name not in selected_names:
             continue
         rows = yolo.read_rows(file)
         is_numbered = any(map(str.isdecimal, file.stem))
@@ -254,9 +273,11 @@ def _read_yolo(
         if size := footage.find_size(file.stem, [*file.parts, folder]):
             groups.setdefault((folder, size), {})[file] = name
         elif rows:
-            review.unread[file] = "named like no frame or video that is imported"
-    if review.chosen and len(wanted) < len(texts):  # a class may be in other videos only
-        review.seen.update(yolo.list_classes(texts))
+            review.unread_files[file] = "named like no frame or video that is imported"
+    if review.selected_classes and len(selected_names) < len(
+        text_files
+    ):  # a class may be in other videos only
+        review.seen_classes.update(yolo.list_classes(text_files))
     for (_, size), group in groups.items():
         yield from _render_yolo(group, size, review)
 
@@ -304,16 +325,16 @@ def _render_yolo(
         are_polygons = [row.is_polygon(has_tracks) for row in rows or ()]
         if rows is None:
             read_class_names(file.parent)  # which may tell more
-            review.unread[file] = (
+            review.unread_files[file] = (
                 "expected YOLO's rows of a class and a polygon, with x and y in 0..1"
             )
         elif not rows:
             empty_files.append(file)
         elif not any(are_polygons):
-            review.unread[file] = "only boxes; export YOLO's labels for segmentation"
+            review.unread_files[file] = "only boxes; export YOLO's labels for segmentation"
         else:
             if not all(are_polygons):
-                review.unread[file] = (
+                review.unread_files[file] = (
                     "the rows that are only boxes, so the masks lack these objects"
                 )
             has_polygons = True
@@ -335,25 +356,26 @@ def _render_frame(
     for object_name, count in Counter(frame.names).items():
         id_of.setdefault(object_name, len(id_of) + 1)
         if count > 1 and not object_name.track:
-            review.untracked.add(object_name.label)
+            review.untracked_classes.add(object_name.label)
     if len(id_of) >= mask_rules.SAVED_VOID:
         raise DataError(
             f"{name}: its video has {len(id_of)} objects, which are too many. Split it."
         )
     review.omits_empty |= frame.omits_empty
     if objects.have_overlap(list(regions.values())):
-        review.overlapping.append(file.name)
+        review.overlapping_files.append(file.name)
     ids = objects.paint_objects([(id_of[key], regions[key]) for key in regions], frame.size)
     mask = (ids > 0) * np.uint8(255)
     if regions and frame.has_holes and not mask.any():
-        review.covered.append(name)
+        review.covered_frames.append(name)
     ids[is_void] = mask_rules.SAVED_VOID
     return NamedMask(file, name, mask, ids)
 
 
 def _prefix_video_folder(name: str, file: Path, source: Path) -> str:
     """Return the path of a mask: in the folder of its video, if the name or `file` has one."""
-    if roboflow.is_exported(stem := name.rpartition("/")[2]):  # unique, in whichever split
+    stem = name.rpartition("/")[2]
+    if roboflow.is_exported(stem):  # Roboflow's names are unique across all folders
         return stem
     if "/" in name or source in (file, file.parent):
         return name
@@ -372,39 +394,45 @@ def _parse_task_classes(files: Sequence[Path], review: LabelReview) -> dict[Path
     Control and class may both contain hyphens. The name of the control ends at the first one,
     unless only a longer name, which all files share, leaves a chosen class.
     """
-    layers = {
-        f: task["layer"].split("-") for f in files if (task := LABEL_STUDIO_NAME.fullmatch(f.stem))
-    }
+    layers = {}
+    for file in files:
+        if task := LABEL_STUDIO_NAME.fullmatch(file.stem):
+            layers[file] = task["layer"].split("-")
     candidates = [{file: "-".join(words[1:]) for file, words in layers.items()}]
     for length in range(2, min(map(len, layers.values()), default=0)):
         if len({tuple(words[:length]) for words in layers.values()}) == 1:
             candidates.append({file: "-".join(words[length:]) for file, words in layers.items()})
-    chosen = set(map(normalise_label, review.chosen))
-    fitting = (
-        labels for labels in candidates if chosen & set(map(normalise_label, labels.values()))
-    )
-    return next(fitting, candidates[0])
+    selected_classes = set(map(normalise_label, review.selected_classes))
+    for labels in candidates:
+        if selected_classes & set(map(normalise_label, labels.values())):
+            return labels
+    return candidates[0]
 
 
 def _read_class_images(files: Sequence[Path], source: Path, review: LabelReview) -> NamedMasks:
     """Yield the masks of the chosen classes in images: by name, or by the colours of a list."""
+    if not review.selected_classes:
+        return
     colours: dict[str, list[int]] = {}
-    for file in (file for file in files if file.name == "labelmap.txt" and review.chosen):
+    for file in files:
+        if file.name != "labelmap.txt":  # rows of CLASS:R,G,B
+            continue
         rows = [row.split(":") for row in text.read_text(file).splitlines() if row[:1] != "#"]
         colours |= {row[0]: [int(n) for n in row[1].split(",")] for row in rows if len(row) > 1}
     labels = _parse_task_classes(files, review)
-    for file in filter(is_mask_image, files if review.chosen else ()):
+    for file in filter(is_mask_image, files):
         if file in labels:
             # a task with other classes only is labelled too, and keeps its place in the order
             levels = mask_decoding.read_soft_mask(file, mask_decoding.WHITE_ON_BLACK)
-            levels = levels * (labels[file] in review)
+            if labels[file] not in review:
+                levels = np.zeros_like(levels)
             yield NamedMask(file, _prefix_video_folder(file.stem, file, source), levels)
         elif colours and file.parent.name != "SegmentationObject":
             with images.opened(file, io.BytesIO(read_bytes(file))) as image:
                 pixels = np.array(image.convert("RGB"))
-            chosen = [colour for label, colour in colours.items() if label in review]
+            selected_colours = [colour for label, colour in colours.items() if label in review]
             ids = np.zeros(pixels.shape[:2], np.uint16)
-            for number, colour in enumerate(chosen, 1):
+            for number, colour in enumerate(selected_colours, 1):
                 ids[(pixels == colour).all(axis=2)] = number
             mask = (ids > 0).astype(np.uint8) * 255
             yield NamedMask(file, _prefix_video_folder(file.stem, file, source), mask, ids)
@@ -416,13 +444,15 @@ def _read_arrays(
     """Yield the masks in files of numpy: (H, W) or (object, H, W) of a frame, or (frame, H, W)."""
     labels = _parse_task_classes(files, review)
     files = [file for file in files if file.suffix.lower() in ARRAY_SUFFIXES]
-    of_frames = _select_frame_files(files, footage)
+    frame_files = _select_frame_files(files, footage)
     for file in files:
         arrays = _load_arrays(file)
         for key, array in arrays.items():
             stem = file.stem if len(arrays) == 1 else key
-            levels = _array_to_levels(file, array) * (file not in labels or labels[file] in review)
-            if levels.ndim == 2 or (file in of_frames and len(arrays) == 1):
+            levels = _array_to_levels(file, array)
+            if file in labels and labels[file] not in review:
+                levels = np.zeros_like(levels)
+            if levels.ndim == 2 or (file in frame_files and len(arrays) == 1):
                 yield _join_layers(file, _prefix_video_folder(stem, file, source), levels, review)
             elif not _is_of_neighbour(stem, source, footage):
                 for position, mask in enumerate(levels):
@@ -446,16 +476,16 @@ def _select_frame_files(files: Sequence[Path], footage: Footage) -> set[Path]:
     by_folder: dict[Path, list[Path]] = {}
     for file in files:
         by_folder.setdefault(file.parent, []).append(file)
-    chosen: set[Path] = set()
-    for own in by_folder.values():
-        stems = [file.stem for file in own]
+    frame_files: set[Path] = set()
+    for folder_files in by_folder.values():
+        stems = [file.stem for file in folder_files]
         is_series = len(stems) > 1 and len(frame_names.parse_frame_numbers(stems)) == len(stems)
         is_numbered = is_series or all(
             stem in footage.frame_owners or stem.isdecimal() for stem in stems
         )
         if is_numbered and not footage.match_videos(stems):
-            chosen.update(own)
-    return chosen
+            frame_files.update(folder_files)
+    return frame_files
 
 
 def _join_layers(file: Path, name: str, layers: NDArray[Any], review: LabelReview) -> NamedMask:
@@ -467,7 +497,7 @@ def _join_layers(file: Path, name: str, layers: NDArray[Any], review: LabelRevie
     threshold = mask_decoding.THRESHOLD if layers.max(initial=0) > mask_decoding.THRESHOLD else 0
     regions = [np.flatnonzero(layer > threshold) for layer in layers]
     if objects.have_overlap(regions):
-        review.overlapping.append(file.name)
+        review.overlapping_files.append(file.name)
     ids = objects.paint_objects(enumerate(regions, 1), layers.shape[1:])
     return NamedMask(file, name, (ids > 0).astype(np.uint8) * 255, ids)
 
@@ -492,14 +522,16 @@ def _read_mask_videos(
 ) -> NamedMasks:
     """Yield the frames of videos that show masks."""
     suffixes = images.VIDEO_SUFFIXES | stacks.SUFFIXES
-    for file in (file for file in files if file.suffix.lower() in suffixes):
+    for file in files:
+        if file.suffix.lower() not in suffixes:
+            continue
         frames = _decode_masks(file)
-        start = list(islice(frames, 2))
-        if len(start) == 1:  # a GIF for each frame
+        first_frames = list(islice(frames, 2))
+        if len(first_frames) == 1:  # a GIF for each frame
             name = _prefix_video_folder(file.stem, file, source)
-            yield NamedMask(file, name, start[0], is_noisy=True)
+            yield NamedMask(file, name, first_frames[0], is_noisy=True)
         elif not _is_of_neighbour(file.stem, source, footage):
-            for position, mask in enumerate(chain(start, frames)):
+            for position, mask in enumerate(chain(first_frames, frames)):
                 name = f"{file.stem}/{POSITION_NAME.format(position)}"
                 yield NamedMask(file, name, mask, is_noisy=True)
 

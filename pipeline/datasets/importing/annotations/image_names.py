@@ -1,4 +1,8 @@
-"""Find video and frame in the paths and URLs under which labelling tools know images."""
+"""Derive video and frame names from the image paths and URLs in the export of a labelling tool.
+
+`name_frames` turns `s3://bucket/cat/images/0007.jpg` into `cat/0007`. It drops generic folders, and
+the random prefix that Label Studio gives uploaded files.
+"""
 
 import base64
 import re
@@ -53,11 +57,12 @@ def name_frames(locations: Iterable[str]) -> dict[str, str]:
         stems[path] = path.stem[code.end() :] if code else path.stem
     tails = _shorten_folders(set(parents.values()))
     names = {path: "/".join((*tails[parents[path]], stems[path])) for path in parents}
-    owners: dict[str, PurePosixPath] = {}
+    path_by_name: dict[str, PurePosixPath] = {}
     for path, name in names.items():
-        if (owner := owners.setdefault(name, path)) != path:
+        first_path = path_by_name.setdefault(name, path)
+        if first_path != path:
             raise AmbiguousExportError(
-                f"{owner} and {path} would both be frame {name}. Export each video on its own."
+                f"{first_path} and {path} would both be frame {name}. Export each video on its own."
             )
     return {location: names[path] for location, path in paths.items()}
 

@@ -1,7 +1,7 @@
-"""The exports of labelling tools: LabelMe, COCO, CVAT, Label Studio, YouTube-VIS and SA-V.
+"""Parse the exports of LabelMe, COCO, CVAT, Label Studio, YouTube-VIS and SA-V.
 
-Objects are polygons, or bitmaps in several kinds of RLE. Boxes, points and lines are not masks,
-so they are left out.
+`read_export` detects the format, and yields a `LabelledFrame` for each annotated frame. Objects are
+polygons, or bitmaps in several kinds of RLE. Boxes, points and lines are left out.
 """
 
 import base64
@@ -45,7 +45,7 @@ SAV_STEP = 4
 
 
 def _name_object(label: str, *tracks: object) -> ObjectName:
-    """Return the name of an object with the first of these IDs of its track that is not None."""
+    """Return an object's name from its class and the first of the track IDs that is not None."""
     return ObjectName(label, next((str(track) for track in tracks if track is not None), ""))
 
 
@@ -58,9 +58,9 @@ def read_export(file: Path, classes: Container[str]) -> Masks:
 
     Only objects of these `classes` are foreground. Raises DataError for a damaged export.
     """
-    parsed = _parse_file(file)
+    export = _parse_file(file)
     with report_damage(file):
-        yield from _open_export(parsed, file, classes) or ()
+        yield from _open_export(export, file, classes) or ()
 
 
 @contextmanager
@@ -77,39 +77,40 @@ def report_damage(file: Path) -> Iterator[None]:
         ) from error
 
 
-def _open_export(parsed: Any, file: Path, classes: Container[str]) -> Masks | None:
-    """Return the frames in the `parsed` content of `file`; None if its format is unknown."""
-    if isinstance(parsed, ElementTree.Element):
-        if parsed.tag == "annotations" and parsed.find("meta") is not None:
-            return _read_cvat(parsed, classes)
-    elif isinstance(parsed, dict):
-        if "shapes" in parsed and "imageHeight" in parsed:
-            return _read_labelme(parsed, file.stem, classes)
-        if {"images", "annotations", "categories"} <= parsed.keys():
-            return _read_coco(parsed, classes)
-        if {"videos", "annotations", "categories"} <= parsed.keys():
-            return _read_youtube_vis(parsed, classes)
-        if {"masklet", "video_id"} <= parsed.keys():
-            return iter(()) if _has_manual_twin(file) else _read_sav(parsed, classes)
-    elif isinstance(parsed, list) and parsed and isinstance(parsed[0], dict):
-        if {"data", "annotations"} <= parsed[0].keys():
-            return _read_label_studio(parsed, classes)
+def _open_export(export: Any, file: Path, classes: Container[str]) -> Masks | None:
+    """Return the frames in `export`, the parsed `file`; None if the format is unknown."""
+    if isinstance(export, ElementTree.Element):
+        if export.tag == "annotations" and export.find("meta") is not None:
+            return _read_cvat(export, classes)
+    elif isinstance(export, dict):
+        if "shapes" in export and "imageHeight" in export:
+            return _read_labelme(export, file.stem, classes)
+        if {"images", "annotations", "categories"} <= export.keys():
+            return _read_coco(export, classes)
+        if {"videos", "annotations", "categories"} <= export.keys():
+            return _read_youtube_vis(export, classes)
+        if {"masklet", "video_id"} <= export.keys():
+            return iter(()) if _has_manual_twin(file) else _read_sav(export, classes)
+    elif isinstance(export, list) and export and isinstance(export[0], dict):
+        if {"data", "annotations"} <= export[0].keys():
+            return _read_label_studio(export, classes)
     return None
 
 
 def explain_unread(file: Path, is_label_file: bool) -> str:
-    """Return why `read_export` yields nothing for `file`; empty if that needs no word.
+    """Return why `read_export` yields nothing for `file`; empty if no warning is due.
 
-    A file of an unknown format only does if it `is_label_file`, by its name or place.
+    An unknown format is only reported with `is_label_file`, which says that the file's name or
+    folder suggests labels.
     """
-    parsed = _parse_file(file)
-    if _open_export(parsed, file, ()) is not None:
+    export = _parse_file(file)
+    if _open_export(export, file, ()) is not None:
         if _has_manual_twin(file):
             return "the manual annotations of the video are used instead"
         return "no polygons or masks; boxes, points and lines are not read"
     if not is_label_file:
         return ""
-    if parsed is None:
+    if export is None:
         return "not valid JSON or XML"
     return f"not in the format of a known labelling tool; {OTHER_FORMAT_REMEDY}"
 
@@ -132,10 +133,10 @@ def _parse_file(file: Path) -> Any:
         return None
 
 
-def _read_labelme(parsed: dict[str, Any], stem: str, classes: Container[str]) -> Masks:
+def _read_labelme(export: dict[str, Any], stem: str, classes: Container[str]) -> Masks:
     """Yield the frame of a file that LabelMe saved beside its image."""
-    frame = LabelledFrame(parsed["imageHeight"], parsed["imageWidth"], classes)
-    for shape in parsed["shapes"]:
+    frame = LabelledFrame(export["imageHeight"], export["imageWidth"], classes)
+    for shape in export["shapes"]:
         points = _parse_polygon(shape["points"])
         label = _name_object(shape["label"], shape.get("group_id"))
         kind = shape.get("shape_type") or "polygon"
@@ -147,23 +148,23 @@ def _read_labelme(parsed: dict[str, Any], stem: str, classes: Container[str]) ->
             frame.add_contour(label, _ellipse_to_polygon(points[0], (radius, radius)))
         elif kind == "polygon":
             frame.add_contour(label, points)
-    if frame.has_objects or not parsed["shapes"]:
+    if frame.has_objects or not export["shapes"]:
         yield stem, frame
 
 
-def _read_coco(parsed: dict[str, Any], classes: Container[str]) -> Masks:
+def _read_coco(export: dict[str, Any], classes: Container[str]) -> Masks:
     """Yield the frames of a COCO file, with polygons or RLE."""
-    labels = {kind["id"]: kind["name"] for kind in parsed["categories"]}
+    labels = {category["id"]: category["name"] for category in export["categories"]}
     objects: dict[Any, list[Any]] = {}
-    for entry in parsed["annotations"]:
+    for entry in export["annotations"]:
         if entry.get("segmentation"):  # else it is only a box
             objects.setdefault(entry["image_id"], []).append(entry)
-    names = image_names.name_frames(image["file_name"] for image in parsed["images"])
-    annotated = {entry["image_id"] for entry in parsed["annotations"]}
-    for image in parsed["images"]:
+    names = image_names.name_frames(image["file_name"] for image in export["images"])
+    annotated_ids = {entry["image_id"] for entry in export["annotations"]}
+    for image in export["images"]:
         # Roboflow exports only finished images. Other tools also list those that nobody has seen.
         is_finished = roboflow.is_exported(names[image["file_name"]].rpartition("/")[2])
-        is_empty = is_finished and bool(objects) and image["id"] not in annotated
+        is_empty = is_finished and bool(objects) and image["id"] not in annotated_ids
         if image["id"] not in objects and not is_empty:
             continue
         frame = LabelledFrame(image["height"], image["width"], classes)
@@ -183,16 +184,18 @@ def _add_coco_shape(frame: LabelledFrame, shape: Any, label: ObjectName) -> None
         frame.add_polygons(label, *map(_parse_polygon, shape))
 
 
-def _read_youtube_vis(parsed: dict[str, Any], classes: Container[str]) -> Masks:
+def _read_youtube_vis(export: dict[str, Any], classes: Container[str]) -> Masks:
     """Yield the frames of a YouTube-VIS file, in which a track has a shape or null for each."""
-    labels = {kind["id"]: kind["name"] for kind in parsed["categories"]}
+    labels = {kind["id"]: kind["name"] for kind in export["categories"]}
     tracks: dict[Any, list[tuple[ObjectName, list[Any]]]] = {}
-    for number, entry in enumerate(parsed["annotations"] or ()):
+    for number, entry in enumerate(export["annotations"] or ()):
         if shapes := entry.get("segmentations"):
             label = _name_object(labels[entry["category_id"]], number)
             tracks.setdefault(entry["video_id"], []).append((label, shapes))
-    names = image_names.name_frames(name for v in parsed["videos"] for name in v["file_names"])
-    for video in (video for video in parsed["videos"] if video["id"] in tracks):
+    names = image_names.name_frames(name for v in export["videos"] for name in v["file_names"])
+    for video in export["videos"]:
+        if video["id"] not in tracks:
+            continue
         for position, name in enumerate(video["file_names"]):
             frame = LabelledFrame(video["height"], video["width"], classes, omits_empty=False)
             for label, shapes in tracks[video["id"]]:
@@ -201,34 +204,34 @@ def _read_youtube_vis(parsed: dict[str, Any], classes: Container[str]) -> Masks:
             yield names[name], frame
 
 
-def _read_sav(parsed: dict[str, Any], classes: Container[str]) -> Masks:
+def _read_sav(export: dict[str, Any], classes: Container[str]) -> Masks:
     """Yield the annotated frames of a video of SA-V; each has an RLE for each object."""
-    annotated = parsed["masklet"]
-    length = int(parsed.get("video_frame_count", SAV_STEP * len(annotated)))
-    step = 1 if length == len(annotated) else SAV_STEP
-    if abs(length - step * len(annotated)) > step:
+    masklets = export["masklet"]
+    length = int(export.get("video_frame_count", SAV_STEP * len(masklets)))
+    step = 1 if length == len(masklets) else SAV_STEP
+    if abs(length - step * len(masklets)) > step:
         raise AmbiguousExportError(
-            f"has masks for {len(annotated)} of {length} frames, expected them for all or for "
+            f"has masks for {len(masklets)} of {length} frames, expected them for all or for "
             "every fourth. Save them as images with the numbers of their frames."
         )
-    video = image_names.parse_path(str(parsed["video_id"])).name
+    video = image_names.parse_path(str(export["video_id"])).name
     if video in ("", ".."):
         raise ValueError("no name of a video")
-    first = next((shape for shapes in annotated for shape in shapes if shape), None)
+    first = next((shape for shapes in masklets for shape in shapes if shape), None)
     if first is None:
         return
     height, width = first["size"]
-    for number, shapes in enumerate(annotated):
+    for number, shapes in enumerate(masklets):
         frame = LabelledFrame(height, width, classes, omits_empty=False)
         for track, shape in enumerate(shapes):
             _add_coco_shape(frame, shape or [], _name_object("", track))
         yield f"{video}/{POSITION_NAME.format(number * step)}", frame
 
 
-def _read_cvat(parsed: ElementTree.Element, classes: Container[str]) -> Masks:
+def _read_cvat(export: ElementTree.Element, classes: Container[str]) -> Masks:
     """Yield the frames of `annotations.xml`: images by name, and tracks by position."""
-    names = image_names.name_frames(image.attrib["name"] for image in parsed.iter("image"))
-    for image in parsed.iter("image"):
+    names = image_names.name_frames(image.attrib["name"] for image in export.iter("image"))
+    for image in export.iter("image"):
         frame = LabelledFrame(int(image.attrib["height"]), int(image.attrib["width"]), classes)
         for shape in sorted(image, key=_get_z_order):
             _add_cvat_shape(
@@ -236,34 +239,34 @@ def _read_cvat(parsed: ElementTree.Element, classes: Container[str]) -> Masks:
             )
         if frame.has_objects:
             yield names[image.attrib["name"]], frame
-    yield from _read_cvat_tracks(parsed, classes)
+    yield from _read_cvat_tracks(export, classes)
 
 
-def _read_cvat_tracks(parsed: ElementTree.Element, classes: Container[str]) -> Masks:
+def _read_cvat_tracks(export: ElementTree.Element, classes: Container[str]) -> Masks:
     """Yield the frames of a video on which a track has a shape.
 
     An entry with `outside="1"` only ends a track, and CVAT adds one after every single shape. It
     does not say that its frame was labelled.
     """
-    tracked: dict[int, list[tuple[ElementTree.Element, ObjectName]]] = {}
+    shapes_by_frame: dict[int, list[tuple[ElementTree.Element, ObjectName]]] = {}
     tasks = set()
-    for number, track in enumerate(parsed.iter("track")):
+    for number, track in enumerate(export.iter("track")):
         for shape in track:
             if shape.tag in CVAT_SHAPES and shape.attrib.get("outside") != "1":
                 tasks.add(track.attrib.get("task_id"))
-                shapes = tracked.setdefault(int(shape.attrib["frame"]), [])
+                shapes = shapes_by_frame.setdefault(int(shape.attrib["frame"]), [])
                 shapes.append((shape, _name_object(track.attrib["label"], f"track {number}")))
-    if not tracked:
+    if not shapes_by_frame:
         return
-    if len(tasks) > 1 or len(parsed.findall("meta/project/tasks/task")) > 1:
+    if len(tasks) > 1 or len(export.findall("meta/project/tasks/task")) > 1:
         raise AmbiguousExportError("is a project with several videos. Export each task on its own.")
-    original = next(parsed.iter("original_size"), None)
-    if original is None:
+    size_element = next(export.iter("original_size"), None)
+    if size_element is None:
         raise AmbiguousExportError(
             "has neither the names nor the size of its frames. Export it as CVAT for images."
         )
-    height, width = (int(original.findtext(side, "")) for side in ("height", "width"))
-    for position, shapes in sorted(tracked.items()):
+    height, width = (int(size_element.findtext(side, "")) for side in ("height", "width"))
+    for position, shapes in sorted(shapes_by_frame.items()):
         frame = LabelledFrame(height, width, classes)
         for shape, label in sorted(shapes, key=lambda pair: _get_z_order(pair[0])):
             _add_cvat_shape(frame, shape, label)
@@ -291,14 +294,14 @@ def _add_cvat_shape(frame: LabelledFrame, shape: ElementTree.Element, label: Obj
         frame.add_bitmap(label, decode, left, top)
 
 
-def _read_label_studio(parsed: list[Any], classes: Container[str]) -> Masks:
+def _read_label_studio(export: list[Any], classes: Container[str]) -> Masks:
     """Yield the frames of a JSON export; of several annotations of a task, the last one counts."""
-    labelled = [(task, regions) for task in parsed if (regions := _list_task_regions(task))]
-    locations = [_find_task_image(task, regions) for task, regions in labelled]
-    empty_locations = _list_empty_tasks(parsed)
+    labelled_tasks = [(task, regions) for task in export if (regions := _list_task_regions(task))]
+    locations = [_find_task_image(task, regions) for task, regions in labelled_tasks]
+    empty_locations = _list_empty_tasks(export)
     names = image_names.name_frames([*locations, *empty_locations])
     video_sizes = {}
-    for location, (_, regions) in zip(locations, labelled, strict=True):
+    for location, (_, regions) in zip(locations, labelled_tasks, strict=True):
         frame = None
         for result in regions:
             kind = result.get("type", "")
@@ -354,11 +357,11 @@ def _find_task_image(task: dict[str, Any], regions: Sequence[dict[str, Any]]) ->
     """Return the path or URL of the image on which the `regions` of a task were annotated."""
     fields = {key: value for key, value in task["data"].items() if isinstance(value, str)}
     targets = {region.get("to_name", "image") for region in regions}
-    candidates = [fields[key] for key in targets if key in fields] or [
-        value
-        for value in fields.values()
-        if image_names.parse_path(value).suffix.lower() in images.IMAGE_SUFFIXES
-    ]
+    candidates = [fields[key] for key in targets if key in fields]
+    if not candidates:
+        for value in fields.values():
+            if image_names.parse_path(value).suffix.lower() in images.IMAGE_SUFFIXES:
+                candidates.append(value)
     if len(candidates) != 1:
         raise AmbiguousExportError(
             f"task {task.get('id', '')} has {len(candidates)} images, not one. Export it as COCO."

@@ -1,4 +1,8 @@
-"""The classes to read from a source of labels, and what to tell the user about that source."""
+"""`LabelReview`: the filter of `--class`, and the warnings that come up while labels are read.
+
+The readers in `annotation_masks` fill one review for each source of labels. `report` then prints
+each kind of finding once, not once for each frame.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -12,54 +16,62 @@ from vsodpipe.runtime.progress import Reporter
 
 @dataclass
 class LabelReview:
-    """Collects findings while labels are read. `label in review` says whether a class is chosen."""
+    """Collects findings while labels are read.
 
-    chosen: Sequence[str] = ()
+    `label in review` returns whether a class is selected, and also adds it to `seen_classes`.
+    """
+
+    selected_classes: Sequence[str] = ()
     """The classes of `--class`; all classes count if there are none."""
-    seen: set[str] = field(default_factory=set)
+    seen_classes: set[str] = field(default_factory=set)
     """The classes in the files."""
-    untracked: set[str] = field(default_factory=set)
+    untracked_classes: set[str] = field(default_factory=set)
     """Classes of which a frame has several shapes without the ID of a track."""
-    covered: list[str] = field(default_factory=list)
+    covered_frames: list[str] = field(default_factory=list)
     """Frames in which shapes of the background hide all objects."""
-    overlapping: list[str] = field(default_factory=list)
+    overlapping_files: list[str] = field(default_factory=list)
     """The name of the label file of each frame in which objects overlap."""
-    unread: dict[Path, str] = field(default_factory=dict)
+    unread_files: dict[Path, str] = field(default_factory=dict)
     """File -> why it gives no mask; an empty reason is not reported."""
     assumptions: list[str] = field(default_factory=list)
+    """Warnings on how ambiguous labels were read."""
     omits_empty: bool = False
     """Whether the format cannot tell a frame without objects from a frame without labels."""
 
     def __contains__(self, label: object) -> bool:
-        self.seen.add(str(label))
-        return not self.chosen or normalise_label(str(label)) in map(normalise_label, self.chosen)
+        self.seen_classes.add(str(label))
+        return not self.selected_classes or normalise_label(str(label)) in map(
+            normalise_label, self.selected_classes
+        )
 
     def report(self, source: str, reporter: Reporter) -> None:
-        """Report the findings. Raises DataError if `source` has none of the chosen classes."""
-        for reason in filter(None, dict.fromkeys(self.unread.values())):
-            files = [str(file) for file in self.unread if self.unread[file] == reason]
+        """Print the findings. Raises DataError if `source` has none of the selected classes."""
+        for reason in filter(None, dict.fromkeys(self.unread_files.values())):
+            files = [str(file) for file in self.unread_files if self.unread_files[file] == reason]
             reporter.warn(f"{few(files, 3)}: not read: {reason}.")
-        seen = sorted(self.seen - {""})
-        chosen = set(map(normalise_label, self.chosen))
-        if chosen and chosen.isdisjoint(map(normalise_label, seen)):
-            classes = f"only {few(seen)}" if seen else "no names of classes"
-            raise DataError(f"--class {' '.join(self.chosen)}: {source} has {classes}.")
-        if len(seen) > 1 and not self.chosen:
-            reporter.say(f"note: {source}: objects of {few(seen)}. To use only one, add --class.")
+        seen_classes = sorted(self.seen_classes - {""})
+        selected_classes = set(map(normalise_label, self.selected_classes))
+        if selected_classes and selected_classes.isdisjoint(map(normalise_label, seen_classes)):
+            classes = f"only {few(seen_classes)}" if seen_classes else "no names of classes"
+            raise DataError(f"--class {' '.join(self.selected_classes)}: {source} has {classes}.")
+        if len(seen_classes) > 1 and not self.selected_classes:
+            reporter.say(
+                f"note: {source}: objects of {few(seen_classes)}. To use only one, add --class."
+            )
         for assumption in dict.fromkeys(self.assumptions):
             reporter.warn(f"{source}: {assumption}")
-        if self.covered:
+        if self.covered_frames:
             reporter.warn(
-                f"{source}: shapes of the background hide all objects in {few(self.covered)}. "
-                "Move these shapes below the objects, or delete them."
+                f"{source}: shapes of the background hide all objects in "
+                f"{few(self.covered_frames)}. Move these shapes below the objects, or delete them."
             )
-        if self.overlapping:
-            names = list(dict.fromkeys(self.overlapping))
+        if self.overlapping_files:
+            names = list(dict.fromkeys(self.overlapping_files))
             reporter.warn(f"{source}: {objects.describe_overlap(names)}")
-        if self.untracked:
+        if self.untracked_classes:
             reporter.say(
-                f"note: {source}: shapes of {few(sorted(self.untracked))} have no track or group, "
-                "so those of one class get one object ID."
+                f"note: {source}: shapes of {few(sorted(self.untracked_classes))} have no track or "
+                "group, so those of one class get one object ID."
             )
 
 

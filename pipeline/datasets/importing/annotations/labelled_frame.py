@@ -1,6 +1,7 @@
-"""The shapes that a label file has for one frame, and their pixels.
+"""`LabelledFrame`: the shapes that a label file has for one frame, in any tool's format.
 
-Shapes are rendered on request, so that listing the frames of a large export costs little.
+Parsers add polygons and bitmaps, and `render_regions` rasterises them. Rendering is deferred, so
+that listing the frames of a large export costs little.
 """
 
 from collections.abc import Callable, Container
@@ -25,11 +26,11 @@ Canvas = NDArray[np.uint8]
 
 
 class ObjectName(NamedTuple):
-    """What tells an object from the others in all frames of its video."""
+    """Identifies an object across the frames of a video, by class and track."""
 
     label: str
     track: str = ""
-    """The ID of its track or group; without one, all objects of a class are one."""
+    """The ID of the track or group. Without an ID, all shapes of a class form one object."""
 
 
 class _Shape(NamedTuple):
@@ -88,9 +89,11 @@ class LabelledFrame:
         """Add the bitmap that `decode` returns, with its upper left pixel at (`x`, `y`)."""
 
         def draw(canvas: Canvas) -> None:
-            part = canvas[max(y, 0) :, max(x, 0) :]
-            inside = decode()[max(-y, 0) :, max(-x, 0) :][: part.shape[0], : part.shape[1]]
-            part[: inside.shape[0], : inside.shape[1]] = inside
+            canvas_part = canvas[max(y, 0) :, max(x, 0) :]
+            bitmap = decode()[max(-y, 0) :, max(-x, 0) :][
+                : canvas_part.shape[0], : canvas_part.shape[1]
+            ]
+            canvas_part[: bitmap.shape[0], : bitmap.shape[1]] = bitmap
 
         self._add_shape(name, draw)
 

@@ -41,7 +41,10 @@ class Row(NamedTuple):
 
     def get_points(self, has_tracks: bool) -> NDArray[np.float64]:
         """Return the points (n, 2), without confidence and track. A box has two."""
-        count = len(self.values) - (has_tracks and self.last_integer > 0)
+        count = len(self.values)
+        if has_tracks and self.last_integer > 0:
+            count -= 1
+        # An odd number at the end is the confidence.
         return self.values[: count // 2 * 2].reshape(-1, 2)
 
     def is_polygon(self, has_tracks: bool) -> bool:
@@ -123,11 +126,12 @@ def read_class_names(folder: Path) -> dict[int, str]:
 
     Raises DataError if that file is damaged, or says that the labels are keypoints.
     """
-    for place in (folder, *folder.absolute().parents[:SEARCHED_LEVELS]):
-        if (file := place / "classes.txt").is_file():
+    for directory in (folder, *folder.absolute().parents[:SEARCHED_LEVELS]):
+        if (file := directory / "classes.txt").is_file():
             return dict(enumerate(map(str.strip, text.read_text(file).splitlines())))
-        for file in filter(Path.is_file, (place / "data.yaml", place / "dataset.yaml")):
-            return _read_description(file)
+        for file in (directory / "data.yaml", directory / "dataset.yaml"):
+            if file.is_file():
+                return _read_description(file)
     return {}
 
 
