@@ -1,4 +1,9 @@
-"""The files of arrays: how each role is decoded, how it is written, and how it is recognised."""
+"""Read and write the file of one per-frame array, such as a mask, a depth map or a user's map.
+
+An array's role (`mask`, `labels`, `scalar`, `float`, `image`; see `arrays`) fixes its dtype and
+channels. `read_array` decodes an image or `.npy` file to that form, and `encode_array` is the
+inverse. `detect_role` guesses the role of a `--map` from its files.
+"""
 
 import io
 import logging
@@ -50,7 +55,7 @@ def decode_array(
         return _decode_sensor_array(array, path, data)
     if role.channels == 3 and role.dtype == "uint8" and not _is_numpy(path):
         return images.decode_image(path, data)
-    if array.channels > role.channels:  # files give it as an image, so 16 bits become 8
+    if array.channels > role.channels:  # such as depth: read as an image, with 8 bits
         return _decode_grey_image(array, path, data)
     if role.name == "labels" and not _is_numpy(path):
         return objects.decode_labels(path, data)
@@ -119,10 +124,13 @@ def _measure_series(
     low = np.inf
     high = -np.inf
     stamps = {}
-    for file in (file for file in folder.iterdir() if _strip_digits(file.name) == name):
+    for file in folder.iterdir():
+        if _strip_digits(file.name) != name:
+            continue
         stamps[file.name] = read_time_stamp(str(file))
         values = decode_values(file, read_bytes(file))
-        if (finite := values[np.isfinite(values)]).size:
+        finite = values[np.isfinite(values)]
+        if finite.size:
             low = min(low, float(finite.min()))
             high = max(high, float(finite.max()))
     return low, high, stamps
@@ -134,7 +142,9 @@ def _strip_digits(name: str) -> str:
 
 def warn_of_lost_precision(array: Array, files: Iterable[Path]) -> None:
     """Warn of those `files` of a depth or thermal map that are scaled to 8 bits."""
-    for file in filter(_is_numpy, files if array.key in arrays.USUAL_MAPS else ()):
+    if array.key not in arrays.USUAL_MAPS:
+        return
+    for file in filter(_is_numpy, files):
         if decode_values(file, read_bytes(file)).dtype != np.uint8:
             low, high = _find_value_range(file)
             log.warning(
@@ -172,14 +182,14 @@ def _has_colours(path: str | Path, data: bytes) -> bool:
 
 
 def choose_stored_array(array: Array, files: Iterable[str | Path]) -> Array:
-    """Return the array in which a store keeps `files`: that for colours if a sample has any."""
+    """Return the array for storing `files`: the colour variant of `array` if they have colours."""
     if array.channels == array.role.channels:
         return array
     sample = images.spaced(list(files), mask_survey.SAMPLE_SIZE)
     if not any(_has_colours(file, read_bytes(file)) for file in sample):
         return array
-    alike = (other for other in arrays.TABLE.values() if other.key == array.key)
-    return next((other for other in alike if other.role.channels == array.channels), array)
+    variants = (variant for variant in arrays.TABLE.values() if variant.key == array.key)
+    return next((variant for variant in variants if variant.role.channels == array.channels), array)
 
 
 def decode_values(path: str | Path, data: bytes) -> NDArray[Any]:
@@ -213,9 +223,13 @@ def encode_array(array: Array, values: NDArray[Any]) -> tuple[str, bytes]:
     buffer = io.BytesIO()
     if array.role.dtype == "float32":
         # Pillow has no float RGB, so each channel is a page
-        first, *others = map(Image.fromarray, np.moveaxis(np.atleast_3d(values), 2, 0))
-        first.save(
-            buffer, "TIFF", compression="tiff_deflate", save_all=bool(others), append_images=others
+        first_page, *further_pages = map(Image.fromarray, np.moveaxis(np.atleast_3d(values), 2, 0))
+        first_page.save(
+            buffer,
+            "TIFF",
+            compression="tiff_deflate",
+            save_all=bool(further_pages),
+            append_images=further_pages,
         )
         return ".tif", buffer.getvalue()
     has_palette = values.max() < len(objects.PALETTE)
@@ -242,12 +256,17 @@ def detect_role(files: Sequence[str | Path]) -> str:
     maps = [decode_values(file, data) for file, data in sample.items()]
     if any(values.dtype.kind == "f" for values in maps):
         return "float"
-    coloured = [file for file, values in zip(sample, maps, strict=True) if values.ndim == 3]
-    if coloured:
-        pixels = (mask_decoding.decode_pixels(f, sample[f]) for f in coloured if not _is_numpy(f))
-        entries = [len(np.unique(own.index)) if own.index is not None else None for own in pixels]
-        are_few = all(count and count <= mask_values.MAX_MASK_COLOURS for count in entries)
-        return "labels" if entries and are_few else "image"
+    colour_files = [file for file, values in zip(sample, maps, strict=True) if values.ndim == 3]
+    if colour_files:
+        decoded_images = (
+            mask_decoding.decode_pixels(f, sample[f]) for f in colour_files if not _is_numpy(f)
+        )
+        palette_sizes = [
+            len(np.unique(image.index)) if image.index is not None else None
+            for image in decoded_images
+        ]
+        are_few = all(count and count <= mask_values.MAX_MASK_COLOURS for count in palette_sizes)
+        return "labels" if palette_sizes and are_few else "image"
     levels = np.unique(np.concatenate([np.unique(values) for values in maps]))
     if np.count_nonzero(levels) <= 1 and levels[0] == 0:
         return "mask"

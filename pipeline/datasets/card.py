@@ -1,6 +1,8 @@
-"""Dataset cards: what is known about each published dataset, one TOML file each.
+"""Dataset cards: a TOML file for each published dataset, with its download, layouts and splits.
 
-The built-in ones are in `vsodpipe.cards`, your own in the folder `cards` of the data root.
+`load_cards` returns the built-in cards of `vsodpipe.cards`, and the user's private cards from the
+folder `cards` of the data root. A card's key is its file name, such as `davis`. Each split becomes
+a dataset such as DAVIS_train, whose card `find_card` returns.
 """
 
 import re
@@ -20,7 +22,7 @@ from vsodpipe.errors import DataError, UsageError, unknown
 from vsodpipe.io.text import make_name_key, parse_toml, read_text, split_cells, split_rows
 
 LATER_CARDS = ("davis17", "davis17u")
-"""Built-in cards whose names were free in earlier versions, so that users' own may have them."""
+"""Built-in cards that private cards may override, as earlier versions left these names free."""
 KINDS = ("video", "image")
 """Kinds of datasets: videos or still images."""
 MASK_RULES = ("objects", "soft", "half", "maximum", "union", "lossy", "fbms")
@@ -52,7 +54,7 @@ class DownloadLayout:
 @with_config(ConfigDict(extra="forbid"))
 @dataclass(frozen=True, slots=True)
 class CardSplit:
-    """A split: its place in the download, and its expected content as far as known."""
+    """A split: its folder in the download, and its expected content as far as known."""
 
     lists: tuple[str, ...] = ()
     """Files of the download that list its videos; the first one found is used."""
@@ -119,7 +121,7 @@ class Card:
 
     @property
     def auxiliary(self) -> tuple[str, ...]:
-        """The maps that it has besides images and masks, such as depth."""
+        """The names of the dataset's maps besides images and masks, such as depth."""
         return tuple(sorted({name for layout in self.layouts for name in layout.maps}))
 
 
@@ -143,16 +145,17 @@ def read_video_list(file: Path, videos: Collection[str]) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-def parse_card(key: str, text: str, place: str, file: Path | None = None) -> Card:
-    """Return the card in the TOML `text`. Raises DataError, naming `place` and the field.
+def parse_card(key: str, text: str, origin: str, file: Path | None = None) -> Card:
+    """Return the card in the TOML `text`. Raises DataError, naming `origin` and the field.
 
     The `videos` of a split are a table of names and numbers of frames, or a list of names. `file`
     is the path of a private card.
     """
-    values = parse_toml(text, place)
+    values = parse_toml(text, origin)
     try:
-        for reserved in values.keys() & _RESERVED_FIELDS:
-            raise DataError(f"{place}: not a valid card: unknown field {reserved}. Remove it.")
+        if reserved_fields := values.keys() & _RESERVED_FIELDS:
+            reserved = next(iter(reserved_fields))
+            raise DataError(f"{origin}: not a valid card: unknown field {reserved}. Remove it.")
         splits = values.get("splits", {})
         if isinstance(splits, dict):
             values["splits"] = {name: _complete_split(split) for name, split in splits.items()}
@@ -161,12 +164,12 @@ def parse_card(key: str, text: str, place: str, file: Path | None = None) -> Car
         card = _CARD_ADAPTER.validate_python({**values, "key": key, "file": file})
     except ValidationError as error:
         raise DataError(
-            f"{place}: not a valid card: {_describe_validation_error(error)}. Fix the file."
+            f"{origin}: not a valid card: {_describe_validation_error(error)}. Fix the file."
         ) from error
     except (ValueError, RecursionError) as error:  # also an int of 5000 digits
-        raise DataError(f"{place}: not a valid card ({error}). Fix the file.") from error
+        raise DataError(f"{origin}: not a valid card ({error}). Fix the file.") from error
     if problem := _find_invalid_value(card):
-        raise DataError(f"{place}: not a valid card: {problem}. Fix the file.")
+        raise DataError(f"{origin}: not a valid card: {problem}. Fix the file.")
     return card
 
 
@@ -199,10 +202,13 @@ def _describe_validation_error(error: ValidationError) -> str:
     if first["type"] == "missing":
         return f"{where} is missing"
     if first["type"] == "unexpected_keyword_argument":
-        *above, name = first["loc"]
-        kind = DownloadLayout if "layouts" in above else CardSplit if "splits" in above else Card
-        names = {field.name for field in fields(kind)} - _RESERVED_FIELDS
-        names |= set(arrays.MAP_KINDS if kind is DownloadLayout else ())
+        *parent_keys, name = first["loc"]
+        if "layouts" in parent_keys:
+            names = {field.name for field in fields(DownloadLayout)} | set(arrays.MAP_KINDS)
+        elif "splits" in parent_keys:
+            names = {field.name for field in fields(CardSplit)}
+        else:
+            names = {field.name for field in fields(Card)} - _RESERVED_FIELDS
         hint = str(unknown("field", str(name), names))
         return f"at {where}: {hint.rstrip('.')}"
     return f"at {where}: {first['msg']}"
@@ -227,18 +233,17 @@ def _find_invalid_value(card: Card) -> str | None:
         except UsageError as error:
             return str(error).rstrip(".")
     for split in card.splits:
-        if any(mark in card.get_dataset_name(split) for mark in "/\\\0") or card.name.startswith(
-            "."
-        ):
-            folder = card.get_dataset_name(split)
+        folder = card.get_dataset_name(split)
+        if any(char in folder for char in "/\\\0") or card.name.startswith("."):
             return f"name and split give {folder!r}, which is not a valid folder name"
     for name, pattern in (("pattern", card.pattern or ""), *(("rename", p) for p in card.rename)):
         try:
             re.compile(pattern)
         except re.error as error:
             return f"{name} {pattern!r} is not a valid regular expression ({error})"
-    if wrong := next((n for n in card.rename.values() if "/" in n or n.startswith(".")), None):
-        return f"rename: {wrong!r} is not a valid folder name"
+    for name in card.rename.values():
+        if "/" in name or name.startswith("."):
+            return f"rename: {name!r} is not a valid folder name"
     return None
 
 
@@ -269,24 +274,25 @@ def load_cards(root: Path | None = None) -> dict[str, Card]:
     for two cards of the same dataset.
     """
     by_key = {key: card for key, (card, _) in _load_built_in_cards().items()}
-    for file in sorted(root.glob(f"{PRIVATE_FOLDER}/*.toml")) if root is not None else ():
+    private_files = sorted(root.glob(f"{PRIVATE_FOLDER}/*.toml")) if root is not None else []
+    for file in private_files:
         text = read_text(file)
         if file.stem in LATER_CARDS and not _differs_from_built_in(file.stem, text):
             continue
         if file.stem not in _load_built_in_cards() or file.stem in LATER_CARDS:
-            by_key[file.stem] = own = parse_card(file.stem, text, str(file), file)
+            by_key[file.stem] = private_card = parse_card(file.stem, text, str(file), file)
             for key in LATER_CARDS:
-                if key != file.stem and key in by_key and by_key[key].name == own.name:
+                if key != file.stem and key in by_key and by_key[key].name == private_card.name:
                     del by_key[key]
         elif _differs_from_built_in(file.stem, text):  # a checkout has them there too
             raise DataError(
                 f"{file}: {file.stem} is the name of a built-in card. Rename the file, or install "
                 "the version of vsodpipe that it belongs to."
             )
-    owners: dict[str, Card] = {}
+    card_by_dataset: dict[str, Card] = {}
     for card in by_key.values():  # the private ones are last
         for dataset in map(card.get_dataset_name, card.splits):
-            first = owners.setdefault(dataset, card)
+            first = card_by_dataset.setdefault(dataset, card)
             if first is not card:
                 raise DataError(
                     f"{card.file}: {dataset} is already defined by card {first.key}. Choose "
@@ -300,9 +306,9 @@ def find_card(dataset: str, root: Path | None = None) -> tuple[Card, str] | None
     return find_card_among(dataset, load_cards(root))
 
 
-def find_card_among(dataset: str, known: Mapping[str, Card]) -> tuple[Card, str] | None:
-    """Return the card and the split of `dataset`, from the `known` cards."""
-    for card in known.values():
+def find_card_among(dataset: str, cards: Mapping[str, Card]) -> tuple[Card, str] | None:
+    """Return the card and the split of `dataset` among `cards`; None if it has no card."""
+    for card in cards.values():
         for split in card.splits:
             if card.get_dataset_name(split) == dataset:
                 return card, split

@@ -1,7 +1,9 @@
-"""The data root: its datasets and their frames.
+"""Read the datasets of the data root: which videos they have, and the files of each frame.
 
-A dataset is a folder in the data root in one of the layouts below. Frame, mask and flow are paired
-by video and frame number, never by their position in a sorted list.
+The data root is the folder of all datasets, `./datasets` by default. `find` returns a `Dataset` of
+`VideoFiles`, each with its `FrameFiles`. A `VideoLayout` says where a video's files are, such as
+`{video}/RGB` or `JPEGImages/{video}`. Frame, mask and flow are paired by video and frame number,
+never by their position in a sorted list.
 """
 
 import os
@@ -44,7 +46,7 @@ class FrameFiles:
     gt: Path | None = None
     flow: Path | None = None
     maps: Mapping[str, Path] = field(default_factory=lambda: _NO_MAPS, hash=False)
-    """Its other files by kind, such as depth."""
+    """Further files by kind, such as depth."""
 
     @classmethod
     def from_files(cls, name: str, files: Mapping[str, Path]) -> "FrameFiles":
@@ -54,9 +56,9 @@ class FrameFiles:
         return cls(name, img, gt, flow, maps or _NO_MAPS)
 
     def files(self) -> dict[str, Path]:
-        """Return its files by kind."""
-        own = {"img": self.img, "gt": self.gt, "flow": self.flow, **self.maps}
-        return {kind: file for kind, file in own.items() if file is not None}
+        """Return the frame's files by kind, such as `img` and `gt`."""
+        files = {"img": self.img, "gt": self.gt, "flow": self.flow, **self.maps}
+        return {kind: file for kind, file in files.items() if file is not None}
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,9 +80,9 @@ class VideoFiles:
     flow_is_elsewhere: bool = False
     """Whether the user chose `flow_base`, which may then have flow of other videos."""
     masks: tuple[Path, ...] = ()
-    """Its masks, if they are not to be matched to the frames yet."""
+    """The mask files that are not yet paired with frames, after `find(matched=False)`."""
     is_flat: bool = False
-    """Whether its flow images are directly in `flow_base`, with those of the other videos."""
+    """Whether all videos of the dataset have their flow images directly in `flow_base`."""
     pattern: str = ""
     """The pattern that has named the video, if any."""
 
@@ -91,7 +93,7 @@ class VideoFiles:
 
     @property
     def has_flow_images(self) -> bool:
-        """Whether it has any, also of other programs, which only a manifest matches to frames."""
+        """Whether the video has flow images, including those of other programs not yet paired."""
         if any(frame.flow for frame in self.frames):
             return True
         return not self.is_flat and bool(list_entries(self.flow_folder))
@@ -203,11 +205,9 @@ def cards_root(root: str) -> Path:
 
     This is `root` itself if it has any, else the default data root.
     """
-    return (
-        Path(root)
-        if "://" not in root and (Path(root) / PRIVATE_FOLDER).is_dir()
-        else data_root(None)
-    )
+    if "://" not in root and (Path(root) / PRIVATE_FOLDER).is_dir():
+        return Path(root)
+    return data_root(None)
 
 
 def present(root: Path) -> list[str]:
@@ -225,7 +225,7 @@ def is_dataset(folder: Path) -> bool:
 
 
 def group_in(cards: Mapping[str, Card], dataset: str) -> tuple[str, str | None]:
-    """Return (davis, train) for DAVIS_train, by its card or the end of its name."""
+    """Return (group, split) by the card or the name's ending: (davis, train) for DAVIS_train."""
     if card_and_split := find_card_among(dataset, cards):
         return card_and_split[0].key, card_and_split[1]
     stem, _, end = dataset.lower().rpartition("_")
@@ -247,11 +247,17 @@ def has_videos(folder: Path) -> bool:
 def find(
     name: str, root: Path, *, matched: bool = True, faults: dict[str, str] | None = None
 ) -> Dataset:
-    """Return the dataset `name` in `root`, or else the folder or video file at this path.
+    """Return the dataset `name` in `root`, or else the folder or video file at the path `name`.
 
-    `./cam` is always the path. Unless masks are to be `matched` to frames, each video only has a
-    list of them. Raises UsageError if nothing is found, DataError if files do not match. With
-    `faults`, such videos of a dataset are left out instead, and it gets their errors by name.
+    Args:
+        name: A dataset or a path. `./cam` is always a path.
+        root: The data root.
+        matched: Whether to pair masks with frames. If not, the videos at a path list their masks in
+            `VideoFiles.masks`.
+        faults: If given, videos whose files do not match are left out, and this dict receives video
+            name -> error message.
+
+    Raises UsageError if nothing is found, and DataError if files do not match.
     """
     if not name:
         raise UsageError("'': expected the name of a dataset, or a path.")
@@ -268,8 +274,9 @@ def find(
     if os.path.isfile(path):
         flow = folders.name_flow_beside(path)
         return Dataset(path.stem, path.parent, (VideoFiles(path.stem, flow, file=path),))
-    for suffix in ("", *folders.STORE_SUFFIXES) if is_bare(name) else ():
-        check_is_files(root / f"{path.name}{suffix}")
+    if is_bare(name):
+        for suffix in ("", *folders.STORE_SUFFIXES):
+            check_is_files(root / f"{path.name}{suffix}")
     stores = (path.name for path in list_entries(root) if folders.is_store(path))
     raise make_not_found_error(name, root, [*present(root), *sorted(stores)])
 
@@ -292,8 +299,10 @@ def in_root(name: str, root: Path) -> Path:
     """Return the folder of the dataset `name` in `root`, whatever its Unicode normalisation."""
     if name.isascii() or (root / name).exists():
         return root / name
-    alike = (path for path in list_entries(root) if make_name_key(path.name) == make_name_key(name))
-    return next(alike, root / name)
+    matches = (
+        path for path in list_entries(root) if make_name_key(path.name) == make_name_key(name)
+    )
+    return next(matches, root / name)
 
 
 def is_bare(name: str) -> bool:
@@ -313,20 +322,20 @@ def make_not_found_error(name: str, root: Path, in_data_root: Iterable[str]) -> 
         if installed
         else f"The data root {root} has no datasets. {DEMO_HINT}"
     )
-    official: set[str] = set()
+    official_names: set[str] = set()
     for card in load_cards(root).values():
         datasets = {card.get_dataset_name(split) for split in card.splits}
         is_group = name.lower() in (card.key.lower(), card.name.lower())
         if name in datasets or (is_group and datasets.isdisjoint(installed)):
-            what = f" ({card.download})" if card.download else ""
+            download = f" ({card.download})" if card.download else ""
             return UsageError(
-                f"dataset {name} is not in {root}. Get it from {card.home}{what}, then: "
+                f"dataset {name} is not in {root}. Get it from {card.home}{download}, then: "
                 f"{shell('vsodpipe', 'import', card.key, 'FOLDER')}. {content}"
             )
-        official |= datasets
+        official_names |= datasets
     if "/" in name or Path(name).suffix:
         return UsageError(f"{name}: no such file or folder. Check the path. {content}")
-    hint = similar(name, sorted(official | set(installed)))
+    hint = similar(name, sorted(official_names | set(installed)))
     return UsageError(
         f"unknown dataset {name!r}.{hint} {content} To see all that can be imported, run: "
         "vsodpipe datasets"
@@ -338,22 +347,26 @@ def layout_of(folder: Path) -> VideoLayout | None:
 
     Besides `LAYOUTS`, this may be `frames/VIDEO` and `masks/VIDEO` with any usual names.
     """
-    if usual := next((layout for layout in LAYOUTS if video_names(folder, layout)), None):
-        return usual
-    frames, masks, flow = (
-        [
-            p.name
-            for p in folders.list_folders_of_kind(folder, kind)
-            if any(map(list_entries, list_entries(p)))
-        ]
-        for kind in ("img", "gt", "flow")
-    )
-    if len(frames) != 1 or not any(map(list_images, list_entries(folder / frames[0]))):
+    for layout in LAYOUTS:
+        if video_names(folder, layout):
+            return layout
+    frame_dirs = _list_nested_folders(folder, "img")
+    mask_dirs = _list_nested_folders(folder, "gt")
+    flow_dirs = _list_nested_folders(folder, "flow")
+    if len(frame_dirs) != 1 or not any(map(list_images, list_entries(folder / frame_dirs[0]))):
         return None
-    if several := [names for names in (masks, flow) if len(names) > 1]:
-        raise DataError(f"{folder}: expected only one of {few(several[0])}. Move the others away.")
-    gt = f"{masks[0]}/{{video}}" if masks else None
-    return VideoLayout(f"{frames[0]}/{{video}}", gt, f"{(flow or ['FLOW'])[0]}/{{video}}")
+    for names in (mask_dirs, flow_dirs):
+        if len(names) > 1:
+            raise DataError(f"{folder}: expected only one of {few(names)}. Move the others away.")
+    gt = f"{mask_dirs[0]}/{{video}}" if mask_dirs else None
+    flow_dir = flow_dirs[0] if flow_dirs else "FLOW"
+    return VideoLayout(f"{frame_dirs[0]}/{{video}}", gt, f"{flow_dir}/{{video}}")
+
+
+def _list_nested_folders(folder: Path, kind: str) -> list[str]:
+    """Return the names of the folders of a `kind` in `folder` that have a non-empty subfolder."""
+    candidates = folders.list_folders_of_kind(folder, kind)
+    return [path.name for path in candidates if any(map(list_entries, list_entries(path)))]
 
 
 def video_names(folder: Path, layout: VideoLayout) -> list[str]:
@@ -366,9 +379,9 @@ def _list_video_folders(folder: Path, layout: VideoLayout) -> list[str]:
     """Return the names whose image folder in `layout` exists, in natural order."""
     parent, _, after = layout.img.partition("{video}")
     inner = after.strip("/")
-    inside = (path for path in list_entries(folder / parent) if is_folder(path / inner))
+    video_folders = (path for path in list_entries(folder / parent) if is_folder(path / inner))
     # saliency maps may be next to the frames
-    names = (path.name for path in inside if inner or not folders.has_record(path))
+    names = (path.name for path in video_folders if inner or not folders.has_record(path))
     return sorted(names, key=io_images.natural_key)
 
 
@@ -432,12 +445,12 @@ def _read_flat_videos(
         )
     frames = flat.list_frames(frame_folder)
     kinds = ["gt", *dict(folders.list_map_folders(folder))]
-    others = {kind: flat.list_files(folder, kind, frames) for kind in kinds}
+    files_by_kind = {kind: flat.list_files(folder, kind, frames) for kind in kinds}
     flow_base = flat.find_flow_folder(folder)
     flows = flat.group_by_video(list_images(flow_base))
 
     def read(name: str) -> VideoFiles:
-        auxiliary = {kind: by_video.get(name, []) for kind, by_video in others.items()}
+        auxiliary = {kind: by_video.get(name, []) for kind, by_video in files_by_kind.items()}
         masks = () if matched else tuple(auxiliary.pop("gt"))
         has_record = folders.locate_flow_record(flow_base, name).is_file()
         flow_files = flows.get(name, []) if has_record else []
@@ -460,7 +473,7 @@ def locate_in_layout(frames: Path) -> tuple[Path, VideoLayout, str] | None:
 
 
 def of_frames(folder: Path, frames: dict[str, Path], name: str) -> Dataset:
-    """Return the video called `name` with these `frames` of `folder`."""
+    """Return a dataset with one video, called `name`, made of these `frames` of `folder`."""
     flow = folders.name_flow_beside(folder)
     files = _pair_frame_files(frames, folders.list_maps(folder), _list_flow_files(flow))
     return Dataset(name, folder, (VideoFiles(name, flow, frames=files),))
@@ -468,31 +481,35 @@ def of_frames(folder: Path, frames: dict[str, Path], name: str) -> Dataset:
 
 def is_of_pictures(folder: Path, name: str) -> bool:
     """Return whether `folder` has still images, according to the card of the dataset `name`."""
-    owner = find_card(name, folder.parent)
-    return owner is not None and owner[0].kind == "image" and bool(list_images(folder / "RGB"))
+    card_and_split = find_card(name, folder.parent)
+    return (
+        card_and_split is not None
+        and card_and_split[0].kind == "image"
+        and bool(list_images(folder / "RGB"))
+    )
 
 
 def pictures_of(folder: Path) -> tuple[VideoFiles, ...]:
     """Return each still image in `folder` as a video of one frame, with its own size and flow."""
     inputs: dict[str, dict[str, Path]] = {}
     for kind in ("img", "gt", *dict(folders.list_map_folders(folder))):
-        place = folder / arrays.get_file_array(kind).folder
-        files = list_images(place)
+        kind_folder = folder / arrays.get_file_array(kind).folder
+        files = list_images(kind_folder)
         names = {path.stem: path for path in files}
         if len(names) < len(files):
-            raise DataError(f"{place}: two images have the same name. Remove one.")
+            raise DataError(f"{kind_folder}: two images have the same name. Remove one.")
         matches = frame_names.match_names(inputs.get("img", names), names, stills=True).frames
         inputs[kind] = {frame_name: names[name] for name, frame_name in matches.items()}
     with_flow = {path.name for path in list_entries(folder / "FLOW")}
     videos = []
     for image_name in sorted(inputs["img"], key=io_images.natural_key):
         flow_folder = folder / "FLOW" / image_name
-        own = {
+        frame_files = {
             kind: by_name[image_name] for kind, by_name in inputs.items() if image_name in by_name
         }
         if image_name in with_flow and (flows := _list_flow_files(flow_folder)):
-            own["flow"] = flows[0]
-        frame = FrameFiles.from_files(image_name, own)
+            frame_files["flow"] = flows[0]
+        frame = FrameFiles.from_files(image_name, frame_files)
         videos.append(VideoFiles(image_name, folder / "FLOW", image_name, (frame,)))
     return tuple(videos)
 
@@ -508,34 +525,40 @@ def _check_is_one_dataset(folder: Path, names: list[str]) -> None:
 
 def _check_single_layout(folder: Path, layout: VideoLayout, names: list[str]) -> None:
     """Raise DataError if there are images in other layouts, which would be ignored."""
-    read = {layout.img.format(video=name) for name in names}
-    places = [
-        alternative.img.format(video=n)
-        for alternative in LAYOUTS
-        for n in _list_video_folders(folder, alternative)
+    used_folders = {layout.img.format(video=name) for name in names}
+    candidates = []
+    for alternative in LAYOUTS:
         # DAVIS has the same videos in several resolutions
-        if n not in names or alternative.img.removesuffix("/{video}") not in RESOLUTIONS
-    ]
+        is_resolution = alternative.img.removesuffix("/{video}") in RESOLUTIONS
+        for name in _list_video_folders(folder, alternative):
+            if name not in names or not is_resolution:
+                candidates.append(alternative.img.format(video=name))
     if layout.img.startswith("{video}"):
         # a video may be called JPEGImages, and its folders are then no videos
-        places = [
-            place
-            for place in places
-            if Path(place).parts[0] not in names or not _is_beside_frames(Path(place), layout)
+        candidates = [
+            subfolder
+            for subfolder in candidates
+            if Path(subfolder).parts[0] not in names
+            or not _is_beside_frames(Path(subfolder), layout)
         ]
         siblings = (path for path in list_entries(folder) if not folders.is_mask_or_result(path))
-        places += [path.name for path in siblings if path.name not in names]
-    if ignored := [place for place in places if place not in read and list_images(folder / place)]:
+        candidates += [path.name for path in siblings if path.name not in names]
+    ignored = [
+        subfolder
+        for subfolder in candidates
+        if subfolder not in used_folders and list_images(folder / subfolder)
+    ]
+    if ignored:
         raise DataError(
             f"{folder}: the videos are in {layout.img}, but there are also images in "
             f"{few(ignored, 3)}. Use one layout for all, or move them away."
         )
 
 
-def _is_beside_frames(place: Path, layout: VideoLayout) -> bool:
-    """Return whether `place` is named like a video's folder of masks, maps or flow."""
-    is_other_kind = folders.guess_kind(place) not in (None, "img")
-    return is_other_kind or place.name.startswith(Path(layout.flow).name)
+def _is_beside_frames(subfolder: Path, layout: VideoLayout) -> bool:
+    """Return whether `subfolder` is named like a video's folder of masks, maps or flow."""
+    is_other_kind = folders.guess_kind(subfolder) not in (None, "img")
+    return is_other_kind or subfolder.name.startswith(Path(layout.flow).name)
 
 
 def read_video(folder: Path, layout: VideoLayout, name: str, matched: bool = True) -> VideoFiles:
@@ -571,7 +594,7 @@ def _pair_frame_files(
         paired[kind] = frame_names.pair_files(frames, files, what)
     return tuple(
         FrameFiles.from_files(
-            name, {kind: own[name] for kind, own in paired.items() if name in own}
+            name, {kind: by_frame[name] for kind, by_frame in paired.items() if name in by_frame}
         )
         for name in frames
     )

@@ -1,4 +1,8 @@
-"""Compare the data root with the cards, and describe cards for the user."""
+"""For `vsodpipe datasets`: which datasets are present, missing or incomplete in the data root.
+
+`inspect_datasets` compares the numbers of videos, frames and masks with the dataset cards. The
+`describe_` functions format the result for the terminal.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -28,7 +32,7 @@ class DatasetState:
     problem: str | None = None
     """What is missing."""
     store: str | None = None
-    """Its path, if the dataset is a store."""
+    """The path of the store, if the dataset is a store."""
 
 
 def inspect_datasets(root: Path, only: str | None = None) -> list[DatasetState]:
@@ -38,19 +42,17 @@ def inspect_datasets(root: Path, only: str | None = None) -> list[DatasetState]:
     opened; the first frame of each video must exist.
     """
     cards = dataset_cards.load_cards(root)
-    rows = [
-        _inspect_dataset(root, card.get_dataset_name(name), card, split)
-        for card in cards.values()
-        if only in (None, card.key)
-        for name, split in card.splits.items()
-    ]
-    names = {state.dataset for state in rows} | {card.name for card in cards.values()}
+    states = []
+    for card in cards.values():
+        if only in (None, card.key):
+            for name, split in card.splits.items():
+                states.append(_inspect_dataset(root, card.get_dataset_name(name), card, split))
+    card_names = {state.dataset for state in states} | {card.name for card in cards.values()}
     if only not in cards:
-        own = [name for name in catalogue.present(root) if name not in names]
-        rows += [
-            _inspect_dataset(root, name, None, CardSplit()) for name in own if only in (None, name)
-        ]
-    return rows
+        for name in catalogue.present(root):
+            if name not in card_names and only in (None, name):
+                states.append(_inspect_dataset(root, name, None, CardSplit()))
+    return states
 
 
 def _inspect_dataset(root: Path, dataset: str, card: Card | None, split: CardSplit) -> DatasetState:
@@ -65,41 +67,51 @@ def _inspect_dataset(root: Path, dataset: str, card: Card | None, split: CardSpl
     try:
         stride = read_stride(root / dataset)
         if card is not None and stride not in (None, card.step):
+            # The card's totals hold only for its default stride.
             counts = [n for n in split.videos.values() if n is not None]
             are_known = card.step == 1 and counts and len(counts) == len(split.videos)
             expected_frames = sum(-(-n // (stride or 1)) for n in counts) if are_known else None
             expected_masks = None
-        contents = catalogue.find(dataset, root).videos
+        videos = catalogue.find(dataset, root).videos
     except DataError as error:
         return DatasetState(
             dataset, key, "incomplete", 0, 0, 0, expected_videos, expected_frames, str(error)
         )
-    present = [frame for video in contents for frame in video.frames]
-    masks = sum(frame.gt is not None for frame in present)
-    count = 0 if is_image else len(contents)
+    frames = [frame for video in videos for frame in video.frames]
+    mask_count = sum(frame.gt is not None for frame in frames)
+    video_count = 0 if is_image else len(videos)
+    video_names = {video.name for video in videos}
     problem = None
-    if broken := [v.name for v in contents if not v.frames[0].img.exists()]:
+    if broken := [v.name for v in videos if not v.frames[0].img.exists()]:
         problem = f"{len(broken)} videos are broken links (first: {broken[0]})"
-    elif missing := [name for name in split.videos if name not in {v.name for v in contents}]:
+    elif missing := [name for name in split.videos if name not in video_names]:
         problem = f"{len(missing)} of {len(split.videos)} videos are missing"
-    elif expected_videos is not None and count < expected_videos:
-        problem = f"{expected_videos - count} of {expected_videos} videos are missing"
-    elif expected_frames is not None and len(present) < expected_frames:
-        problem = f"{expected_frames - len(present)} of {expected_frames} frames are missing"
-    elif expected_masks is not None and masks < expected_masks:
-        problem = f"{expected_masks - masks} of {expected_masks} masks are missing"
+    elif expected_videos is not None and video_count < expected_videos:
+        problem = f"{expected_videos - video_count} of {expected_videos} videos are missing"
+    elif expected_frames is not None and len(frames) < expected_frames:
+        problem = f"{expected_frames - len(frames)} of {expected_frames} frames are missing"
+    elif expected_masks is not None and mask_count < expected_masks:
+        problem = f"{expected_masks - mask_count} of {expected_masks} masks are missing"
     state = "incomplete" if problem else "present"
     return DatasetState(
-        dataset, key, state, count, len(present), masks, expected_videos, expected_frames, problem
+        dataset,
+        key,
+        state,
+        video_count,
+        len(frames),
+        mask_count,
+        expected_videos,
+        expected_frames,
+        problem,
     )
 
 
 def describe_own_dataset(state: DatasetState, root: Path) -> str:
     """Describe a dataset without a card, for the user."""
     problem = f" ({state.problem})" if state.problem else ""
-    place = state.store or root / state.dataset
+    location = state.store or root / state.dataset
     return (
-        f"{place}: no card, {state.state}: {counted(state.videos, 'video')}, "
+        f"{location}: no card, {state.state}: {counted(state.videos, 'video')}, "
         f"{counted(state.frames, 'frame')}, {counted(state.masks, 'mask')}{problem}"
     )
 

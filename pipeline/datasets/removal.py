@@ -1,4 +1,7 @@
-"""The videos that `--remove` takes out of a dataset or a store."""
+"""Match video names against the patterns of `--remove`, for `import` and `pack`.
+
+Call `Removal.is_removed` for each video, and then `check_used` to catch misspelt patterns.
+"""
 
 from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
@@ -16,15 +19,20 @@ class Removal:
         self._used: set[str] = set()
 
     def is_removed(self, name: str) -> bool:
-        """Return whether a video is to be removed."""
+        """Return whether a pattern matches the video `name`, and mark such patterns as used."""
         matches = {pattern for pattern, glob in self._globs.items() if fnmatchcase(name, glob)}
         matches |= self._patterns & {name}
         self._used |= matches
         return bool(matches)
 
     def check_used(self, holder: str, names: Sequence[str]) -> None:
-        """Raise UsageError for a pattern that has matched no video; `holder` has `names`."""
-        for pattern in sorted(self._patterns - self._used):
+        """Raise UsageError if a pattern has matched no video.
+
+        The message names the dataset or store, `holder`, and its videos, `names`.
+        """
+        unused_patterns = self._patterns - self._used
+        if unused_patterns:
+            pattern = min(unused_patterns)
             raise UsageError(
                 f"--remove {pattern}: {holder} has no such video.{similar(pattern, names)} It has "
                 f"{few(names) or 'none'}."

@@ -60,7 +60,9 @@ def render_dataset(
     """
     check_name(name, root)
     source = None if images is None else find_images(images, root)
-    settings = {"seed": seed, **({"images": source.fingerprint()} if source else {})}
+    settings: dict[str, int | str] = {"seed": seed}
+    if source:
+        settings["images"] = source.fingerprint()
     folder = root / name
     folder.mkdir(parents=True, exist_ok=True)
     with locks.hold_lock(folder, reporter.say):
@@ -73,13 +75,13 @@ def render_dataset(
         missing = [number for number in range(videos) if f"{number:06d}" not in existing]
         with mark_unfinished(folder, force=False):
             if missing:
-                where = f"local:{processes}" if processes > 1 else None
+                cluster_spec = f"local:{processes}" if processes > 1 else None
                 with (
                     _prepare_renderer(source, seed, folder, reporter) as render,
                     reporter.task(f"render {folder.name}", len(missing), "video") as counter,
                 ):
                     task = partial(_write_video, folder, render)
-                    for _ in cluster.map_unordered(task, missing, where, say=reporter.say):
+                    for _ in cluster.map_unordered(task, missing, cluster_spec, say=reporter.say):
                         counter.advance()
         return SyntheticDataset(folder, len(list_entries(folder)), len(missing))
 

@@ -1,4 +1,7 @@
-"""Synthetic clips whose objects come from a dataset of still images with masks."""
+"""Render synthetic clips whose objects are cut from still images: `vsodpipe synthetic --images`.
+
+`find_images` lists the images and masks of a dataset, and `render_clip` animates a few of them.
+"""
 
 from dataclasses import dataclass
 from functools import lru_cache

@@ -1,4 +1,9 @@
-"""The maps that a user names with `--map KEY[:ROLE]=FOLDER`: their files, and what they hold."""
+"""Parse `--map KEY[:ROLE]=FOLDER`, by which a user adds a per-pixel array to each frame.
+
+The key, such as `edge`, names the array in a sample. The role says what the values mean; see
+`ROLE_WORDS`. Built-in maps, such as depth, have a fixed role. `parse_options` parses the option,
+and `MapName.choose_array` detects a missing role from the files.
+"""
 
 import os
 import re
@@ -23,7 +28,7 @@ ROLE_WORDS = {
     "float": "its values as they are",
     "float3": "three channels with their values as they are",
 }
-"""What a sample has of a map with each role."""
+"""Role -> the values of such a map in a sample, in words for messages."""
 
 
 @dataclass(frozen=True)
@@ -44,9 +49,9 @@ class MapName:
         return cls(key, role or None)
 
     def inherit_role(self, names: Iterable[str]) -> "MapName":
-        """Return it with the role that it has among the `names` of arrays, unless it has one."""
-        known = (array for array in map(arrays.get_array, names) if array.is_own)
-        roles = (array.role.name for array in known if array.key == self.key)
+        """Return a copy that takes a missing role from the array of the same key among `names`."""
+        user_arrays = (array for array in map(arrays.get_array, names) if array.is_own)
+        roles = (array.role.name for array in user_arrays if array.key == self.key)
         return MapName(self.key, self.role or next(roles, None))
 
     def choose_array(self, files: Sequence[Path]) -> Array:
@@ -56,12 +61,13 @@ class MapName:
             array_files.warn_of_lost_precision(array, files[:1])
             return array
         role = self.role or array_files.detect_role(files)
-        if role == "scalar" and self.role:  # users need not know that 16 bits have another role
-            depths = (array_files.decode_values(f, f.read_bytes()).itemsize for f in files[:1])
-            role = "float" if max(depths, default=1) > 1 else role
-        if role == "float" and files:  # nor that three channels have one
-            is_vector = array_files.decode_values(files[0], read_bytes(files[0])).ndim == 3
-            role = "float3" if is_vector else role
+        # Users need not know that maps with 16 bits or three channels have separate roles.
+        if self.role == "scalar" and files:
+            if array_files.decode_values(files[0], files[0].read_bytes()).itemsize > 1:
+                role = "float"
+        if role == "float" and files:
+            if array_files.decode_values(files[0], read_bytes(files[0])).ndim == 3:
+                role = "float3"
         return arrays.get_array(arrays.name_own_map(self.key, role))
 
 
@@ -74,15 +80,15 @@ def parse_options(texts: Iterable[str]) -> dict[MapName, Path]:
     """Return the folder or pattern of each map of `--map`. Raises UsageError and DataError."""
     maps: dict[MapName, Path] = {}
     for text in texts:
-        name, _, place = text.partition("=")
-        if not place:
+        name, _, source = text.partition("=")
+        if not source:
             raise UsageError(f"--map {text}: expected NAME=FOLDER, such as edge=edges.")
-        if "://" in place or not is_present(os.path.expanduser(place)):
-            raise DataError(f"--map {text}: {place} is not a local folder. Check the path.")
-        parsed = MapName.parse(name)
-        if any(other.key == parsed.key for other in maps):
-            raise UsageError(f"--map {parsed.key}: is given twice. Name one folder for each map.")
-        maps[parsed] = Path(os.path.abspath(Path(place).expanduser()))
+        if "://" in source or not is_present(os.path.expanduser(source)):
+            raise DataError(f"--map {text}: {source} is not a local folder. Check the path.")
+        map_name = MapName.parse(name)
+        if any(earlier_map.key == map_name.key for earlier_map in maps):
+            raise UsageError(f"--map {map_name.key}: is given twice. Name one folder for each map.")
+        maps[map_name] = Path(os.path.abspath(Path(source).expanduser()))
     return maps
 
 
@@ -103,9 +109,14 @@ def describe_map(array: Array, files: int, frames: int, is_detected: bool) -> st
 def note_unused_folders(
     frames: Path, root: Path, used: Iterable[str], command: Sequence[object], reporter: Reporter
 ) -> None:
-    """Say once how to read the images that lie beside the folder `frames`, and are not used.
+    """Propose `--map` for the first folder of images beside the frames that is not read.
 
-    `root` has all videos, `used` are the keys of maps, and `command` takes the option `--map`.
+    Args:
+        frames: The frame folder of one video.
+        root: The folder with all videos, which the proposed `--map` names.
+        used: The keys of the maps that are read already.
+        command: The arguments of the vsodpipe command to which `--map` is added.
+        reporter: Receives the note.
     """
     keys = set(used)
     for folder in folders.list_unknown_folders(frames):

@@ -1,6 +1,8 @@
-"""From the record of flow back to its options, and `vsodpipe flow` as the data root has it.
+"""Propose options of `vsodpipe flow` that match the flow that a data root already has.
 
-Flow of different settings cannot share a dataset, and should not be mixed in a training.
+Flow of different settings cannot share a dataset, and should not be mixed in a training. A record
+is the flow.json beside computed flow. `read_options` turns a record's settings back into options,
+and `propose_options` finds the nearest record for a dataset.
 """
 
 import re
@@ -8,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.lists.videos import is_list, read_list
@@ -49,9 +51,9 @@ class RecordedEngine:
     """The engine that has computed some flow."""
 
     options: dict[str, Any]
-    """Its name and options, as `EngineOptions` takes them."""
+    """The engine's name and options, as `EngineOptions` takes them."""
     missing: tuple[str, ...]
-    """Those of `engine` and `weights` that were files, which only the user can name."""
+    """The options, `engine` or `weights`, that were files and that the user must name again."""
 
 
 def read_engine(
@@ -68,15 +70,19 @@ def read_engine(
     if "weights" in options and not _PUBLISHED_WEIGHTS.fullmatch(str(options["weights"])):
         missing.append("weights")
     paths = files.items() if isinstance(files, Mapping) else ()
-    present = {key: path for key, path in paths if key in options and Path(str(path)).exists()}
-    return RecordedEngine(options | present, tuple(key for key in missing if key not in present))
+    existing_files = {
+        key: path for key, path in paths if key in options and Path(str(path)).exists()
+    }
+    return RecordedEngine(
+        options | existing_files, tuple(key for key in missing if key not in existing_files)
+    )
 
 
 def propose_settings(dataset: str, root: Path) -> dict[str, Any]:
     """Return the non-default options with which to compute the flow of a dataset in `root`.
 
-    They reproduce the flow of its own videos, else that of its other splits, else that of any
-    dataset. Without any flow, they suit this machine. `root` may also be a list of frames.
+    The options reproduce existing flow: of this dataset, else of its other splits, else of any
+    dataset. Without any flow, the options suit this machine. `root` may also be a txt list.
     """
     if (record := _find_nearest_record(dataset, root)) is not None:
         return _select_settings(record.settings, record.made.get(FILES))
@@ -91,9 +97,9 @@ def has_computed_flow(file: Path) -> bool:
 
 
 def describe_choice(dataset: str, root: Path) -> str:
-    """Return the engines for a CPU, compared; empty with a GPU, or if flow has begun."""
-    is_open = not hints.has_gpu() and _find_nearest_record(dataset, root) is None
-    return hints.CPU_FLOW_CHOICE if is_open else ""
+    """Return advice on flow engines for a CPU; empty with a GPU, or if flow exists already."""
+    has_choice = not hints.has_gpu() and _find_nearest_record(dataset, root) is None
+    return hints.CPU_FLOW_CHOICE if has_choice else ""
 
 
 def name_engine(settings: Mapping[str, Any]) -> str:
@@ -101,11 +107,14 @@ def name_engine(settings: Mapping[str, Any]) -> str:
     options = read_engine(settings.get("engine") or {}).options
     name = options.pop("engine", "unknown")
     defaults = {**ENGINE_OPTIONS, "precision": "fp32"}
-    changed = {key: value for key, value in options.items() if value != defaults[key]}
-    return "another program" if name == "unknown" else " ".join([name, *format_settings(changed)])
+    non_defaults = {key: value for key, value in options.items() if value != defaults[key]}
+    return (
+        "another program" if name == "unknown" else " ".join([name, *format_settings(non_defaults)])
+    )
 
 
 def _find_nearest_record(dataset: str, root: Path) -> derived.Record | None:
+    """Return a flow record of `dataset`, else of its other splits, else of any dataset."""
     if is_list(root):
         with suppress(DataError):  # commands that use this list report it
             return next(_read_records(root), None)
@@ -116,7 +125,8 @@ def _find_nearest_record(dataset: str, root: Path) -> derived.Record | None:
     )
     for name in names:
         with suppress(DataError):  # commands that use this dataset report it
-            for record in _read_records(root / name):
+            record = next(_read_records(root / name), None)
+            if record is not None:
                 return record
     return None
 
@@ -147,8 +157,10 @@ def read_options(
     values |= engine.options
     if "engine" in engine.missing and not own_code.parse_file_spec(str(values.get("engine"))):
         values["engine"] = "FILE.py"
-    chosen = {key: values[key] for key in OPTIONS if values.get(key) is not None}
-    return chosen | ({"format": "png"} if settings.get("format") == "png" else {})
+    options = {key: values[key] for key in OPTIONS if values.get(key) is not None}
+    if settings.get("format") == "png":
+        options["format"] = "png"
+    return options
 
 
 def _select_settings(
@@ -159,7 +171,7 @@ def _select_settings(
 
 
 def format_settings(settings: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return options by their names in Python as the words of a command line."""
+    """Return options as command-line words: `{"max_side": 448}` gives `--max-side 448`."""
     words = []
     for key, value in settings.items():
         flag = f"--{key.replace('_', '-')}"
@@ -176,27 +188,41 @@ def _read_records(folder: Path) -> Iterator[derived.Record]:
 
 
 def _list_record_files(folder: Path) -> Iterator[Path]:
-    for base, inner, video in _list_flow_places(folder):
-        for suffix in ("", *VECTOR_FOLDERS):
-            place = base.with_name(base.name + suffix) / (inner or video if suffix else inner)
-            yield folders.locate_flow_record(place, video)
+    """Yield the paths at which the dataset in `folder` may have flow records."""
+    for base, subfolder, flat_video in _list_flow_locations(folder):
+        yield folders.locate_flow_record(base / subfolder, flat_video)
+        for suffix in VECTOR_FOLDERS:  # vectors have a folder for each video, also if it is flat
+            vector_folder = base.with_name(base.name + suffix) / (subfolder or flat_video)
+            yield folders.locate_flow_record(vector_folder, flat_video)
     yield folder / folders.DELETED_FLOW_RECORD
 
 
-def _list_flow_places(folder: Path) -> Iterator[tuple[Path, str, str]]:
-    """Yield each video's flow folder, the path inside it, and its name if the folder is shared."""
+class _FlowLocation(NamedTuple):
+    """Where the flow images of one video are: in `base / subfolder`."""
+
+    base: Path
+    subfolder: str = ""
+    flat_video: str = ""
+    """The video's name, if all videos share the folder."""
+
+
+def _list_flow_locations(folder: Path) -> Iterator[_FlowLocation]:
+    """Yield the flow location of each video of a dataset folder or a txt list."""
     if is_list(folder):
         silent = Reporter(quiet=True)
         silent.console.quiet = True
-        listed = read_list(folder, None, silent)
-        for place in (video.place for video in listed.videos):
-            inner = place.flow_inner
-            yield (place.flow_base, "", inner) if place.is_flat else (place.flow_base, inner, "")
-        yield from _list_flow_places(Path(listed.root))  # the videos of its other splits
+        frame_list = read_list(folder, None, silent)
+        for listed_video in frame_list.videos:
+            files = listed_video.place
+            if files.is_flat:
+                yield _FlowLocation(files.flow_base, flat_video=files.flow_inner)
+            else:
+                yield _FlowLocation(files.flow_base, files.flow_inner)
+        yield from _list_flow_locations(Path(frame_list.root))  # the videos of its other splits
     elif layout := catalogue.layout_of(folder):
         for video in catalogue.video_names(folder, layout):
-            yield *layout.flow_place(folder, video), ""
+            yield _FlowLocation(*layout.flow_place(folder, video))
     elif frame_folder := flat.find_frame_folder(folder):
         flow_folder = flat.find_flow_folder(folder)
         for video in flat.list_frames(frame_folder):
-            yield flow_folder, "", video
+            yield _FlowLocation(flow_folder, flat_video=video)

@@ -19,7 +19,7 @@ _ANY_DATASETS = ("--set", "data.datasets=[]")
 
 @dataclass(frozen=True)
 class DatasetProgress:
-    """What a dataset has so far."""
+    """How far a dataset is prepared for training."""
 
     name: str
     split: str | None
@@ -29,9 +29,9 @@ class DatasetProgress:
     flow: Literal["none", "vectors", "partial", "images"]
     """`vectors` are files that only a store can use; `partial` images lack some last frames."""
     root: Path | None = None
-    """The data root, if commands find it there as a folder by its name."""
+    """The data root, if the dataset is a folder there that commands find by `name`."""
     store: str | None = None
-    """Its path or URL, if it is a store."""
+    """The path or URL of the store, if the dataset is a store."""
 
     @property
     def lacks_flow(self) -> bool:
@@ -46,21 +46,25 @@ class ManifestProgress:
     name: str
     """As --manifest takes it."""
     command: str = ""
-    """The command that writes it; empty if that is unknown."""
+    """The command that rewrites the manifest; empty if unknown."""
     is_selection: bool = False
-    """Whether it is a selection, a split or a mixture, which no dataset's name stands for."""
+    """Whether the manifest is a selection, hold-out or mixture, which commands must name itself."""
 
 
 def inspect_folder(name: str, root: Path) -> DatasetProgress:
     """Return the progress of a folder in the data root."""
     videos = catalogue.find(name, root).videos
-    has_images = all(video.has_flow_images for video in videos)
+    flow: Literal["none", "vectors", "images"] = "none"
+    if all(video.has_flow_images for video in videos):
+        flow = "images"
+    elif _has_only_vectors(videos):
+        flow = "vectors"
     return DatasetProgress(
         name,
         catalogue.group_in(catalogue.load_cards(root), name)[1],
         has_videos=any(len(video.frames) > 1 for video in videos),
         has_masks=any(frame.gt for video in videos for frame in video.frames),
-        flow="images" if has_images else "vectors" if _has_only_vectors(videos) else "none",
+        flow=flow,
         root=root,
     )
 
@@ -95,7 +99,8 @@ def propose_command(
         return _propose_missing_flow([d for d in datasets if d.lacks_flow], manifest)
     if manifest is None:
         return _propose_manifest(datasets)
-    if network := network or _choose_network(datasets):
+    network = network or _choose_network(datasets)
+    if network:
         return shell("vsodpipe", "train", *network, "--manifest", manifest.name)
     return next(filter(None, map(_propose_viewing, datasets)), "")
 
@@ -120,15 +125,15 @@ def _propose_missing_flow(
         if manifest is not None and manifest.is_selection:
             return shell("vsodpipe", "pack", manifest.name, "--flow", "vectors")
         return shell("vsodpipe", "pack", first.name, "--flow", "vectors", *_list_data_option(first))
-    flow = _propose_flow(datasets, first.root)
-    # `flow` names the command that follows it, unless it cannot know the options of that
+    flow_command = _propose_flow(datasets, first.root)
+    # `vsodpipe flow` proposes the manifest command itself. Append it only if it has other options.
     if manifest is None or manifest.command in ("", _propose_manifest(datasets)):
-        return flow
-    return f"{flow} && {manifest.command}"
+        return flow_command
+    return f"{flow_command} && {manifest.command}"
 
 
 def _propose_flow(datasets: Sequence[DatasetProgress], root: Path) -> str:
-    """Return the command that gives the first dataset flow, and those that need the same."""
+    """Return the flow command for the first dataset and all others that need the same options."""
     first = datasets[0]
     options = flow_hints.propose_options(first.name, root)
     names = [
@@ -152,8 +157,9 @@ def _choose_network(datasets: Sequence[DatasetProgress]) -> tuple[str, ...]:
         return ("dbsnet",)
     if any(dataset.has_videos for dataset in training):
         return ()
-    # unlike DBSNet, it has no stage that is useful on a CPU
-    return "dpa_pretrain", *(() if hints.has_gpu() else ("--stage", "debug")), *_ANY_DATASETS
+    # Unlike DBSNet, dpa_pretrain has no stage that is useful on a CPU.
+    stage_option = () if hints.has_gpu() else ("--stage", "debug")
+    return "dpa_pretrain", *stage_option, *_ANY_DATASETS
 
 
 def _propose_viewing(dataset: DatasetProgress) -> str:
@@ -173,11 +179,16 @@ def _propose_test(
 
     A manifest without test data has only its training videos to show.
     """
-    test = shell("vsodpipe", "test", model, "--checkpoint", run, "--manifest", manifest.name)
-    tested = [dataset for dataset in datasets if dataset.split != "train"]
-    if not tested:
-        return f"{test} {shell('--dataset', datasets[0].name)}"
-    lacking = [d for d in tested if d.lacks_flow and d.flow == "none" and d.root is not None]
-    if not lacking or not manifest.command or lacking[0].root is None:
-        return test
-    return f"{_propose_flow(lacking, lacking[0].root)} && {manifest.command} && {test}"
+    test_command = shell(
+        "vsodpipe", "test", model, "--checkpoint", run, "--manifest", manifest.name
+    )
+    test_sets = [dataset for dataset in datasets if dataset.split != "train"]
+    if not test_sets:
+        return f"{test_command} {shell('--dataset', datasets[0].name)}"
+    without_flow = [
+        d for d in test_sets if d.lacks_flow and d.flow == "none" and d.root is not None
+    ]
+    if not without_flow or not manifest.command or without_flow[0].root is None:
+        return test_command
+    flow_command = _propose_flow(without_flow, without_flow[0].root)
+    return f"{flow_command} && {manifest.command} && {test_command}"

@@ -238,8 +238,8 @@ def hash_record(dataset: Path) -> str:
 def _list_new_folders(parent: Path, recorded_names: Collection[str], dataset: Path) -> list[Path]:
     """Return the unrecorded subfolders of `parent` that have files to import."""
     outputs = {os.path.realpath(path) for path in (dataset.parent, *_OUTPUT_FOLDERS)}
-    _, inner, _ = next(os.walk(parent), ("", [], []))
-    new_folders = (parent / name for name in sorted(set(inner) - set(recorded_names)))
+    _, subfolders, _ = next(os.walk(parent), ("", [], []))
+    new_folders = (parent / name for name in sorted(set(subfolders) - set(recorded_names)))
     return [
         folder
         for folder in new_folders

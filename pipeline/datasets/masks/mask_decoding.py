@@ -1,7 +1,7 @@
 """Read mask files in any common encoding.
 
     encoding = mask_survey.survey_masks(files).reading     detected once, from several frames
-    mask = masks.read_mask(file, encoding)                 bool (H, W), True on the object
+    mask = mask_decoding.read_mask(file, encoding)         bool (H, W), True on the object
 
 Masks are stored as black and white, as 0 and 1, as numbers or colours of objects, or in the alpha
 channel. A single file does not show which (255 may be an object or void), so the encoding is
@@ -57,10 +57,13 @@ class MaskEncoding:
     def __str__(self) -> str:
         """Return the text used in manifests."""
         form = "{:06x}" if self.by == "colour" else "{}"
-        named = {"foreground": self.foreground, "void": self.void}
-        rest = [f"{key}={form.format(v)}" for key, v in named.items() if v is not None]
-        rest += ["palettes=vary"] if self.has_varying_palettes else []
-        return " ".join([self.by, f"background={form.format(self.background)}", *rest])
+        values = {"background": self.background, "foreground": self.foreground, "void": self.void}
+        words = [
+            f"{key}={form.format(value)}" for key, value in values.items() if value is not None
+        ]
+        if self.has_varying_palettes:
+            words.append("palettes=vary")
+        return " ".join([self.by, *words])
 
     @classmethod
     def parse(cls, text: str) -> MaskEncoding:
@@ -131,10 +134,10 @@ def decode_pixels(path: str | Path, data: bytes) -> Pixels:
     with images.opened(path, io.BytesIO(data)) as image:
         mode = image.mode
         if mode.startswith("I"):  # 16-bit grey
-            deep = np.array(image)
-            if deep.min(initial=0) < 0 or deep.max(initial=0) >= 2**16:
+            wide_values = np.array(image)
+            if wide_values.min(initial=0) < 0 or wide_values.max(initial=0) >= 2**16:
                 raise DataError(f"{path}: expected an 8-bit or 16-bit mask. Convert it.")
-            return Pixels(deep.astype(np.uint16))
+            return Pixels(wide_values.astype(np.uint16))
         if mode not in ("1", "L", "LA", "La", "P", "PA", "RGB", "RGBA", "RGBa"):
             raise DataError(
                 f"{path}: expected a grey, RGB or palette image, got image mode {mode}. "
@@ -159,8 +162,8 @@ def _decode_palette(image: Image.Image) -> Pixels:
         alpha[: len(transparency)] = np.frombuffer(transparency, np.uint8)
     elif transparency is not None:
         alpha[transparency] = 0
-    used = np.flatnonzero(image.histogram())
-    if len(np.unique(np.column_stack([colours, alpha])[used], axis=0)) < len(used):
+    used_entries = np.flatnonzero(image.histogram())
+    if len(np.unique(np.column_stack([colours, alpha])[used_entries], axis=0)) < len(used_entries):
         # several entries have the same colour, so use their numbers
         return Pixels(np.arange(256, dtype=np.uint8), None, index)
     return Pixels(colours, None if transparency is None else alpha, index)
@@ -198,7 +201,9 @@ def colours_to_grey(colours: NDArray[Any]) -> NDArray[np.uint8]:
 
 def values_to_levels(values: NDArray[Any], encoding: MaskEncoding) -> NDArray[np.uint8]:
     """Convert values to levels: 0 for background, 255 for foreground, others in between."""
-    return (_classify_colours if encoding.by == "colour" else _rescale_levels)(values, encoding)
+    if encoding.by == "colour":
+        return _classify_colours(values, encoding)
+    return _rescale_levels(values, encoding)
 
 
 def _rescale_levels(values: NDArray[Any], encoding: MaskEncoding) -> NDArray[np.uint8]:
@@ -221,20 +226,22 @@ def _rescale_levels(values: NDArray[Any], encoding: MaskEncoding) -> NDArray[np.
 
 def _classify_colours(values: NDArray[np.int32], encoding: MaskEncoding) -> NDArray[np.uint8]:
     if encoding.foreground is None:
-        inside = values != encoding.background
+        is_foreground = values != encoding.background
         if encoding.void is not None:
-            inside &= values != encoding.void
+            is_foreground &= values != encoding.void
     else:  # edges have mixed colours, or compression changed them
         half = int(compute_colour_distance(np.array(encoding.foreground), encoding.background)) / 2
-        inside = compute_colour_distance(values, encoding.background) > half
+        is_foreground = compute_colour_distance(values, encoding.background) > half
         if encoding.void is not None:
-            inside &= compute_colour_distance(values, encoding.void) > min(half, 16)
-    return np.where(inside, np.uint8(255), np.uint8(0))
+            is_foreground &= compute_colour_distance(values, encoding.void) > min(half, 16)
+    return np.where(is_foreground, np.uint8(255), np.uint8(0))
 
 
-def compute_colour_distance(colours: NDArray[Any], other: int) -> NDArray[np.int32]:
-    """Return the distance of colours to another one: the largest difference of a channel."""
+def compute_colour_distance(colours: NDArray[Any], reference: int) -> NDArray[np.int32]:
+    """Return the largest channel difference between each colour and `reference`, all 0xRRGGBB."""
     largest = np.zeros(colours.shape, np.int32)
     for shift in (0, 8, 16):
-        np.maximum(largest, np.abs((colours >> shift & 255) - (other >> shift & 255)), out=largest)
+        np.maximum(
+            largest, np.abs((colours >> shift & 255) - (reference >> shift & 255)), out=largest
+        )
     return largest

@@ -2,7 +2,9 @@
 
 A survey examines a few evenly spaced files: their values, whether these fill areas (objects) or
 thin lines (soft edges), and which value is at the border (the background). If the result is
-ambiguous, it raises an error that names the option to decide.
+ambiguous, it raises an error that names the option to decide. The entry point is `survey_masks`,
+and `report_surveys` prints its results. Void pixels are unlabelled. A centre is a colour that fills
+areas, around which compression scatters similar colours.
 """
 
 from collections.abc import Sequence
@@ -42,7 +44,7 @@ VOID_GREY = 220
 MOTS_IDS = range(1000, 3000)
 """The IDs of MOTS: 1000 times the class, car or pedestrian, plus the instance."""
 MOTS_VOID = 10000
-"""Its ignore region."""
+"""The ID of the ignore region in MOTS."""
 VOC_GREYS = frozenset((38, 75, 113, 15, 53, 90, 128, 19, 57, 94, 133, 34, 72, 109, 147))
 """Grey levels of the PASCAL VOC colours for void and for the first 15 objects."""
 MIN_USUAL_FOREGROUND = 0.001
@@ -109,8 +111,8 @@ def report_surveys(
         reporter.warn(
             f"{text}. Besides white, these grey levels count as foreground: "
             f"{few(list(map(str, levels)))}. If they mark shadows or unlabelled pixels, use "
-            f"--masks-as white, which takes the levels above {mask_decoding.THRESHOLD}; else --masks-as "
-            "objects."
+            f"--masks-as white, which takes the levels above {mask_decoding.THRESHOLD}; else "
+            "--masks-as objects."
         )
     elif MIN_USUAL_FOREGROUND <= share <= MAX_USUAL_FOREGROUND:
         if not is_known:
@@ -127,16 +129,17 @@ def _list_encodings(surveys: Sequence[Survey]) -> list[str]:
     for survey in surveys:
         text = describe_encoding(survey.reading, survey.objects)
         texts_of.setdefault(text.rpartition(" by ")[2], {})[text] = survey.objects
-    return [
-        ("up to " if len(counts) > 1 else "") + max(counts, key=counts.__getitem__)
-        for counts in texts_of.values()
-    ]
+    descriptions = []
+    for counts in texts_of.values():
+        text = max(counts, key=counts.__getitem__)  # the description with the most objects
+        descriptions.append(f"up to {text}" if len(counts) > 1 else text)
+    return descriptions
 
 
 def report_maps(name: str, survey: Survey, reporter: Reporter, *, are_ours: bool) -> None:
     """Report what is unusual about the saliency maps in the folder `name`.
 
-    The encoding of maps that `are_ours`, written by vsodpipe, is not for the user to mend.
+    `are_ours` says that vsodpipe wrote the maps, so the user is not told to change their encoding.
     """
     is_usual = survey.reading == WHITE_ON_BLACK
     share = survey.foreground
@@ -152,7 +155,8 @@ def report_maps(name: str, survey: Survey, reporter: Reporter, *, are_ours: bool
 
 def _describe_share(share: float, is_exact: bool) -> str:
     about = "" if is_exact else "about "
-    return f"{about}{share * 100:.{0 if share >= 0.01 else 2}f} % foreground"
+    decimals = 0 if share >= 0.01 else 2
+    return f"{about}{share * 100:.{decimals}f} % foreground"
 
 
 def describe_encoding(encoding: MaskEncoding, objects: int = 0) -> str:
@@ -185,14 +189,19 @@ def survey_masks(
     frames: int = SAMPLE_SIZE,
     image_files: Sequence[str | Path] = (),
 ) -> Survey:
-    """Detect how the masks in `files`, of one dataset or video, are encoded.
+    """Detect how the masks of one dataset or video are encoded.
 
-    `choice` (one of CHOICES) settles ambiguities. The `expected` encoding is used unless it finds
-    no foreground in files that are not empty. `official` datasets have a dark background. `maps`
-    are predictions, with probabilities as grey levels and no void. `image_files` are the frames of
-    the files, if known: masks may be cut-outs from them. Up to `frames` files are examined, and
-    four times as many if these are all empty. Raises DataError if the encoding is ambiguous or
-    differs between files, and for images that are not masks.
+    Args:
+        files: The mask files.
+        choice: One of CHOICES, which settles ambiguities.
+        expected: An encoding to use, unless it finds no foreground in files that are not empty.
+        official: Whether this is a published dataset, and so has a dark background.
+        maps: Whether the files are saliency maps, with probabilities as grey levels and no void.
+        frames: The number of files to examine; four times as many if these are all empty.
+        image_files: The frame of each mask, if known, to detect masks that are cut-outs of frames.
+
+    Raises DataError if the encoding is ambiguous or differs between files, and for images that are
+    not masks.
     """
     check_choice(choice)
     if not files:
@@ -208,10 +217,14 @@ def survey_masks(
     # masks have few values
     is_varied = any(len(file.values.codes) > mask_values.MAX_MASK_COLOURS for file in stats)
     may_be_cut = image_files and choice is None and is_varied
-    if not is_expected and may_be_cut and (cut := mask_values.detect_cut_outs(files, image_files)):
-        encoding = cut
-        if cut_outs.is_lossy(cut):
-            cut_outs.check_readable(files, image_files, cut)
+    if (
+        not is_expected
+        and may_be_cut
+        and (cut_out_encoding := mask_values.detect_cut_outs(files, image_files))
+    ):
+        encoding = cut_out_encoding
+        if cut_outs.is_lossy(cut_out_encoding):
+            cut_outs.check_readable(files, image_files, cut_out_encoding)
     elif not is_expected:
         try:
             encoding, objects = _detect_encoding(
@@ -226,23 +239,27 @@ def survey_masks(
 
 def _check_one_encoding(stats: Sequence[MaskStats], encoding: MaskEncoding) -> None:
     """Raise UnclearMasksError if `encoding` misses the object in many files."""
-    missed = _find_missed_files(stats, encoding)
-    if len(missed) > MAX_MISSED_SHARE * len(stats):
-        kind = describe_encoding(*_detect_encoding(missed[:1], "white", False))
+    missed_files = _find_missed_files(stats, encoding)
+    if len(missed_files) > MAX_MISSED_SHARE * len(stats):
+        kind = describe_encoding(*_detect_encoding(missed_files[:1], "white", False))
         raise UnclearMasksError(
-            f"{missed[0].file}: this mask is {kind}, but others are {describe_encoding(encoding)}. "
-            "Import each kind as its own dataset: vsodpipe import --own"
+            f"{missed_files[0].file}: this mask is {kind}, but others are "
+            f"{describe_encoding(encoding)}. Import each kind as its own dataset: vsodpipe import "
+            "--own"
         )
 
 
 def measure_masks(
     files: Sequence[str | Path], encoding: MaskEncoding, *, is_settled: bool = True
 ) -> Survey:
-    """Return the survey of `files` with a known `encoding`, doubted unless it `is_settled`."""
+    """Return the survey of `files` with a known `encoding`.
+
+    Unless the encoding `is_settled`, the survey also lists grey levels that may not be objects.
+    """
     stats = [compute_stats(file) for file in images.spaced(files, SAMPLE_SIZE)]
     codes = merge_histograms([file.get_histogram(encoding.by) for file in stats]).codes
-    inside = mask_decoding.values_to_levels(codes, encoding) > mask_decoding.THRESHOLD
-    objects = int(inside.sum()) if encoding.foreground is None else 0
+    is_foreground = mask_decoding.values_to_levels(codes, encoding) > mask_decoding.THRESHOLD
+    objects = int(is_foreground.sum()) if encoding.foreground is None else 0
     return _summarise_survey(encoding, stats, len(files), objects, is_settled)
 
 
@@ -348,7 +365,10 @@ def _detect_level_encoding(
                 return _detect_soft_objects(by, histograms, centres, choice)
     if low <= NOISE_LEVELS and 255 - NOISE_LEVELS <= high <= 255:
         low, high = 0, 255
-    halves = [t.regroup(np.where(t.codes * 2 > low + high, high, low)) for t in histograms]
+    halves = [
+        histogram.regroup(np.where(histogram.codes * 2 > low + high, high, low))
+        for histogram in histograms
+    ]
     background = _find_background(halves, low, choice)
     return MaskEncoding(by, background, low + high - background), 0
 
@@ -418,7 +438,10 @@ def _detect_colour_encoding(
     if is_mixed:
         if not 0 < len(centres) <= MAX_CENTRES:
             raise _make_natural_image_error(stats)
-        histograms = [t.regroup(_snap_to_centres(t.codes, centres)) for t in histograms]
+        histograms = [
+            histogram.regroup(_snap_to_centres(histogram.codes, centres))
+            for histogram in histograms
+        ]
         merged = merge_histograms(histograms)
     background = _find_background(histograms, 0, choice)
     first_entries = {file.palette[0] for file in stats if 0 in file.palette}
@@ -480,15 +503,15 @@ def _find_colour_centres(histogram: Histogram) -> NDArray[np.int64]:
     order = np.argsort(-histogram.interior)
     order = order[histogram.interior[order] > 0]
     codes = histogram.codes[order]
-    inner = histogram.interior[order]
-    least = MIN_CENTRE_SHARE * inner.sum()
+    interior_counts = histogram.interior[order]
+    min_count = MIN_CENTRE_SHARE * interior_counts.sum()
     centres: list[int] = []
     while len(codes) and len(centres) <= MAX_CENTRES:
-        far = mask_decoding.compute_colour_distance(codes, int(codes[0])) > 2 * NOISE_LEVELS
-        if inner[~far].sum() > least:
+        is_far = mask_decoding.compute_colour_distance(codes, int(codes[0])) > 2 * NOISE_LEVELS
+        if interior_counts[~is_far].sum() > min_count:
             centres.append(int(codes[0]))
-        codes = codes[far]
-        inner = inner[far]
+        codes = codes[is_far]
+        interior_counts = interior_counts[is_far]
     return np.array(centres, np.int64)
 
 
@@ -508,34 +531,40 @@ def _find_background(histograms: Sequence[Histogram], default: int, choice: str 
     Raises UnclearMasksError if the borders are ambiguous.
     """
     merged = merge_histograms(histograms)
-    rest = (merged.codes != default) & (merged.codes != VOID)
-    if choice in ("white", DARK_BACKGROUND) or not rest.any():
+    is_candidate = (merged.codes != default) & (merged.codes != VOID)
+    if choice in ("white", DARK_BACKGROUND) or not is_candidate.any():
         return default
-    lighter = int(merged.codes[rest][np.argmax(merged.border[rest])])
+    light_value = int(merged.codes[is_candidate][np.argmax(merged.border[is_candidate])])
     if choice == "black":
-        return lighter
-    border_shares = [_measure_border_share(histogram, default, lighter) for histogram in histograms]
+        return light_value
+    border_shares = [
+        _measure_border_share(histogram, default, light_value) for histogram in histograms
+    ]
     if default not in merged.codes:
-        return lighter if np.mean([share for share, _ in border_shares]) > 0.5 else default
-    both = [share for share, is_both in border_shares if is_both]
-    if not both:
+        return light_value if np.mean([share for share, _ in border_shares]) > 0.5 else default
+    voting_shares = [share for share, is_both in border_shares if is_both]
+    if not voting_shares:
         return default
-    # a file votes for a light background by how much of its border is light
-    light_vote = float(
-        np.mean([1.0 if share > 0.9 else 0.5 if share > 0.7 else 0.0 for share in both])
-    )
+    light_vote = float(np.mean([_vote_for_light_background(share) for share in voting_shares]))
     if 0.25 <= light_vote <= 0.75:
         raise UnclearMasksError(
             "may have large light objects, or dark objects on a light background. Choose with "
             "--masks-as white or --masks-as black."
         )
-    return lighter if light_vote > 0.75 else default
+    return light_value if light_vote > 0.75 else default
 
 
-def _measure_border_share(histogram: Histogram, default: int, other: int) -> tuple[float, bool]:
-    """Return the fraction of `other` at the border, and whether the image has both values."""
-    least = min(histogram.pixels[histogram.codes == code].sum() for code in (default, other))
-    at_border = histogram.border[histogram.codes == other].sum() / histogram.border.sum()
+def _vote_for_light_background(border_share: float) -> float:
+    """Return a file's vote from 0 to 1, given the share of its border that is light."""
+    if border_share > 0.9:
+        return 1.0
+    return 0.5 if border_share > 0.7 else 0.0
+
+
+def _measure_border_share(histogram: Histogram, default: int, candidate: int) -> tuple[float, bool]:
+    """Return the share of `candidate` at the border, and whether the image has both values."""
+    least = min(histogram.pixels[histogram.codes == code].sum() for code in (default, candidate))
+    at_border = histogram.border[histogram.codes == candidate].sum() / histogram.border.sum()
     return float(at_border), least > MIN_USUAL_FOREGROUND * histogram.pixels.sum()
 
 

@@ -1,4 +1,9 @@
-"""Statistics of mask files: histograms of their values, and whether they are cut-outs."""
+"""Measure mask files for `mask_survey`, which detects their encoding.
+
+`compute_stats` counts how often each value occurs: in all, inside uniform areas, and at the image
+border. `detect_cut_outs` recognises cut-outs: copies of the frames in which everything but the
+objects has one colour.
+"""
 
 from __future__ import annotations
 
@@ -85,9 +90,11 @@ class MaskStats:
 
     def measure_foreground(self, encoding: mask_decoding.MaskEncoding) -> float:
         """Return the fraction of foreground pixels."""
-        table = self.get_histogram(encoding.by)
-        inside = mask_decoding.values_to_levels(table.codes, encoding) > mask_decoding.THRESHOLD
-        return float(table.pixels[inside].sum() / table.pixels.sum())
+        histogram = self.get_histogram(encoding.by)
+        is_foreground = (
+            mask_decoding.values_to_levels(histogram.codes, encoding) > mask_decoding.THRESHOLD
+        )
+        return float(histogram.pixels[is_foreground].sum() / histogram.pixels.sum())
 
 
 def compute_stats(file: str | Path) -> MaskStats:
@@ -99,7 +106,7 @@ def compute_stats(file: str | Path) -> MaskStats:
         interior = _find_interior(pixels.values, NOISE_LEVELS)
     else:
         interior = _find_interior(plane, 0)
-    table = _build_histogram(plane, codes, interior)
+    histogram = _build_histogram(plane, codes, interior)
     alpha = None
     has_opaque_mask = False
     if pixels.alpha is not None:
@@ -107,7 +114,7 @@ def compute_stats(file: str | Path) -> MaskStats:
         alpha = _build_histogram(opacity, np.arange(256), _find_interior(opacity, 0))
         opaque = np.bincount(plane[opacity > mask_decoding.THRESHOLD], minlength=len(codes))
         opaque_background = opaque[np.isin(codes, (0, VOID))].sum()
-        has_opaque_mask = len(table.codes) <= 256 and bool(0 < opaque_background < opaque.sum())
+        has_opaque_mask = len(histogram.codes) <= 256 and bool(0 < opaque_background < opaque.sum())
     palette = {}
     if pixels.index is not None:
         colours = mask_decoding.extract_values(pixels, "colour")
@@ -116,7 +123,7 @@ def compute_stats(file: str | Path) -> MaskStats:
         file=str(file),
         is_coloured=is_coloured,
         is_numbered=pixels.index is not None and not pixels.is_rgb,
-        values=table,
+        values=histogram,
         alpha=alpha,
         has_opaque_mask=has_opaque_mask,
         has_steps=not is_coloured and _has_steps(plane, interior),
@@ -130,8 +137,8 @@ def _is_coloured(pixels: mask_decoding.Pixels) -> bool:
         return False
     values = pixels.values
     colours = values if pixels.index is None else values[None, np.unique(pixels.index)]
-    red, *others = (np.ascontiguousarray(colours[..., channel]) for channel in range(3))
-    return any(int(cv2.absdiff(red, other).max()) > NOISE_LEVELS for other in others)
+    red, green, blue = (np.ascontiguousarray(colours[..., channel]) for channel in range(3))
+    return any(int(cv2.absdiff(red, channel).max()) > NOISE_LEVELS for channel in (green, blue))
 
 
 def _index_values(
@@ -166,20 +173,20 @@ def _find_interior(image: NDArray[Any], noise: int) -> NDArray[np.bool_]:
 
 
 def _build_histogram(
-    plane: NDArray[Any], codes: NDArray[Any], inner: NDArray[np.bool_]
+    plane: NDArray[Any], codes: NDArray[Any], is_interior: NDArray[np.bool_]
 ) -> Histogram:
-    """Return the table of `plane` (H, W), in which n stands for the value `codes[n]`."""
+    """Return the histogram of `plane` (H, W), in which n stands for the value `codes[n]`."""
     border = np.concatenate([plane[0], plane[-1], plane[1:-1, 0], plane[1:-1, -1]])
-    parts = (plane.reshape(-1), plane[inner], border)
+    parts = (plane.reshape(-1), plane[is_interior], border)
     counts = [np.bincount(part, minlength=len(codes)).astype(np.float64) for part in parts]
-    used = counts[0] > 0
-    table = Histogram(codes[used].astype(np.int64), *(column[used] for column in counts))
-    return table.regroup(table.codes)
+    is_used = counts[0] > 0
+    histogram = Histogram(codes[is_used].astype(np.int64), *(column[is_used] for column in counts))
+    return histogram.regroup(histogram.codes)
 
 
-def merge_histograms(tables: Sequence[Histogram]) -> Histogram:
-    """Return the table of several images."""
-    codes, *counts = (np.concatenate(column) for column in zip(*tables, strict=True))
+def merge_histograms(histograms: Sequence[Histogram]) -> Histogram:
+    """Return the histogram of several images."""
+    codes, *counts = (np.concatenate(column) for column in zip(*histograms, strict=True))
     return Histogram(codes, *counts).regroup(codes)
 
 
@@ -196,9 +203,8 @@ def detect_cut_outs(
             return None
         if (candidate == candidate[0, 0]).all():  # no object in this frame
             continue
-        if (
-            candidate == candidate[..., :1]
-        ).all():  # grey, between the darkest and brightest channel
+        is_grey = (candidate == candidate[..., :1]).all()
+        if is_grey:  # a grey copy lies between the frame's darkest and brightest channel
             frame_image = np.clip(
                 candidate, frame_image.min(axis=2)[..., None], frame_image.max(axis=2)[..., None]
             )

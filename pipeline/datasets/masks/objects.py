@@ -1,12 +1,14 @@
-"""The objects and the void pixels of masks that tell objects apart.
+"""Read object IDs and void (unlabelled) pixels from masks that tell objects apart.
 
-An object's ID follows from the one file that is read, so it is the same in every frame, in every
-selection and on every machine: its entry in the palette, its grey level, or its colour's number.
+`read_objects` decodes one mask. An ID is the object's palette entry, grey level or colour number,
+so it is the same in every frame, in every selection and on every machine. Where each object has a
+separate file, `number_files` assigns the IDs and `join_objects` merges the files.
 """
 
 import logging
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import zip_longest
 from pathlib import Path, PurePath
 from typing import Any, NamedTuple, TypeVar
 
@@ -53,10 +55,10 @@ class Objects(NamedTuple):
 
 
 def list_arrays(encoding: MaskEncoding) -> tuple[str, ...]:
-    """Return the fields of `Objects` that masks of this `encoding` have something to say about."""
+    """Return the names of the fields of `Objects` that masks of this `encoding` provide."""
     if encoding.foreground is not None:  # two levels, or soft edges between objects
         return ()
-    return Objects._fields if encoding.void is not None else Objects._fields[:1]
+    return ("object_ids",) if encoding.void is None else ("object_ids", "ignore")
 
 
 def read_objects(path: str | Path, encoding: MaskEncoding) -> Objects:
@@ -93,7 +95,7 @@ def decode_objects(path: str | Path, data: bytes, encoding: MaskEncoding) -> Obj
 
 
 def _index_colours(colours: NDArray[Any]) -> tuple[NDArray[Any], NDArray[np.intp]]:
-    """Return the distinct colours of an image, and for each pixel the position of its own."""
+    """Return the distinct colours of an image, and each pixel's index into these colours."""
     pixels = colours.ravel()
     distinct = np.unique(pixels[np.diff(pixels, prepend=-1) != 0])  # the first of each run
     return distinct, np.searchsorted(distinct, colours)
@@ -101,8 +103,8 @@ def _index_colours(colours: NDArray[Any]) -> tuple[NDArray[Any], NDArray[np.intp
 
 def _number_colours(path: str | Path, colours: NDArray[Any]) -> NDArray[np.int64]:
     """Return the ID of each colour 0xRRGGBB: its place in the palette, or else a remainder."""
-    others = MAX_ID - FIRST_COLOUR_ID
-    ids = {c: _PALETTE_IDS.get(c, FIRST_COLOUR_ID + c % others) for c in colours.tolist()}
+    free_id_count = MAX_ID - FIRST_COLOUR_ID
+    ids = {c: _PALETTE_IDS.get(c, FIRST_COLOUR_ID + c % free_id_count) for c in colours.tolist()}
     if len(set(ids.values())) < len(ids):
         log.warning(f"{path}: two colours get the same object ID. Save the masks with a palette.")
     return np.array([ids[colour] for colour in colours.tolist()])
@@ -121,28 +123,25 @@ def decode_labels(path: str | Path, data: bytes) -> IDs:
 
 
 def number_files(frames: Iterable[Sequence[P]]) -> dict[P, int]:
-    """Return the ID of each mask of a video that has a file for each object; else nothing.
+    """Return mask -> object ID for a video with a file for each object; else an empty dict.
 
-    `frames` are the masks of each frame. What differs between the names and folders of the masks of
-    one frame names the object. If that is a number, it is the ID, counted from 1.
+    `frames` has the masks of each frame. The parts of name and folder that differ between the
+    masks of one frame name the object. If that name is a number, it is the ID, counted from 1.
     """
-    words = [
-        {file: (file.parent.name, *re.findall(r"\d+|\D+", file.stem)) for file in files}
-        for files in frames
-    ]
-    varying = {
-        position
-        for own in words
-        for position in range(max(map(len, own.values()), default=0))
-        if len({parts[position : position + 1] for parts in own.values()}) > 1
-    }
-    if not varying:
+    parts_of: dict[P, tuple[str, ...]] = {}
+    varying_positions = set()
+    for files in frames:
+        for file in files:
+            parts_of[file] = (file.parent.name, *re.findall(r"\d+|\D+", file.stem))
+        columns = zip_longest(*(parts_of[file] for file in files))
+        for position, column in enumerate(columns):
+            if len(set(column)) > 1:
+                varying_positions.add(position)
+    if not varying_positions:
         return {}
-    names = {
-        file: "".join(part for position, part in enumerate(parts) if position in varying)
-        for own in words
-        for file, parts in own.items()
-    }
+    names = {}
+    for file, parts in parts_of.items():
+        names[file] = "".join(part for n, part in enumerate(parts) if n in varying_positions)
     ids = number_names(names.values())
     return {file: ids[name] for file, name in names.items()}
 
@@ -153,7 +152,8 @@ def number_names(names: Iterable[str]) -> dict[str, int]:
     numbers = [int(name) for name in distinct if name.isascii() and name.isdigit()]
     if len(set(numbers)) < len(distinct) or max(numbers) >= MAX_ID:
         numbers = list(range(len(distinct)))
-    return {name: n + (numbers[0] == 0) for name, n in zip(distinct, numbers, strict=True)}
+    offset = 1 if numbers[0] == 0 else 0  # the ID 0 is the background
+    return {name: n + offset for name, n in zip(distinct, numbers, strict=True)}
 
 
 def paint_objects(regions: Iterable[tuple[int, Region]], size: tuple[int, ...]) -> IDs:

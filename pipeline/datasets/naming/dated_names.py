@@ -1,6 +1,7 @@
-"""Dates and 12-hour times in frame names, rewritten so that they sort as numbers.
+"""Rewrite dates and 12-hour times in frame names, so that the names sort by their numbers.
 
-clip 31-12-2025 1.05.12 PM       20251231|clip  13.05.12
+For `frame_names`, `make_sortable` gives `clip 31-12-2025 1.05.12 PM` a sort key that starts with
+`20251231` and ends with `13.05.12`. No file is renamed.
 """
 
 import re
@@ -19,11 +20,13 @@ _DATE = re.compile(  # not the time `10-05-22 PM`
     r"(?<![0-9])(?:([0-9]{1,4})([-._ ])([0-9]{1,2})\2([0-9]{1,4})|([0-9]{8}))(?![0-9])(?!\s?[ap]m)",
     re.IGNORECASE,
 )
+"""A date. Groups: 1, 3 and 4 its numbers and 2 their separator, or else 5 its eight digits."""
 _CLOCK = re.compile(
     r"(?<![0-9])([0-9]{1,2})((?:([-.:_h ]?)[0-5][0-9](?:\3[0-5][0-9])?)?)"
     r"[\s._-]*([ap])\.?\s?m(?![a-z])",
     re.IGNORECASE,
 )
+"""A 12-hour time. Groups: 1 the hour, 2 minutes and seconds, 3 their separator, 4 `a` or `p`."""
 _LEADING_AM_PM = re.compile("(?:(上午|午前|오전)|下午|午後|오후) ?([0-9][-.:0-9]*)")
 """AM and PM before the time, as in Chinese, Japanese and Korean screenshot names."""
 
@@ -69,7 +72,7 @@ def _move_dates_to_front(texts: dict[str, str]) -> dict[str, str]:
     if not candidates:
         return texts
     best = min(candidates, key=lambda candidate: candidate.span)
-    if any(other.span == best.span and other.names != best.names for other in candidates):
+    if any(timeline.span == best.span and timeline.names != best.names for timeline in candidates):
         raise DataError(
             f"{best.names[0]}, {best.names[-1]}: the dates in these names may start with the day "
             "or the month. Rename the frames with the year first, such as 2025-12-31."
@@ -82,7 +85,9 @@ def _move_dates_to_front(texts: dict[str, str]) -> dict[str, str]:
 def _find_date(text: str) -> re.Match[str] | None:
     """Return the part that may be a date; if there are several, one with a four-digit year."""
     dates = _DATE.finditer(text)
-    return max(dates, key=lambda one: max(len(part or "") for part in one.groups()), default=None)
+    return max(
+        dates, key=lambda match: max(len(part or "") for part in match.groups()), default=None
+    )
 
 
 def _remove_match(match: re.Match[str]) -> str:
@@ -120,6 +125,9 @@ def _convert_to_24_hours(texts: dict[str, str]) -> dict[str, str]:
         return texts
 
     def convert_clock(clock: re.Match[str]) -> str:
-        return f"{int(clock[1]) % 12 + 12 * (clock[4] in 'pP'):02d}{clock[2]}"
+        hour = int(clock[1]) % 12
+        if clock[4] in "pP":
+            hour += 12
+        return f"{hour:02d}{clock[2]}"
 
     return {name: _CLOCK.sub(convert_clock, text, count=1) for name, text in texts.items()}

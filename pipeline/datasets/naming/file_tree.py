@@ -1,6 +1,7 @@
-"""The files of a folder or archive, and path patterns that find some of them.
+"""List the files of a folder or archive as a `Tree`, and search it with path patterns.
 
-Hidden files are left out, and so is the folder that macOS adds to archives.
+`match_pattern` takes patterns such as `JPEGImages/{video}/{frame}.*`, as in dataset cards. Hidden
+files are left out, and so is the folder that macOS adds to archives.
 """
 
 import os
@@ -33,12 +34,12 @@ def scan_folder(folder: Path) -> Tree:
     for current, subfolders, files in os.walk(folder, onerror=refuse, followlinks=True):
         path = make_relative(current, folder) + "/"
         tree["" if path == "./" else path] = _sort_visible(files)
-        real = Path(os.path.realpath(current))
+        real_path = Path(os.path.realpath(current))
         subfolders[:] = [  # without links to a folder above
             name
             for name in _sort_visible(subfolders)
             if path.count("/") < MAX_DEPTH
-            and not real.is_relative_to(os.path.realpath(os.path.join(current, name)))
+            and not real_path.is_relative_to(os.path.realpath(os.path.join(current, name)))
         ]
     return tree
 
@@ -57,30 +58,30 @@ def build_tree(names: Iterable[str]) -> Tree:
             tree.setdefault(folder + separator, []).append(name)
     files = set(paths)
     for folder in tree:
-        for above in (folder.rstrip("/"), *map(str, PurePosixPath(folder).parents)):
-            if above in files:
-                raise DataError(f"{above}: is a file and a folder. Get the archive again.")
+        for ancestor in (folder.rstrip("/"), *map(str, PurePosixPath(folder).parents)):
+            if ancestor in files:
+                raise DataError(f"{ancestor}: is a file and a folder. Get the archive again.")
     return tree
 
 
 def match_pattern(
-    tree: Tree, pattern: str, known: Mapping[str, str], start: str = ""
+    tree: Tree, pattern: str, fixed_values: Mapping[str, str], start: str = ""
 ) -> Iterator[tuple[dict[str, str], str]]:
     """Yield the values of the placeholders and the path of every file that matches `pattern`.
 
-    A repeated placeholder has the same value everywhere, and `known` gives fixed values. `.*` at
-    the end matches any image extension, `*` any single folder; the case of extensions is ignored.
-    The pattern begins at the folder `start`.
+    A repeated placeholder has the same value everywhere, and `fixed_values` prescribes some values.
+    `.*` at the end matches any image extension, `*` any single folder; the case of extensions is
+    ignored. The pattern begins at the folder `start`.
     """
     folder_pattern = pattern[: pattern.rfind("/") + 1]
-    folder_regex = re.compile(re.escape(start) + pattern_to_regex(folder_pattern, known))
-    file_regex = re.compile(re.escape(start) + pattern_to_regex(pattern, known))
+    folder_regex = re.compile(re.escape(start) + pattern_to_regex(folder_pattern, fixed_values))
+    file_regex = re.compile(re.escape(start) + pattern_to_regex(pattern, fixed_values))
     for folder, names in tree.items():
         if not folder_regex.fullmatch(folder):
             continue
         for name in names:
             if values := file_regex.fullmatch(folder + name):
-                yield {**known, **values.groupdict()}, folder + name
+                yield {**fixed_values, **values.groupdict()}, folder + name
 
 
 def split_extension(pattern: str) -> tuple[str, str]:
@@ -91,7 +92,7 @@ def split_extension(pattern: str) -> tuple[str, str]:
 
 def pattern_to_regex(
     pattern: str,
-    known: Mapping[str, str],
+    fixed_values: Mapping[str, str],
     numeric: Container[str] = (),
     *,
     is_lazy: bool = False,
@@ -105,18 +106,21 @@ def pattern_to_regex(
     stem, extension = split_extension(pattern)
     laziness = "?" if is_lazy else ""
     parts = []
-    named = set()
+    group_names = set()
     for position, part in enumerate(re.split(r"(\{\w+\}|\*)", stem)):
         name = part[1:-1]
         if position % 2 == 0:
             parts.append(re.escape(part) or (_OUTSIDE_NUMBER if numeric else ""))
         elif part == "*":
             parts.append(f"[^/]*{laziness}")
-        elif name in known or name in named:
-            parts.append(re.escape(known[name]) if name in known else f"(?P={name})")
+        elif name in fixed_values:
+            parts.append(re.escape(fixed_values[name]))
+        elif name in group_names:
+            parts.append(f"(?P={name})")
         else:
-            parts.append(f"(?P<{name}>{'[0-9]' if name in numeric else '[^/]'}+{laziness})")
-            named.add(name)
+            characters = "[0-9]" if name in numeric else "[^/]"
+            parts.append(f"(?P<{name}>{characters}+{laziness})")
+            group_names.add(name)
     if extension:
         parts.append(rf"\.(?i:{any_extension if extension == '*' else extension})")
     return "".join(parts)

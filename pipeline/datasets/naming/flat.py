@@ -44,13 +44,13 @@ def has_several_videos(folder: Path) -> bool:
 
 
 def are_frames(videos: Mapping[str, list[Path]]) -> bool:
-    """Return whether most files of `group_by_video` are neither still images nor of no video."""
+    """Return whether most files, grouped by `group_by_video`, are in videos of several frames."""
     frames = sum(len(files) for name, files in videos.items() if name and len(files) > 1)
     return 2 * frames > sum(map(len, videos.values()))
 
 
 def are_several_videos(videos: Mapping[str, list[Path]]) -> bool:
-    """Return whether the prefixes of file names are videos, and not the seconds of one video."""
+    """Return whether the prefixes of the file names are separate videos, not times in one video."""
     if len({re.sub(r"\d+", "", name) for name in videos}) > 1:
         return True
     first_numbers = {
@@ -78,10 +78,10 @@ def group_by_video(
 def list_frames(folder: Path) -> dict[str, list[Path]]:
     """Return the frames in `folder` by video. Raises DataError for an image of no video."""
     videos = group_by_video(folders.list_images(folder))
-    if stray := videos.get(""):
+    if stray_files := videos.get(""):
         raise DataError(
-            f"{min(stray)}: expected a name VIDEO_NUMBER, as the other frames have. Rename or "
-            "remove it."
+            f"{min(stray_files)}: expected a name VIDEO_NUMBER, as the other frames have. Rename "
+            "or remove it."
         )
     return videos
 
@@ -91,20 +91,22 @@ def list_files(folder: Path, kind: str, videos: Iterable[str]) -> dict[str, list
 
     Raises DataError if several folders have them, and for an image of none of the `videos`.
     """
-    places = [p for p in folders.list_folders_of_kind(folder, kind) if folders.list_images(p)]
-    if len(places) > 1:
-        names = few(sorted(place.name for place in places))
+    kind_folders = [p for p in folders.list_folders_of_kind(folder, kind) if folders.list_images(p)]
+    if len(kind_folders) > 1:
+        names = few(sorted(kind_folder.name for kind_folder in kind_folders))
         raise DataError(f"{folder}: expected only one of {names}. Move the others away.")
-    by_video = group_by_video(file for place in places for file in folders.list_images(place))
-    if unknown := by_video.keys() - set(videos):
+    by_video = group_by_video(
+        file for kind_folder in kind_folders for file in folders.list_images(kind_folder)
+    )
+    if unknown_videos := by_video.keys() - set(videos):
         raise DataError(
-            f"{min(by_video[min(unknown)])}: belongs to no video. Expected the name of its frame, "
-            "VIDEO_NUMBER. Rename or remove it."
+            f"{min(by_video[min(unknown_videos)])}: belongs to no video. Expected the name of its "
+            "frame, VIDEO_NUMBER. Rename or remove it."
         )
     return by_video
 
 
 def find_flow_folder(folder: Path) -> Path:
     """Return the folder of the flow images of the flat dataset in `folder`; it may not exist."""
-    places = folders.list_folders_of_kind(folder, "flow")
-    return places[0] if len(places) == 1 else folder / "FLOW"
+    kind_folders = folders.list_folders_of_kind(folder, "flow")
+    return kind_folders[0] if len(kind_folders) == 1 else folder / "FLOW"

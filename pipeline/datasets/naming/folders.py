@@ -1,4 +1,9 @@
-"""The folders of a dataset: their usual names, and the images in them."""
+"""List folders, and recognise by their names what they hold.
+
+`guess_kind` maps a folder name to a kind of images: `RGB` and `JPEGImages` are `img`, `GT` and
+`masks` are `gt`. `list_entries` and `list_images` skip hidden files and accept missing folders. The
+other helpers tell videos from what lies beside them: flow, results, stores and camera proxies.
+"""
 
 import os
 import re
@@ -73,18 +78,20 @@ def list_folders_of_kind(folder: Path, kind: str) -> list[Path]:
 
 def find_frame_folder(folder: Path) -> Path | None:
     """Return the folder with the frames of a video: `folder`, or its `RGB` or similar."""
-    own = list_images(folder)
-    if own and len(own) >= len(list_images(folder / INPUT_FOLDER)):
+    direct_images = list_images(folder)
+    if direct_images and len(direct_images) >= len(list_images(folder / INPUT_FOLDER)):
         return folder
-    named = [path for path in list_folders_of_kind(folder, "img") if list_images(path)]
+    image_folders = [path for path in list_folders_of_kind(folder, "img") if list_images(path)]
     has_input = list_images(folder / INPUT_FOLDER) and list_folders_of_kind(folder, "gt")
-    if has_input and not named:
+    if has_input and not image_folders:
         return folder / INPUT_FOLDER
-    return folder if own else named[0] if len(named) == 1 else None
+    if direct_images:
+        return folder
+    return image_folders[0] if len(image_folders) == 1 else None
 
 
 def is_inner_name(path: PurePath) -> bool:
-    """Return whether a video's file or folder has a name that any has, as in `cat/video.mp4`."""
+    """Return whether a video's file or folder has a generic name, as `video.mp4` or `RGB`."""
     return path.stem.lower() in (INPUT_FOLDER, "video") or guess_kind(path) == "img"
 
 
@@ -97,8 +104,8 @@ def list_map_folders(folder: Path) -> list[tuple[str, Path]]:
 def list_unknown_folders(frames: Path) -> list[Path]:
     """Return the folders of images beside a folder of `frames`, such as RGB, that are not read."""
     siblings = sorted(list_entries(frames.parent)) if guess_kind(frames) == "img" else []
-    unknown = (p for p in siblings if guess_kind(p) is None and not _FLOW_NAME.search(p.name))
-    return [path for path in unknown if list_images(path) and not has_record(path)]
+    candidates = (p for p in siblings if guess_kind(p) is None and not _FLOW_NAME.search(p.name))
+    return [path for path in candidates if list_images(path) and not has_record(path)]
 
 
 def list_maps(frames: Path, video: str = "") -> dict[str, list[Path]]:
@@ -128,18 +135,16 @@ def find_proxies(paths: Collection[Path]) -> set[Path]:
     return {path for path in proxies if get_recording(path) in videos}
 
 
-def make_unique_names(names: list[str], places: Sequence[Path]) -> list[str]:
-    """Return the `names` of videos; equal ones get as many parts of their `places` as they need."""
-    for length in range(1, max(len(place.parts) for place in places) + 1):
+def make_unique_names(names: list[str], paths: Sequence[Path]) -> list[str]:
+    """Return the video `names`; duplicates become the last parts of their `paths`, as `a-clip`."""
+    for length in range(1, max(len(path.parts) for path in paths) + 1):
         counts = Counter(names)
         if max(counts.values()) == 1:
             break
-        names = [
-            "-".join(part.strip("/\\") for part in place.parts[-length:])
-            if counts[name] > 1
-            else name
-            for name, place in zip(names, places, strict=True)
-        ]
+        names = list(names)
+        for index, (name, path) in enumerate(zip(names, paths, strict=True)):
+            if counts[name] > 1:
+                names[index] = "-".join(part.strip("/\\") for part in path.parts[-length:])
     return names
 
 
@@ -151,8 +156,8 @@ def name_flow_beside(video: Path) -> Path:
 
 def locate_flow_record(folder: Path, video: str = "") -> Path:
     """Return the record of the flow of `video` in `folder`, which other videos may share."""
-    own_record = folder / f"{video}.{FLOW_RECORD}"
-    return own_record if video and os.path.isfile(own_record) else folder / FLOW_RECORD
+    video_record = folder / f"{video}.{FLOW_RECORD}"
+    return video_record if video and os.path.isfile(video_record) else folder / FLOW_RECORD
 
 
 def list_other_flow_folders(folder: Path) -> list[Path]:

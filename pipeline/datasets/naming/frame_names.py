@@ -67,7 +67,7 @@ class FileMatch(Generic[P]):
         return f"the {kind}s are numbered from {first} and the frames from {second}"
 
     def check_numbers(self, kind: str) -> None:
-        """Raise DataError if there is such a shift."""
+        """Raise DataError if the files are numbered from 1 and the frames from 0, or vice versa."""
         if self.shift:
             folder = next(iter(self.files.values()))[0].parent
             raise DataError(f"{folder}: {self.describe_shift(kind)}. Use the same numbers.")
@@ -153,6 +153,7 @@ def _extract_digit_groups(names: Iterable[str]) -> dict[str, list[str]]:
     def is_common(index: int, part: slice = slice(None)) -> bool:
         return len({pieces[index][part] for pieces in parts.values()}) == 1
 
+    # Count the groups at the start and at the end whose surrounding text is the same in all names.
     head = tail = 0
     while head < count and is_common(2 * head) and is_common(2 * head + 2, slice(1)):
         head += 1
@@ -197,7 +198,12 @@ def _pad_decimals(texts: dict[str, str]) -> dict[str, str]:
     if 0 not in widths and max(values) - min(values) < len(values):
         return texts
     width = max(widths)
-    return {n: f"{p[1]}.{(p[2] or '').ljust(width, '0')}{p[3]}" for n, p in parts.items() if p}
+    padded_texts = {}
+    for name, match in parts.items():
+        if match:
+            whole_part, fraction, suffix = match.groups(default="")
+            padded_texts[name] = f"{whole_part}.{fraction.ljust(width, '0')}{suffix}"
+    return padded_texts
 
 
 def sort_frames(files: Iterable[P]) -> dict[str, P]:
@@ -249,22 +255,23 @@ def match_names(frames: Iterable[str], names: Iterable[str], *, stills: bool = F
     name_of = {make_name_key(name): name for name in names}
     keys = list(name_of)
     shift = 0
-    best = {key: key for key in keys if key in frame_of}
+    best_match = {key: key for key in keys if key in frame_of}
     # if some names equal those of frames, names of another form are stray files
     same_text = len({_DIGITS.sub("", key) for key in keys}) == 1
-    for rule in (_match_by_text,) if stills else (_match_by_text, _match_by_number):
-        if len(best) < len(keys) and (not best or same_text):
+    rules = [_match_by_text] if stills else [_match_by_text, _match_by_number]
+    for rule in rules:
+        if len(best_match) < len(keys) and (not best_match or same_text):
             matches = rule(frame_of, keys)
-            # files of further objects, beside those that the text `_1` has matched
-            is_wider = len(matches) == len(keys) and best.items() < matches.items()
-            has_objects = is_wider and all(key != frame for key, frame in best.items())
-            best = matches if has_objects else max(best, matches, key=_rank_match)
-    if not stills and 1 < len(frame_of) == len(keys) > len(best):
+            # The text rule matches only `00000_1`; the number rule adds the object `00000_2`.
+            is_wider = len(matches) == len(keys) and best_match.items() < matches.items()
+            has_objects = is_wider and all(key != frame for key, frame in best_match.items())
+            best_match = matches if has_objects else max(best_match, matches, key=_rank_match)
+    if not stills and 1 < len(frame_of) == len(keys) > len(best_match):
         for offset in (1, -1):
             if matches := _match_with_shift(frame_of, keys, offset):
-                best = matches
+                best_match = matches
                 shift = offset
-    pairs = {name_of[key]: frame_of[frame] for key, frame in best.items()}
+    pairs = {name_of[key]: frame_of[frame] for key, frame in best_match.items()}
     return NameMatch(pairs, tuple(name for name in name_of.values() if name not in pairs), shift)
 
 
@@ -284,12 +291,14 @@ def _match_by_text(frames: Collection[str], names: Sequence[str]) -> dict[str, s
                 affixes[prefix, suffix] = None
     candidates = []
     for prefix, suffix in affixes:
-        inner = {
+        stripped_names = {
             name: name[len(prefix) : len(name) - len(suffix)]
             for name in names
             if name.startswith(prefix) and name.endswith(suffix)
         }
-        candidates.append({name: frame for name, frame in inner.items() if frame in frames})
+        candidates.append(
+            {name: frame for name, frame in stripped_names.items() if frame in frames}
+        )
     return _choose_unique_best(candidates)
 
 
@@ -305,26 +314,30 @@ def _match_by_number(frames: Collection[str], names: Sequence[str]) -> dict[str,
     if len(by_number) < len(groups):
         return {}
     length = columns[-1] + 1 - columns[0]
-    runs = _extract_digit_groups(names)
+    name_groups = _extract_digit_groups(names)
     candidates = []
-    for end in range(max(map(len, runs.values()), default=0)):
+    for end in range(max(map(len, name_groups.values()), default=0)):
         keys = {
-            name: tuple(map(int, run[len(run) - end - length : len(run) - end]))
-            for name, run in runs.items()
-            if len(run) >= end + length
+            name: tuple(
+                map(int, name_digits[len(name_digits) - end - length : len(name_digits) - end])
+            )
+            for name, name_digits in name_groups.items()
+            if len(name_digits) >= end + length
         }
         candidates.append({n: by_number[key] for n, key in keys.items() if key in by_number})
     best = _choose_unique_best(candidates)
     if len(set(best.values())) == len(frames):
         return best
     # In `00000_1` and `00000_2`, the second numbers would fit more frames, but are of objects.
-    spelled = [
+    same_spelling = [
         matches
         for matches in candidates
         if len(matches) >= max(1, len(best))
-        and all(set(groups[frame][first:last]) <= set(runs[n]) for n, frame in matches.items())
+        and all(
+            set(groups[frame][first:last]) <= set(name_groups[n]) for n, frame in matches.items()
+        )
     ]
-    return spelled[0] if len(spelled) == 1 else best
+    return same_spelling[0] if len(same_spelling) == 1 else best
 
 
 def _choose_unique_best(candidates: Sequence[dict[str, str]]) -> dict[str, str]:

@@ -1,7 +1,10 @@
-"""Check against the pixels what names said: the order of frames, and the frames of masks.
+"""Detect from pixels that file names gave a wrong frame order, or paired masks with wrong frames.
 
-A fault of names affects a whole dataset, and a false alarm is worse than a miss. So a few videos
-vote, and a single one needs stronger evidence. The thresholds were chosen on DAVIS_train, and the
+Consecutive frames should look alike, and a mask's contour should lie on edges of its frame.
+`warn_of_dataset` checks a sample of the videos, and `judge_each_video` checks all.
+
+A naming fault affects a whole dataset, and a false alarm is worse than a miss. So a few videos
+vote, and a single video needs stronger evidence. The thresholds were chosen on DAVIS_train, and the
 quorum for shifted masks also with DAVIS's validation videos.
 """
 
@@ -18,7 +21,7 @@ from typing import NamedTuple
 import numpy as np
 
 from vsodpipe import __version__
-from vsodpipe.datasets.masks import mask_decoding as masks
+from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.datasets.pixels import pixel_measures
 from vsodpipe.datasets.pixels.pixel_measures import Contour, Fit, Image
@@ -31,11 +34,11 @@ from vsodpipe.runtime.progress import Reporter
 SAMPLED_VIDEOS = 6
 """Videos that vote for a dataset, or that are compared with each other."""
 PROBES = 5
-"""Places in a video at which three consecutive frames and one mask are decoded."""
+"""Number of probes: positions in a video where three consecutive frames and a mask are decoded."""
 PIXEL_BUDGET = 10**8
 """Pixels of JPEG frames that are decoded for a dataset; fewer videos vote if they have more."""
 LOSSLESS_COST = 2
-"""How many pixels of the budget one of another format takes."""
+"""Cost in the budget of a pixel that is not JPEG, relative to a JPEG pixel."""
 MIN_FRAMES = 12
 """A shorter video shows nothing about its order or its masks."""
 MIN_MASK_SIDE = 100
@@ -49,7 +52,7 @@ MIN_DIFFERENCE = 2.0
 MIN_NEIGHBOUR_RATIO = 0.8
 """In a wrong order, neighbours differ at least this much, relative to distant frames."""
 MAX_NEAREST_RATIO = 0.7
-"""And a better order exists: the most similar frames differ at most this much, relative to them."""
+"""In a wrong order, the most similar frames differ at most this much, relative to neighbours."""
 MIN_ALIGNMENT = 2.2
 """On an edge, the gradient across a contour is at least this many times that along it."""
 MAX_CHANCE_ALIGNMENT = 1.5
@@ -72,16 +75,16 @@ class StoredVideo(NamedTuple):
 
 @dataclass(frozen=True)
 class CheckedVideo:
-    """The files of a video as names have matched them."""
+    """The frames of a video in order, and the masks that were paired with them by name."""
 
     name: str
     size: tuple[int, int]
     frames: Sequence[str]
     masks: Sequence[str | None]
-    """One for each frame."""
+    """The mask of each frame, or None."""
     encoding: MaskEncoding = WHITE_ON_BLACK
     stored: StoredVideo | None = None
-    """If it is given, `frames` and `masks` are only names for messages."""
+    """The store to read the pixels from, if any. `frames` and `masks` then only serve messages."""
 
 
 class Finding(NamedTuple):
@@ -98,9 +101,11 @@ class _SampledVideo:
         self.files = files
         self.name = files.name
         self.length = len(files.frames)
-        inner = range(1, self.length - 1)
-        masked = [n for n in inner if files.masks[n]]
-        self.probes = images.spaced(masked if len(masked) >= PROBES else inner, PROBES)
+        inner_positions = range(1, self.length - 1)
+        annotated_positions = [n for n in inner_positions if files.masks[n]]
+        self.probes = images.spaced(
+            annotated_positions if len(annotated_positions) >= PROBES else inner_positions, PROBES
+        )
         self.positions = sorted({n + offset for n in self.probes for offset in (-1, 0, 1)})
         self._frames: dict[int, Image] = {}
 
@@ -123,11 +128,11 @@ class _SampledVideo:
     def _read_mask(self, position: int) -> Image:
         if stored := self.files.stored:
             return stored.read(position, "gt") * np.uint8(255)
-        return masks.read_soft_mask(str(self.files.masks[position]), self.files.encoding)
+        return mask_decoding.read_soft_mask(str(self.files.masks[position]), self.files.encoding)
 
     @cached_property
     def contours(self) -> dict[int, Contour]:
-        """By position; none if there are too few to judge the masks."""
+        """The mask contour at each probe; empty if there are too few to judge the masks."""
         if self.length < MIN_FRAMES or min(self.files.size) < MIN_MASK_SIDE:
             return {}
         contours = {}
@@ -140,12 +145,15 @@ class _SampledVideo:
 
     @cached_property
     def fits(self) -> dict[int, Fit]:
-        """How the masks fit the frames before (-1), their own (0) and those after (1)."""
+        """Offset -> how well the masks fit the previous (-1), same (0) and next (1) frame."""
         return {n: self.measure_fit(self, list(self.contours), n) for n in (-1, 0, 1)}
 
-    def measure_fit(self, other: "_SampledVideo", probes: Sequence[int], offset: int = 0) -> Fit:
+    def measure_fit(
+        self, frame_video: "_SampledVideo", probes: Sequence[int], offset: int = 0
+    ) -> Fit:
+        """Return the mean fit of this video's masks at `probes` on the frames of `frame_video`."""
         fits = [
-            pixel_measures.measure_fit(self.contours[n], other.read_frame(n + offset))
+            pixel_measures.measure_fit(self.contours[n], frame_video.read_frame(n + offset))
             for n in probes
         ]
         return Fit(*np.mean(fits, axis=0).tolist())
@@ -161,28 +169,28 @@ class _SampledVideo:
 
 
 def warn_of_dataset(
-    place: str, count: int, open_video: Callable[[int], CheckedVideo], reporter: Reporter
+    dataset: str, count: int, open_video: Callable[[int], CheckedVideo], reporter: Reporter
 ) -> None:
-    """Warn if a sample of a dataset shows that its names were read wrongly.
+    """Warn if a sample of a dataset has frames in a wrong order, or masks of other frames.
 
     Args:
-        place: The name or path of the dataset.
-        count: The number of its videos.
-        open_video: Returns one of them by its number. It is called for a few only.
+        dataset: The name or path of the dataset.
+        count: The number of videos.
+        open_video: Returns a video by its index. Only a few videos are opened.
         reporter: Receives the warnings, which are cached until a sampled file changes.
     """
     with suppress(DataError):  # unreadable files are reported by the commands that need them
         sample = _choose_sample(count, open_video)
         key = _hash_sample(sample)
-        name = hashlib.sha256(os.fsencode(os.path.abspath(place))).hexdigest()[:16]
-        texts = _read_cached(name, key)
+        cache_name = hashlib.sha256(os.fsencode(os.path.abspath(dataset))).hexdigest()[:16]
+        texts = _read_cached(cache_name, key)
         if texts is None:
             with use_one_thread():
                 findings = _judge_videos(sample, by_vote=True)
-                texts = [f"{few(found.videos)}: {found.text}" for found in findings]
-            _write_cached(name, key, texts)
+                texts = [f"{few(finding.videos)}: {finding.text}" for finding in findings]
+            _write_cached(cache_name, key, texts)
         for text in texts:
-            reporter.warn(f"{place}: {text}")
+            reporter.warn(f"{dataset}: {text}")
 
 
 def judge_each_video(count: int, open_video: Callable[[int], CheckedVideo]) -> Iterator[Finding]:
@@ -191,9 +199,9 @@ def judge_each_video(count: int, open_video: Callable[[int], CheckedVideo]) -> I
         # the last group overlaps the one before, so that its videos have others to compare with
         numbers = range(count)[: start + SAMPLED_VIDEOS][-SAMPLED_VIDEOS:]
         group = [_SampledVideo(open_video(number)) for number in numbers]
-        new = {video.name for video in group[start - numbers[0] :]}
+        new_names = {video.name for video in group[start - numbers[0] :]}
         findings = _judge_videos(group, by_vote=False)
-        yield from (finding for finding in findings if finding.videos[0] in new)
+        yield from (finding for finding in findings if finding.videos[0] in new_names)
 
 
 def _choose_sample(count: int, open_video: Callable[[int], CheckedVideo]) -> list[_SampledVideo]:
@@ -203,7 +211,8 @@ def _choose_sample(count: int, open_video: Callable[[int], CheckedVideo]) -> lis
     numbers = [n for start in starts for n in range(start, min(start + run, count))]
     sample = []
     budget = PIXEL_BUDGET
-    for video in (_SampledVideo(open_video(number)) for number in numbers):
+    for number in numbers:
+        video = _SampledVideo(open_video(number))
         if video.probes and video.cost <= budget:
             budget -= video.cost
             sample.append(video)
@@ -213,24 +222,31 @@ def _choose_sample(count: int, open_video: Callable[[int], CheckedVideo]) -> lis
 def _judge_videos(videos: Sequence[_SampledVideo], by_vote: bool) -> Iterator[Finding]:
     """Yield the findings in `videos`: one of each kind if they vote, else one for each video."""
     yield from _join_findings(list(_find_mask_videos(videos)), 1, by_vote)
-    ordered = [video for video in videos if video.length >= MIN_FRAMES]
-    disordered = list(filter(None, map(_judge_order, ordered)))
-    yield from _join_findings(disordered, len(ordered) / 2, by_vote)
-    masked = [video for video in ordered if video.contours]
-    has_voters = by_vote and len(masked) >= MIN_VOTERS
+    long_videos = [video for video in videos if video.length >= MIN_FRAMES]
+    order_findings = list(filter(None, map(_judge_order, long_videos)))
+    yield from _join_findings(order_findings, len(long_videos) / 2, by_vote)
+    masked_videos = [video for video in long_videos if video.contours]
+    has_voters = by_vote and len(masked_videos) >= MIN_VOTERS
     lead = MIN_VOTE_LEAD if has_voters else MIN_SINGLE_LEAD
     # a video with little motion fits all three frames alike, and abstains
-    against = sum(_fits_best(video, 0, MIN_VOTE_LEAD) for video in masked)
+    votes_against = sum(_fits_best(video, 0, MIN_VOTE_LEAD) for video in masked_videos)
     for offset in (-1, 1):
-        shifted = [_describe_shift(v, offset) for v in masked if _fits_best(v, offset, lead)]
-        yield from _join_findings(shifted, max(len(masked) / 2, 2 * against), by_vote)
-    suspects = sorted(filter(_fits_no_frame, masked), key=lambda v: _compute_alignment(v.fits[0]))
-    tried = islice(suspects, MAX_SUSPECTS if by_vote else None)
-    strays = [finding for video in tried if (finding := _find_owner(video, suspects))]
-    yield from _join_findings(strays, 2, by_vote)
+        shift_findings = [
+            _describe_shift(v, offset) for v in masked_videos if _fits_best(v, offset, lead)
+        ]
+        yield from _join_findings(
+            shift_findings, max(len(masked_videos) / 2, 2 * votes_against), by_vote
+        )
+    suspects = sorted(
+        filter(_fits_no_frame, masked_videos), key=lambda v: _compute_alignment(v.fits[0])
+    )
+    top_suspects = islice(suspects, MAX_SUSPECTS if by_vote else None)
+    swap_findings = [finding for video in top_suspects if (finding := _find_owner(video, suspects))]
+    yield from _join_findings(swap_findings, 2, by_vote)
 
 
 def _join_findings(findings: list[Finding], quorum: float, by_vote: bool) -> list[Finding]:
+    """In a vote, merge the findings into one if they reach `quorum`, and else drop them."""
     if not by_vote or not findings:
         return findings
     videos = [finding.videos[0] for finding in findings]
@@ -238,6 +254,7 @@ def _join_findings(findings: list[Finding], quorum: float, by_vote: bool) -> lis
 
 
 def _find_mask_videos(videos: Sequence[_SampledVideo]) -> Iterator[Finding]:
+    """Yield a finding for each video whose frames look like the masks of another video."""
     for video in videos:
         if video.has_two_levels and not any(video.files.masks):
             twins = [v for v in videos if v.length == video.length and not v.has_two_levels]
@@ -270,11 +287,13 @@ def _compute_alignment(fit: Fit) -> float:
 
 
 def _fits_best(video: _SampledVideo, offset: int, lead: float) -> bool:
-    """Return whether the masks lie on edges of the frames at `offset`, and less of the others."""
+    """Return whether the masks lie on edges at `offset`, `lead` times more than elsewhere."""
     best = video.fits[offset]
     # a dilated mask fits both neighbours better than its own frame
-    others = max(fit.across for other, fit in video.fits.items() if other != offset)
-    return best.across >= lead * others and _compute_alignment(best) >= MIN_ALIGNMENT
+    runner_up = max(
+        fit.across for other_offset, fit in video.fits.items() if other_offset != offset
+    )
+    return best.across >= lead * runner_up and _compute_alignment(best) >= MIN_ALIGNMENT
 
 
 def _describe_shift(video: _SampledVideo, offset: int) -> Finding:
@@ -295,17 +314,20 @@ def _fits_no_frame(video: _SampledVideo) -> bool:
 def _find_owner(video: _SampledVideo, suspects: Sequence[_SampledVideo]) -> Finding | None:
     """Return a finding if the masks of `video` fit another one, whose own masks do not."""
     probes = list(video.contours)[:MIN_CONTOURS]
-    own = video.measure_fit(video, probes)
-    for other in suspects:
-        if other is video or other.length <= probes[-1]:
+    baseline_fit = video.measure_fit(video, probes)
+    for candidate in suspects:
+        if candidate is video or candidate.length <= probes[-1]:
             continue
-        fit = video.measure_fit(other, probes)
-        if _compute_alignment(fit) >= MIN_ALIGNMENT and fit.across >= MIN_SINGLE_LEAD * own.across:
+        fit = video.measure_fit(candidate, probes)
+        if (
+            _compute_alignment(fit) >= MIN_ALIGNMENT
+            and fit.across >= MIN_SINGLE_LEAD * baseline_fit.across
+        ):
             return Finding(
                 [video.name],
                 f"the masks seem to belong to another video: {video.files.masks[probes[0]]} fits "
-                f"{other.files.frames[probes[0]]} better than its own frame. Name each folder of "
-                "masks after its video.",
+                f"{candidate.files.frames[probes[0]]} better than its own frame. Name each folder "
+                "of masks after its video.",
             )
     return None
 
@@ -319,7 +341,7 @@ def _hash_sample(sample: Sequence[_SampledVideo]) -> str:
         if files.stored:
             parts.append(files.stored.fingerprint)
             continue
-        paths = (own[n] for n in video.positions for own in (files.frames, files.masks))
+        paths = (file_list[n] for n in video.positions for file_list in (files.frames, files.masks))
         for path in filter(None, paths):
             parts.append(path)
             with suppress(OSError):

@@ -1,4 +1,9 @@
-"""What reduced frames show about their order, and about the masks that belong to them."""
+"""Image measurements for `pixel_check`, on downscaled frames.
+
+`measure_order` compares consecutive with distant frames, to detect a wrong frame order.
+`trace_contour` and `measure_fit` tell whether a mask's contour lies on edges of a frame.
+`count_levels` recognises frames that are really masks.
+"""
 
 from collections.abc import Sequence
 from itertools import pairwise
@@ -108,7 +113,7 @@ def trace_contour(mask: Image) -> Contour | None:
 
 
 def measure_fit(contour: Contour, frame: Image) -> Fit:
-    """Return the gradients of a `frame` on a `contour`. On an edge, that across is the larger."""
+    """Return the mean gradients of `frame` on `contour`. On an edge, `across` exceeds `along`."""
     resized = cv2.resize(frame, contour.shape[::-1])
     x, y = (
         cv2.Sobel(resized, cv2.CV_16S, dx, 1 - dx)[contour.rows, contour.columns] for dx in (1, 0)
