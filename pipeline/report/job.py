@@ -1,6 +1,7 @@
-"""What `vsodpipe report` does: one HTML page about runs and folders of saliency maps.
+"""`vsodpipe report`: write one HTML page with metrics, curves, example images and commands.
 
-It has metrics, curves, example images, and the commands to reproduce them.
+The entry point is `run`. The inputs are run folders, which `vsodpipe train` writes, and folders of
+saliency maps. A `Folder` is the maps of one method on one dataset; a `Source` is an open manifest.
 """
 
 from collections.abc import Mapping, Sequence
@@ -35,15 +36,15 @@ class ReportOptions(EvalOptions):
     places: Sequence[Path]
     """Run folders, or folders of maps as for `vsodpipe eval`."""
     manifests: Sequence[str] = ()
-    """By default those of the runs."""
+    """Manifests with the ground truth; by default, the training manifests of the runs."""
     out: Path = Path("report.html")
     workers: int | None = None
     quoted: Path | None = None
     """CSV file with published scores, as `report.scores` describes it."""
     names: Mapping[Path, str] = field(default_factory=dict)
-    """Names of methods by the resolved folder of a dataset's maps; by default, that of the run."""
+    """Resolved folder of a dataset's maps -> name of the method; by default the run's name."""
     scores: Mapping[Path, dict[str, Any]] = field(default_factory=dict)
-    """Results of `vsodpipe eval` by the same folders, which are then not evaluated again."""
+    """Resolved folder of a dataset's maps -> a result of `vsodpipe eval` to reuse."""
 
 
 def run(options: ReportOptions, reporter: Reporter) -> Outcome:
@@ -56,32 +57,35 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
     if out.is_dir():
         raise DataError(f"{out}: is a folder. Choose another file with --out.")
     runs, sources, folders = _find_inputs(options, reporter)
-    folders = [replace(f, method=options.names.get(f.path.resolve(), f.method)) for f in folders]
+    folders = [
+        replace(folder, method=options.names.get(folder.path.resolve(), folder.method))
+        for folder in folders
+    ]
     result: dict[str, Any] = {"methods": {}}
     if folders:
         result = report_scores.load_or_evaluate(folders, options, reporter, options.scores)
     strips, thumbnails, notes = report_strips.build_strips(result, folders, reporter)
     statistics, omissions = report_statistics.describe_videos(folders, reporter)
     notes += omissions
-    used = [
-        source for source in sources if any(f.source.manifest is source.manifest for f in folders)
-    ]
+    evaluated_sources = [source for source in sources if _has_maps(source, folders)]
     datasets = {row["name"]: row for row in report_scores.describe_datasets(result, folders)}
     if options.quoted is not None:
         for name, rows in report_scores.read_published_scores(options.quoted, datasets).items():
             datasets[name]["quoted"] = rows
     warnings = _warn_of_older_data(runs, reporter)
-    for folder in {folder.split.dataset: folder for folder in folders}.values():
-        changes.warn_of_changes(folder.source, [folder.split.dataset], warnings.append)
-    names = [*result["methods"], *(str(run) for run in runs if not folders)]
-    data: dict[str, Any] = {
-        "title": escape_unprintable(few(names, 3)),
+    folder_by_dataset = {folder.split.dataset: folder for folder in folders}
+    for dataset, folder in folder_by_dataset.items():
+        changes.warn_of_changes(folder.source, [dataset], warnings.append)
+
+    title_names = list(result["methods"]) if folders else [str(run) for run in runs]
+    page_data: dict[str, Any] = {
+        "title": escape_unprintable(few(title_names, 3)),
         "version": __version__,
         "methods": list(map(escape_unprintable, result["methods"])),
         "metrics": {
             key: {"heading": metric.heading, "less": metric.less} for key, metric in METRICS.items()
         },
-        "manifests": [str(source.file) for source in used],
+        "manifests": [str(source.file) for source in evaluated_sources],
         "datasets": list(datasets.values()),
         "comparison": _compare_methods(result),
         "differences": _compare_runs(runs, folders, reporter),
@@ -89,45 +93,58 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         "strips": strips,
         "notes": [*notes, *warnings],
         "runs": [report_runs.describe_run(run) for run in runs],
-        "fingerprints": report_runs.list_fingerprints(folders, used or sources, runs),
-        "commands": reproduce.list_commands(folders, used or sources, runs, options.words),
+        "fingerprints": report_runs.list_fingerprints(folders, evaluated_sources or sources, runs),
+        "commands": reproduce.list_commands(
+            folders, evaluated_sources or sources, runs, options.words
+        ),
     }
-    content = page.render_page(data, thumbnails)
+    content = page.render_page(page_data, thumbnails)
     write_bytes(out, content)
-    value = {
+    summary = {
         "page": str(out),
         "bytes": len(content),
-        "methods": data["methods"],
+        "methods": page_data["methods"],
         "datasets": list(datasets),
-        "runs": [run["name"] for run in data["runs"]],
+        "runs": [run["name"] for run in page_data["runs"]],
         "videos_shown": len(thumbnails),
         "notes": [*notes, *warnings],
     }
-    written = f"wrote {out} ({len(content) / 1e6:.1f} MB). Open it in a browser."
-    return Outcome(value, (*(f"note: {note}" for note in notes), written))
+    message = f"wrote {out} ({len(content) / 1e6:.1f} MB). Open it in a browser."
+    return Outcome(summary, (*(f"note: {note}" for note in notes), message))
+
+
+def _has_maps(source: Source, folders: Sequence[Folder]) -> bool:
+    return any(folder.source.manifest is source.manifest for folder in folders)
 
 
 def _find_inputs(
     options: ReportOptions, reporter: Reporter
 ) -> tuple[list[Path], list[Source], list[Folder]]:
     """Return the runs, manifests and folders of maps that the page is about."""
-    places = [shorten_path(place) for place in options.places]
-    runs = [place for place in places if (place / "run.json").is_file()]
-    scored = [place / "maps" if place in runs else place for place in places]
-    for place in [place for place in scored if place.parent in runs and not place.is_dir()]:
-        reporter.warn(f"{place}: no maps yet, so no scores. Create them with vsodpipe test.")
-        scored.remove(place)
+    paths = [shorten_path(path) for path in options.places]
+    runs = [path for path in paths if (path / "run.json").is_file()]
+    map_dirs = []
+    for path in paths:
+        map_dir = path / "maps" if path in runs else path
+        if map_dir.parent in runs and not map_dir.is_dir():
+            reporter.warn(f"{map_dir}: no maps yet, so no scores. Create them with vsodpipe test.")
+        else:
+            map_dirs.append(map_dir)
+
     manifests = options.manifests
-    if not manifests and scored:  # those that the runs were trained with
-        manifests = list(
-            dict.fromkeys(str(report_runs.find_training_manifest(run)) for run in runs)
-        )
+    if not manifests and map_dirs:
+        training_manifests = [str(report_runs.find_training_manifest(run)) for run in runs]
+        manifests = list(dict.fromkeys(training_manifests))
         if not manifests:
             raise UsageError("a manifest is required: --manifest manifests/davis.json")
-    sources = [open_source(place, reporter) for place in manifests]
-    folders = match_maps.find_folders(scored, sources, reporter) if scored else []
-    parent_runs = filter(None, (find_run_folder(shorten_path(folder.root)) for folder in folders))
-    return list(dict.fromkeys([*runs, *parent_runs])), sources, folders
+    sources = [open_source(manifest, reporter) for manifest in manifests]
+    folders = match_maps.find_folders(map_dirs, sources, reporter) if map_dirs else []
+
+    # If the user has named RUN/maps, the page shows RUN, too.
+    for folder in folders:
+        if parent_run := find_run_folder(shorten_path(folder.root)):
+            runs.append(parent_run)
+    return list(dict.fromkeys(runs)), sources, folders
 
 
 def _compare_methods(result: Mapping[str, Any]) -> list[dict[str, Any]]:
@@ -148,18 +165,20 @@ def _compare_runs(
     runs: Sequence[Path], folders: Sequence[Folder], reporter: Reporter
 ) -> list[dict[str, Any]]:
     """Return what differs between the first run and each other one, with or without maps."""
-    untested = [run for run in runs if not (run / "maps").is_dir()]
-    if len({folder.method for folder in folders}) + len(untested) < 2:
+    runs_without_maps = [run for run in runs if not (run / "maps").is_dir()]
+    if len({folder.method for folder in folders}) + len(runs_without_maps) < 2:
         return []
     by_name = experiments.find_experiments(folders, reporter)
-    for run in untested:
+    for run in runs_without_maps:
         if experiment := experiments.read_experiment(run, reporter):
             by_name[str(run)] = experiment
-    return run_differences.compare_runs({escape_unprintable(k): v for k, v in by_name.items()})
+    return run_differences.compare_runs(
+        {escape_unprintable(name): experiment_of_run for name, experiment_of_run in by_name.items()}
+    )
 
 
 def _warn_of_older_data(runs: Sequence[Path], reporter: Reporter) -> list[str]:
-    """Warn of runs that the commands on the page would train on other data; return the texts."""
+    """Warn of each run whose training data has changed since, and return the warnings."""
     notes = []
     for run in runs:
         data = report_runs.compare_run_data(run)

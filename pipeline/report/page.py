@@ -40,13 +40,15 @@ def render_page(data: Mapping[str, Any], thumbnails: Sequence[Strip]) -> bytes:
         "DATA": "\n".join(blocks),
     }
     # in one pass, so that placeholders inside the inserted parts are ignored
-    return re.sub(r"<!--(\w+)-->", lambda mark: parts[mark[1]], _read_asset("report.html")).encode()
+    return re.sub(
+        r"<!--(\w+)-->", lambda placeholder: parts[placeholder[1]], _read_asset("report.html")
+    ).encode()
 
 
 def _format_json_block(name: str, value: Any) -> str:
     """Return a script tag with JSON in ASCII, without `<`, `>` and `&`."""
     text = redact(json.dumps(value, separators=(",", ":"), allow_nan=False))
-    text = re.sub("[<>&]", lambda found: f"\\u{ord(found[0]):04x}", text)
+    text = re.sub("[<>&]", lambda match: f"\\u{ord(match[0]):04x}", text)
     return f'<script type="application/json" id="{name}">{text}</script>'
 
 

@@ -1,8 +1,15 @@
-"""The commands that reproduce the results in a report, from import to evaluation."""
+"""Build the report's list of shell commands that reproduce its results.
+
+`list_commands` reconstructs import, flow, manifest, train, test and eval from the metadata that
+each step has saved. Paths that were not saved appear as placeholders, such as VIDEOS. A `Source` is
+an open manifest, a `Split` one of its datasets, and a `Folder` the saliency maps of one method on
+one dataset.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from vsodpipe import models
 from vsodpipe.datasets import card, catalogue
@@ -22,8 +29,12 @@ from vsodpipe.score import saved
 from vsodpipe.score.match_maps import Folder
 from vsodpipe.store.settings import FLOW_WORDS, format_size
 
-Row = tuple[str, list[object]]
-"""Description and words of a command."""
+
+class Command(NamedTuple):
+    """A shell command, and what it produces, such as "flow of DAVIS_train"."""
+
+    product: str
+    words: list[object]
 
 
 def list_commands(
@@ -32,53 +43,81 @@ def list_commands(
     runs: Sequence[Path],
     scoring: Sequence[str],
 ) -> list[dict[str, str]]:
-    """Return (description, command) for each step that leads to the scores on the page, in order.
+    """Return the steps that lead to the metrics on the page, in order, from the import onwards.
 
-    It begins with the import of the data. Runs and maps go into new folders, RUN-again, which the
-    later steps use. `scoring` are the command line options that affect the scores.
+    The commands write runs and maps into new folders, named RUN-again.
+
+    Args:
+        folders: The evaluated saliency maps.
+        sources: The manifests with which the maps were evaluated.
+        runs: The run folders on the page.
+        scoring: The command-line options of `eval` that affect the metrics.
+
+    Returns:
+        For each step, a dict with a description (`what`) and the shell `command`.
     """
-    rows: list[Row] = []
     checkpoints = (_read_recorded_path(folder, "checkpoint") for folder in folders)
     checkpoint_runs = filter(None, map(_find_run_of_checkpoint, checkpoints))
     runs = list(dict.fromkeys([*runs, *checkpoint_runs]))
-    complete = {str(locate_manifest(source)): source for source in sources}
-    for name in map(str, (*map(find_training_manifest, runs), *map(_find_test_manifest, folders))):
-        if name not in complete:
-            with suppress(VsodpipeError):  # it may be gone
-                complete[name] = open_source(name)
-    for source in complete.values():
-        rows += _build_data_commands(source)
-        file = locate_manifest(source)
-        if isinstance(file, Path) and file.suffix == ".json":
-            rows += (
-                (f"manifest {file}", words) for words in _build_manifest_commands(source, file)
-            )
-    rows += map(_build_train_command, runs)
-    maps = {}
+
+    commands: list[Command] = []
+    for source in _open_all_manifests(folders, sources, runs):
+        commands += _build_data_commands(source)
+        commands += _build_manifest_commands(source)
+    commands += map(_build_train_command, runs)
+    commands += _build_test_and_eval_commands(folders, sources, scoring)
+    return [
+        {"what": escape_unprintable(command.product), "command": shell(*command.words)}
+        for command in commands
+    ]
+
+
+def _open_all_manifests(
+    folders: Sequence[Folder], sources: Sequence[Source], runs: Sequence[Path]
+) -> list[Source]:
+    """Return `sources`, followed by any further manifests used for training or inference."""
+    source_by_path = {str(locate_manifest(source)): source for source in sources}
+    paths = [str(find_training_manifest(run)) for run in runs]
+    paths += [str(_find_test_manifest(folder)) for folder in folders]
+    for path in paths:
+        if path not in source_by_path:
+            with suppress(VsodpipeError):  # the manifest may have been deleted
+                source_by_path[path] = open_source(path)
+    return list(source_by_path.values())
+
+
+def _build_test_and_eval_commands(
+    folders: Sequence[Folder], sources: Sequence[Source], scoring: Sequence[str]
+) -> Iterator[Command]:
+    """Yield the `test` commands of each method, then one `eval` of all methods."""
+    map_dirs = []
     for root in dict.fromkeys(folder.root for folder in folders):
-        tests = [*_build_test_commands([folder for folder in folders if folder.root == root])]
-        run = find_run_folder(shorten_path(root))
-        again = _name_rerun_folder(run) / "maps" if run else _name_rerun_folder(shorten_path(root))
-        maps[root] = again if tests else shorten_path(root)
-        rows += tests
-    if maps:
-        options = [word for source in sources for word in ("--manifest", locate_manifest(source))]
-        rows.append(("scores", ["vsodpipe", "eval", *maps.values(), *options, *scoring]))
-    return [{"what": escape_unprintable(what), "command": shell(*words)} for what, words in rows]
+        tests = list(_build_test_commands([folder for folder in folders if folder.root == root]))
+        yield from tests
+        map_dir = shorten_path(root)
+        if tests:  # otherwise the maps cannot be remade, and the existing maps are evaluated
+            run = find_run_folder(map_dir)
+            map_dir = _name_rerun_folder(run) / "maps" if run else _name_rerun_folder(map_dir)
+        map_dirs.append(map_dir)
+    if map_dirs:
+        words: list[object] = ["vsodpipe", "eval", *map_dirs]
+        for source in sources:
+            words += ["--manifest", locate_manifest(source)]
+        yield Command("scores", [*words, *scoring])
 
 
 def _name_rerun_folder(folder: Path) -> Path:
-    whole = folder.absolute()  # as `.` has no name
-    return shorten_path(whole.with_name(f"{whole.name}-again"))
+    absolute = folder.absolute()  # as `.` has no name
+    return shorten_path(absolute.with_name(f"{absolute.name}-again"))
 
 
 def _read_recorded_path(folder: Folder, key: str) -> Path | str | None:
-    """Return `checkpoint` or `manifest` of the maps from their record, None if it has none."""
-    for video, note in saved.read_records(folder).items():
-        if name := note.made.get(key):
-            return (
-                str(name) if "://" in str(name) else shorten_path(folder.path / video / str(name))
-            )
+    """Return the "checkpoint" or "manifest" in the metadata of saliency maps, or None."""
+    for video, record in saved.read_records(folder).items():
+        if name := record.made.get(key):
+            if "://" in str(name):
+                return str(name)
+            return shorten_path(folder.path / video / str(name))
     return None
 
 
@@ -94,27 +133,29 @@ def _find_test_manifest(folder: Folder) -> Path | str:
     return _read_recorded_path(folder, "manifest") or locate_manifest(folder.source)
 
 
-def _build_data_commands(source: Source) -> Iterator[Row]:
+def _build_data_commands(source: Source) -> Iterator[Command]:
     """Yield the import and the flow of each dataset, or the command that packs its store."""
-    originals = {split.original_name: split for split in source.manifest.datasets}
-    files = {name: split for name, split in originals.items() if source.of(split).store is None}
+    split_by_name = {split.original_name: split for split in source.manifest.datasets}
+    unpacked_splits = {
+        name: split for name, split in split_by_name.items() if source.of(split).store is None
+    }
     if "://" not in source.root:
-        yield from _build_import_commands(source, files)
-    for name, split in originals.items():
+        yield from _build_import_commands(source, unpacked_splits)
+    for name, split in split_by_name.items():
         has_engine = split.flow is not None and "engine" in split.flow
-        if name not in files:
+        if name not in unpacked_splits:
             location = source.of(split).location
             store = location if "://" in location else shorten_path(Path(location))
             engine = _list_flow_options(split, flow_hints.ENGINE_OPTIONS) if has_engine else []
             masks = ["--masks", "MASKS"] if split.masks else []
             settings = _list_store_options(source, split)
-            yield (
+            yield Command(
                 f"store of {name}",
                 ["vsodpipe", "pack", "VIDEOS", *masks, *engine, *settings, "--out", store],
             )
         elif has_engine:
             options = _list_flow_options(split, [*flow_hints.OPTIONS, "format"])
-            yield (
+            yield Command(
                 f"flow of {name}",
                 ["vsodpipe", "flow", name, *options, *_build_data_option(source)],
             )
@@ -131,30 +172,32 @@ def _list_store_options(source: Source, split: Split) -> list[str]:
         values["flow"] = FLOW_WORDS[settings.flow]
     if settings.has_vectors:
         values["flow_error"] = settings.flow_error
-    maps = [
-        f"{array.key}:{array.role.name}=FOLDER" for array in store.maps.values() if array.is_own
-    ]
-    options = flow_hints.format_settings({key: value for key, value in values.items() if value})
-    return [*options, *(word for text in maps for word in ("--map", text))]
+    options = list(
+        flow_hints.format_settings({key: value for key, value in values.items() if value})
+    )
+    for array in store.maps.values():
+        if array.is_own:
+            options += ["--map", f"{array.key}:{array.role.name}=FOLDER"]
+    return options
 
 
-def _build_import_commands(source: Source, splits: Mapping[str, Split]) -> Iterator[Row]:
+def _build_import_commands(source: Source, splits: Mapping[str, Split]) -> Iterator[Command]:
     """Yield the imports of each dataset: of a download, or of the user's own videos."""
     commands: dict[tuple[object, ...], list[str]] = {}
     for dataset, split in splits.items():
-        described = card.find_card(dataset, catalogue.cards_root(source.root))
-        target = [described[0].key] if described else ["--own", dataset]
+        card_match = card.find_card(dataset, catalogue.cards_root(source.root))
+        target = [card_match[0].key] if card_match else ["--own", dataset]
         masks = ["--masks", "MASKS"] if split.masks else []
-        placeholders = ["DOWNLOAD"] if described else ["VIDEOS", *masks]
+        placeholders = ["DOWNLOAD"] if card_match else ["VIDEOS", *masks]
         for call in read_calls(Path(source.of(split).root, dataset)):
             arguments = call.list_arguments() if call.sources else placeholders
             commands.setdefault((*target, *arguments), []).append(dataset)
     for words, datasets in commands.items():
         command = ["vsodpipe", "import", *words, *_build_data_option(source)]
-        yield f"import of {few(datasets)}", command
+        yield Command(f"import of {few(datasets)}", command)
 
 
-def _build_train_command(run: Path) -> Row:
+def _build_train_command(run: Path) -> Command:
     """Return the command that trains a run again."""
     init = read_run_record(run).get("initial_weights")
     train = [
@@ -168,19 +211,19 @@ def _build_train_command(run: Path) -> Row:
     for weights in init if isinstance(init, list) else [init]:
         if isinstance(weights, dict) and "file" in weights:
             train += ["--init", weights["file"]]
-    return f"training of {run}", train
+    return Command(f"training of {run}", train)
 
 
 def _read_network_argument(run: Path) -> object:
     """Return the name of a run's network, or the user's own file."""
-    note = read_run_record(run)
-    own = note.get("network")
-    file = own.get("file") if isinstance(own, dict) else None
-    return shorten_path(Path(file)) if file else note.get("model")
+    record = read_run_record(run)
+    network = record.get("network")
+    file = network.get("file") if isinstance(network, dict) else None
+    return shorten_path(Path(file)) if file else record.get("model")
 
 
-def _build_test_commands(folders: Sequence[Folder]) -> Iterator[Row]:
-    """Yield the tests that made the maps of a method, none if some are from elsewhere."""
+def _build_test_commands(folders: Sequence[Folder]) -> Iterator[Command]:
+    """Yield the `test` commands of one method; nothing if vsodpipe did not make all its maps."""
     tests: dict[tuple[object, ...], list[str]] = {}
     for folder in folders:
         words = _build_test_command(folder)
@@ -190,11 +233,11 @@ def _build_test_commands(folders: Sequence[Folder]) -> Iterator[Row]:
         tests.setdefault(tuple(words), []).extend(["--dataset", folder.split.dataset])
     root = shorten_path(folders[0].root)
     for test, datasets in tests.items():
-        yield f"maps of {find_run_folder(root) or root}", [*test, *datasets]
+        yield Command(f"maps of {find_run_folder(root) or root}", [*test, *datasets])
 
 
 def _build_test_command(folder: Folder) -> list[object]:
-    """Return the test that made these maps, without its data; empty if it is unknown."""
+    """Return the words of `test` without --manifest and --dataset; empty if they are unknown."""
     root = shorten_path(folder.root)
     if run := find_run_folder(root):
         return [
@@ -233,20 +276,22 @@ def _list_flow_options(split: Split, keys: Iterable[str]) -> list[str]:
     return list(flow_hints.format_settings({key: options[key] for key in keys if key in options}))
 
 
-def _build_manifest_commands(source: Source, file: Path) -> list[list[object]]:
-    noted = manifest_commands.split_commands(source.manifest.made_by)
-    return [
-        [
-            *words,
-            "--out",
-            str(file.parent),
-            *([] if "--data" in words else _build_data_option(source)),
-        ]
-        for words in noted or [["vsodpipe", "manifest", source.manifest.name]]
-    ]
+def _build_manifest_commands(source: Source) -> Iterator[Command]:
+    """Yield the commands that write a manifest, if it is a local JSON file."""
+    file = locate_manifest(source)
+    if not isinstance(file, Path) or file.suffix != ".json":
+        return
+    recorded_commands = manifest_commands.split_commands(source.manifest.made_by)
+    for words in recorded_commands or [["vsodpipe", "manifest", source.manifest.name]]:
+        data_option = [] if "--data" in words else _build_data_option(source)
+        yield Command(f"manifest {file}", [*words, "--out", str(file.parent), *data_option])
 
 
 def _build_data_option(source: Source) -> list[str]:
     """Return the option for the data root, empty for the default and for URLs."""
-    usual = source.root == str(Path("datasets").resolve())
-    return [] if usual or "://" in source.root else ["--data", str(shorten_path(Path(source.root)))]
+    is_default = source.root == str(Path("datasets").resolve())
+    return (
+        []
+        if is_default or "://" in source.root
+        else ["--data", str(shorten_path(Path(source.root)))]
+    )

@@ -1,10 +1,15 @@
-"""The runs in a report: training curves, recipe and fingerprints."""
+"""Read what `report` and `trace` show of a training run.
+
+A run folder has `run.json` (provenance: network, manifest, hashes of the data), `recipe.toml` (the
+hyperparameters of each training stage) and `events.jsonl` (a row per step). `describe_run` reads
+these files for the page. `compare_run_data` checks whether the training data has changed since.
+"""
 
 import json
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypedDict
 
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.io.derived import list_changed_keys
@@ -23,50 +28,91 @@ MAX_CURVE_POINTS = 400
 """Maximum number of points in a training curve; each is the mean of several steps."""
 
 Event = Mapping[str, Any]
+"""Values from one row of `events.jsonl`."""
+
+
+class StageCurves(TypedDict):
+    """The training curves of one stage, as `report.js` reads them."""
+
+    name: str
+    steps: int
+    every: int
+    """Steps that are averaged into one point of `loss` and `lr`."""
+    loss: list[float]
+    lr: list[float]
+    proxies: dict[str, Any] | None
+    """A curve per validation metric, with `step` and `every`; None without validation."""
+
+
+class RunDescription(TypedDict):
+    """The section about one run, as `report.js` reads it."""
+
+    name: str
+    record: dict[str, str]
+    """The entries of `run.json`, as text."""
+    recipe: str
+    stages: list[StageCurves]
 
 
 class TrainingData(NamedTuple):
     """What a network was trained on."""
 
     manifest: str
-    about: str
+    summary: str
+    """Such as "DAVIS_train (30 videos)"."""
     fault: str | None
-    """How today's data differs, if at all."""
+    """How the data has changed since the training; None if it is unchanged."""
 
 
 def compare_training_data(
     provenance: Mapping[str, Any], stages: Collection[str], file: Path
 ) -> TrainingData:
-    """Return the training data of some `stages`, compared with today's by content.
+    """Describe the training data of `stages`, and compare its hashes with the current data.
 
-    `provenance` is that of a checkpoint or a run, from `file`.
+    Args:
+        provenance: The content of `run.json`, or the provenance in a checkpoint.
+        stages: Names of the stages to check.
+        file: Where `provenance` was read; relative paths are resolved against this file.
     """
     manifest = shorten_path(saved.resolve_path(str(provenance.get("manifest")), file))
-    by_stage = provenance.get("trained_on", {})
-    noted = {name: own for stage in stages for name, own in by_stage.get(stage, {}).items()}
-    validated = provenance.get("validated_on", {})
-    held_out = {name: own for stage in stages for name, own in validated.get(stage, {}).items()}
-    if not noted:
+    # dataset -> video -> hash
+    train_hashes: dict[str, dict[str, str]] = {}
+    validation_hashes: dict[str, dict[str, str]] = {}
+    for stage in stages:
+        train_hashes.update(provenance.get("trained_on", {}).get(stage, {}))
+        validation_hashes.update(provenance.get("validated_on", {}).get(stage, {}))
+    if not train_hashes:
         return TrainingData(str(manifest), "", None)
+
+    video_hashes = {
+        name: validation_hashes.get(name, {}) | hashes for name, hashes in train_hashes.items()
+    }
+    content_hashes = provenance.get("frames_and_masks", {})
     try:
-        source = open_source(manifest)
-        latest = {name: current.fingerprint_frames(source, source.split(name)) for name in noted}
-        lost = [
-            video
-            for name in noted
-            for video in list_changed_keys(held_out.get(name, {}) | noted[name], latest[name])
-        ]
-        hashes = provenance.get("frames_and_masks", {})
-        lost = lost or [
-            f"the masks of {name}"
-            for name in noted.keys() & hashes.keys()
-            if data_hashes.hash_contents(source, source.split(name)) not in (None, hashes[name])
-        ]
-        fault = f"{few(lost)} have changed since the training" if lost else None
+        changes = _list_data_changes(open_source(manifest), video_hashes, content_hashes)
+        fault = f"{few(changes)} have changed since the training" if changes else None
     except VsodpipeError as error:
         fault = str(error)
-    about = ", ".join(f"{name} ({counted(len(videos), 'video')})" for name, videos in noted.items())
-    return TrainingData(str(manifest), about, fault)
+    counts = [f"{name} ({counted(len(videos), 'video')})" for name, videos in train_hashes.items()]
+    return TrainingData(str(manifest), ", ".join(counts), fault)
+
+
+def _list_data_changes(
+    source: Source, video_hashes: Mapping[str, Mapping[str, str]], content_hashes: Mapping[str, str]
+) -> list[str]:
+    """Return the videos with changed frames or, if there are none, "the masks of DATASET"."""
+    changes: list[str] = []
+    for dataset, saved_hashes in video_hashes.items():
+        current_hashes = current.fingerprint_frames(source, source.split(dataset))
+        changes += list_changed_keys(saved_hashes, current_hashes)
+    if changes:
+        return changes
+    # A content hash covers frames and masks, and the frames are known to be unchanged.
+    for dataset in video_hashes.keys() & content_hashes.keys():
+        current_hash = data_hashes.hash_contents(source, source.split(dataset))
+        if current_hash not in (None, content_hashes[dataset]):
+            changes.append(f"the masks of {dataset}")
+    return changes
 
 
 def compare_run_data(run: Path) -> TrainingData:
@@ -77,13 +123,13 @@ def compare_run_data(run: Path) -> TrainingData:
 
 def read_run_record(run: Path) -> dict[str, Any]:
     """Return the content of a run's `run.json`. Raises DataError if it is invalid."""
-    note = read_json(run / "run.json")
-    if not isinstance(note, dict):
+    record = read_json(run / "run.json")
+    if not isinstance(record, dict):
         raise DataError(f"{run / 'run.json'}: expected an object. Restore the file.")
-    return note
+    return record
 
 
-def describe_run(run: Path) -> dict[str, Any]:
+def describe_run(run: Path) -> RunDescription:
     """Return name, record, recipe and curves of a run. Raises DataError if it is invalid."""
     recipe = run / "recipe.toml"
     text = read_text(recipe) if recipe.is_file() else ""
@@ -98,14 +144,14 @@ def describe_run(run: Path) -> dict[str, Any]:
     }
 
 
-def read_curves(file: Path) -> list[dict[str, Any]]:
-    """Return loss, learning rate and proxies of each stage in an `events.jsonl`, averaged.
+def read_curves(file: Path) -> list[StageCurves]:
+    """Return the averaged curves of each stage in an `events.jsonl`.
 
-    Proxies are the validation metrics, with the `step` after which they were computed. Invalid
-    rows, such as the last one of a killed run, are ignored.
+    The file calls validation metrics "proxy". Invalid rows, such as the last row of a killed run,
+    are ignored.
     """
     stages: dict[str, list[Event]] = {}
-    proxies: dict[str, list[Event]] = {}
+    validations: dict[str, list[Event]] = {}
     text = file.read_text(encoding="utf-8", errors="replace") if file.is_file() else ""
     for line in text.splitlines():
         try:
@@ -114,26 +160,33 @@ def read_curves(file: Path) -> list[dict[str, Any]]:
             steps = stages.setdefault(stage, [])
             if "proxy" in row:
                 _append_if_finite(
-                    proxies.setdefault(stage, []), {"step": len(steps), **row["proxy"]}
+                    validations.setdefault(stage, []), {"step": len(steps), **row["proxy"]}
                 )
             else:
                 _append_if_finite(steps, {"loss": row["loss"], "lr": row["lr"]})
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
             continue
-    described = []
-    for stage, rows in stages.items():
-        if not rows:
-            continue
-        curve = {
-            "name": escape_unprintable(stage),
-            "steps": len(rows),
-            **_average_rows(rows, ("loss", "lr")),
-        }
-        validated = proxies.get(stage, [])
-        keys = [key for key in VALUES if all(key in row for row in validated)]
-        curve["proxies"] = _average_rows(validated, ("step", *keys)) if validated and keys else None
-        described.append(curve)
-    return described
+    return [
+        _build_curves(stage, steps, validations.get(stage, []))
+        for stage, steps in stages.items()
+        if steps
+    ]
+
+
+def _build_curves(stage: str, steps: Sequence[Event], validations: Sequence[Event]) -> StageCurves:
+    means = _average_rows(steps, ("loss", "lr"))
+    metrics = [key for key in VALUES if all(key in row for row in validations)]
+    validation_means = None
+    if validations and metrics:
+        validation_means = _average_rows(validations, ("step", *metrics))
+    return StageCurves(
+        name=escape_unprintable(stage),
+        steps=len(steps),
+        every=means["every"],
+        loss=means["loss"],
+        lr=means["lr"],
+        proxies=validation_means,
+    )
 
 
 def _append_if_finite(rows: list[Event], values: Event) -> None:
@@ -145,9 +198,11 @@ def _append_if_finite(rows: list[Event], values: Event) -> None:
 
 def _average_rows(rows: Sequence[Event], keys: Sequence[str]) -> dict[str, Any]:
     """Return the means of consecutive rows, and `every`, the number of rows per mean."""
-    every = -(-len(rows) // MAX_CURVE_POINTS)
+    every = math.ceil(len(rows) / MAX_CURVE_POINTS)
     groups = [rows[start : start + every] for start in range(0, len(rows), every)]
-    means = {key: [sum(row[key] for row in group) / len(group) for group in groups] for key in keys}
+    means = {}
+    for key in keys:
+        means[key] = [sum(row[key] for row in group) / len(group) for group in groups]
     return {"every": every, **means}
 
 
@@ -162,9 +217,11 @@ def list_fingerprints(
             flow = split.flow["fingerprint"] if split.flow else "no flow"
             rows.append(["flow", split.dataset, flow])
     for run in runs:
-        note = read_run_record(run)
-        rows.append(["manifest of the training", str(run), str(note.get("manifest_sha256", "-"))])
-        rows.append(["initial weights", str(run), _format_value(note.get("initial_weights", "-"))])
+        record = read_run_record(run)
+        rows.append(["manifest of the training", str(run), str(record.get("manifest_sha256", "-"))])
+        rows.append(
+            ["initial weights", str(run), _format_value(record.get("initial_weights", "-"))]
+        )
     for folder in folders:
         if records := saved.read_records(folder):
             digest = str(next(iter(records.values())).settings.get("weights_sha256", "-"))

@@ -20,21 +20,28 @@ MAX_VIDEOS = 2000
 def describe_videos(
     folders: Sequence[Folder], reporter: Reporter
 ) -> tuple[dict[str, Any] | None, list[str]]:
-    """Return the value that `stats_table.js` shows; without one, perhaps a note that says why."""
-    videos = {f.split.dataset: f for f in folders if not f.split.is_still}.values()
-    if not videos:
+    """Compute the report's statistics section for the video datasets of `folders`.
+
+    Returns:
+        The data for `stats_table.js`, or None if the section is omitted; and notes for the user
+        that explain an omission.
+    """
+    dataset_folders = {f.split.dataset: f for f in folders if not f.split.is_still}.values()
+    if not dataset_folders:
         return None, []
-    manifests = dict.fromkeys(folder.source.file for folder in videos)
+    manifests = dict.fromkeys(folder.source.file for folder in dataset_folders)
     command = shell("vsodpipe", "stats", *manifests)
-    if sum(len(folder.split.videos) for folder in videos) > MAX_VIDEOS:
+    if sum(len(folder.split.videos) for folder in dataset_folders) > MAX_VIDEOS:
         return None, [f"Statistics of more than {MAX_VIDEOS} videos are not shown. See: {command}"]
     try:
-        results = VideoResults([open_reader(folder.source, folder.split) for folder in videos])
+        results = VideoResults(
+            [open_reader(folder.source, folder.split) for folder in dataset_folders]
+        )
         if results.missing_frames > MAX_UNMEASURED_FRAMES:
             return None, [f"To add the statistics of the videos, first run: {command}"]
         table = assemble_table(results, results.complete(reporter))
     except DataError as error:  # metrics need only the masks
         return None, [f"The statistics of the videos are not shown: {error}"]
-    value = summary.summarise_table(table, findings.list_findings(table))
+    statistics = summary.summarise_table(table, findings.list_findings(table))
     keys = ("flow", "columns", "distributions", "videos", "findings")
-    return {key: value[key] for key in keys}, []
+    return {key: statistics[key] for key in keys}, []

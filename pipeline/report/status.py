@@ -1,7 +1,13 @@
-"""The status of a project: its datasets, manifests, stores and runs, and what is outdated."""
+"""`vsodpipe trace` without an argument: list what a project has, and what is outdated.
+
+`trace_project` checks each part of the project (dataset, manifest, store or run) after the parts
+that it is made from. An `_add_*` function adds one line to the `Status`. If the part is outdated,
+the line has a *fault*, which is the reason in words, and the commands that update the part are
+collected.
+"""
 
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -35,15 +41,23 @@ class Status:
     steps: list[Step] = field(default_factory=list)
     commands: list[str] = field(default_factory=list)
     outdated: set[str] = field(default_factory=set)
-    """The real paths of the parts that these commands change."""
+    """Real paths of the parts that `commands` will change."""
     removed: dict[str, Sequence[str]] = field(default_factory=dict)
-    """The real path of a dataset -> the videos that these commands take out of it."""
+    """Real path of a dataset -> the videos that `commands` will remove from the dataset."""
 
     def add(
-        self, what: str, path: Path, about: str, fault: str | None, commands: Sequence[str] = ()
+        self, kind: str, path: Path, summary: str, fault: str | None, commands: Sequence[str] = ()
     ) -> None:
-        """Add a part; its `commands` count only if it has a `fault`."""
-        self.steps.append(Step(what, str(shorten_path(path)), about, fault))
+        """Add the line of one part of the project.
+
+        Args:
+            kind: "dataset", "manifest", "store" or "run".
+            path: The file or folder of the part.
+            summary: A short description, such as "30 videos".
+            fault: Why the part is outdated; None if it is up to date.
+            commands: Shell commands that update the part. Ignored without a fault.
+        """
+        self.steps.append(Step(kind, str(shorten_path(path)), summary, fault))
         if fault is not None and commands:
             self.commands += (command for command in commands if command not in self.commands)
             self.outdated.add(os.path.realpath(path))
@@ -59,49 +73,62 @@ class Status:
 def trace_project() -> Status:
     """Return the status of the project in the working directory."""
     root = catalogue.data_root(None)
-    manifests = {file: _list_stores(file) for file in _list_manifests()}
-    in_root = (p for p in sorted(folders.list_entries(root)) if p.suffix in folders.STORE_SUFFIXES)
-    listed = (path for paths in manifests.values() for path in paths)
-    all_stores = {os.path.realpath(path): path for path in (*in_root, *listed)}
-    data = [*(file for file in manifests if not manifests[file]), *all_stores.values(), *manifests]
-    parts = (
-        ("dataset", _add_dataset, [root / name for name in catalogue.present(root)]),
-        *(
-            ("manifest", _add_manifest, [path])
-            if path in manifests
-            else ("store", _add_store, [path])
-            for path in _sort_by_sources(data, manifests)
-        ),
-        ("run", _add_run, sorted(file.parent for file in RUNS.glob("*/run.json"))),
-    )
     status = Status()
-    for what, add_part, paths in parts:
-        for path in paths:
-            try:
-                add_part(status, path)
-            except VsodpipeError as error:
-                status.add(what, path, "", str(error))
+
+    def add_part(kind: str, path: Path, check: Callable[[Status, Path], None]) -> None:
+        try:
+            check(status, path)
+        except VsodpipeError as error:  # a broken part must not hide the other parts
+            status.add(kind, path, "", str(error))
+
+    stores_by_manifest = {file: _list_stores(file) for file in _list_manifests()}
+    file_manifests = [file for file in stores_by_manifest if not stores_by_manifest[file]]
+    data_paths = [*file_manifests, *_list_all_stores(root, stores_by_manifest), *stores_by_manifest]
+
+    for name in catalogue.present(root):
+        add_part("dataset", root / name, _add_dataset)
+    for path in _sort_by_sources(data_paths, stores_by_manifest):
+        if path in stores_by_manifest:
+            add_part("manifest", path, _add_manifest)
+        else:
+            add_part("store", path, _add_store)
+    for run in sorted(file.parent for file in RUNS.glob("*/run.json")):
+        add_part("run", run, _add_run)
     return status
 
 
-def _sort_by_sources(paths: Iterable[Path], manifests: Mapping[Path, list[Path]]) -> list[Path]:
-    """Return manifests and stores once each, after those among them that they are made from."""
-    by_place = {os.path.realpath(path): path for path in paths}
+def _list_all_stores(root: Path, stores_by_manifest: Mapping[Path, list[Path]]) -> list[Path]:
+    """Return the stores in the data root and the stores of the manifests, without duplicates."""
+    entries = sorted(folders.list_entries(root))
+    paths = [path for path in entries if path.suffix in folders.STORE_SUFFIXES]
+    for store_paths in stores_by_manifest.values():
+        paths += store_paths
+    return list({os.path.realpath(path): path for path in paths}.values())
+
+
+def _sort_by_sources(
+    paths: Iterable[Path], stores_by_manifest: Mapping[Path, list[Path]]
+) -> list[Path]:
+    """Sort manifests and stores topologically, sources first, and drop duplicates."""
+    by_real_path = {os.path.realpath(path): path for path in paths}
     visited = set()
 
-    def visit(place: str) -> Iterator[Path]:
-        if place in by_place and place not in visited:
-            visited.add(place)
-            path = by_place[place]
-            for source in manifests[path] if path in manifests else _list_origin(path):
+    def visit(real_path: str) -> Iterator[Path]:
+        if real_path in by_real_path and real_path not in visited:
+            visited.add(real_path)
+            path = by_real_path[real_path]
+            for source in (
+                stores_by_manifest[path] if path in stores_by_manifest else _list_origin(path)
+            ):
                 yield from visit(os.path.realpath(source))
             yield path
 
-    return [path for place in by_place for path in visit(place)]
+    return [path for real_path in by_real_path for path in visit(real_path)]
 
 
 def _list_origin(store: Path) -> list[Path]:
-    with suppress(VsodpipeError):  # its own line says what is wrong
+    """Return the path that a store was packed from, as a list; empty if it is unknown."""
+    with suppress(VsodpipeError):  # `_add_store` reports the error
         if path := origin_changes.locate_origin(Store(str(store))):
             return [path]
     return []
@@ -114,47 +141,50 @@ def _list_manifests() -> Iterator[Path]:
 
 def _list_stores(file: Path) -> list[Path]:
     """Return the local stores of a manifest."""
-    with suppress(VsodpipeError):  # its own line says what is wrong
+    with suppress(VsodpipeError):  # `_add_manifest` reports the error
         outline = schema.read_outline(file)
-        places = (compact.locate_store(outline, split, file) for split in outline.datasets)
-        return [Path(place[0]) for place in places if place and "://" not in place[0]]
+        references = (compact.locate_store(outline, split, file) for split in outline.datasets)
+        return [Path(url) for url, _ in filter(None, references) if "://" not in url]
     return []
 
 
 def _add_dataset(status: Status, folder: Path) -> None:
     if change := changes.compare_dataset(folder):
-        # its links may be broken, so its flow is found without listing its frames
-        places = [(file.parent, "") for file in folder.glob(f"*/*/{folders.FLOW_RECORD}")]
-        flows = _read_flow_records(dict.fromkeys(FLOW_FORMATS, places))
-        commands = [
-            *change.commands,
-            *(_format_flow(folder, n, own[0]) for n, own in flows.items()),
+        # Links to frames may be broken, so find the flow without listing the frames.
+        locations = [(file.parent, "") for file in folder.glob(f"*/*/{folders.FLOW_RECORD}")]
+        flows = _read_flow_records(dict.fromkeys(FLOW_FORMATS, locations))
+        flow_commands = [
+            _format_flow_command(folder, name, records[0]) for name, records in flows.items()
         ]
+        commands = [*change.commands, *flow_commands] if change.commands else []
         status.removed[os.path.realpath(folder)] = change.removed
-        return status.add("dataset", folder, "", change.reason, commands if change.commands else ())
+        status.add("dataset", folder, "", change.reason, commands)
+        return
+
     videos = catalogue.find(folder.name, folder.parent).videos
-    flows = _read_flow_records(
-        {
-            name: [(video.flow_beside(form.folder), video.name) for video in videos]
-            for name, form in FLOW_FORMATS.items()
-        }
-    )
+    locations_by_format = {}
+    for name, flow_format in FLOW_FORMATS.items():
+        locations_by_format[name] = [
+            (video.flow_beside(flow_format.folder), video.name) for video in videos
+        ]
+    flows = _read_flow_records(locations_by_format)
     fault = None
     if any(len(records) < len(videos) for records in flows.values()):
         fault = "some of its videos have no flow"
     elif flows and not _has_current_flow(folder):
         fault = "its flow was made from other frames"
-    commands = [_format_flow(folder, name, records[0]) for name, records in flows.items()]
+    commands = [_format_flow_command(folder, name, records[0]) for name, records in flows.items()]
     status.add("dataset", folder, counted(len(videos), "video"), fault, commands)
 
 
 def _read_flow_records(
-    places: Mapping[str, Sequence[tuple[Path, str]]],
+    locations: Mapping[str, Sequence[tuple[Path, str]]],
 ) -> dict[str, list[dict[str, object]]]:
-    """Return the records of flow by format, given the folders and videos where each may be."""
+    """Return format -> metadata of each video's flow, given format -> (flow folder, video)."""
     flows: dict[str, list[dict[str, object]]] = {}
-    for name, own in places.items():
-        for record in (flow_record.read_metadata(*place) for place in own):
+    for name, candidates in locations.items():
+        for flow_dir, video in candidates:
+            record = flow_record.read_metadata(flow_dir, video)
             if record and record.get("format") == FLOW_FORMATS[name].words:
                 flows.setdefault(name, []).append(record)
     return flows
@@ -170,63 +200,70 @@ def _has_current_flow(folder: Path) -> bool:
     return False
 
 
-def _format_flow(folder: Path, name: str, record: dict[str, object]) -> str:
+def _format_flow_command(folder: Path, name: str, record: dict[str, object]) -> str:
+    """Return the command that recomputes a dataset's flow with the options in `record`."""
     options = flow_hints.read_options(record)
-    changed = {key: value for key, value in options.items() if value != flow_hints.OPTIONS.get(key)}
-    words = flow_hints.format_settings(changed | {"format": name_format(name)})
+    non_defaults = {
+        key: value for key, value in options.items() if value != flow_hints.OPTIONS.get(key)
+    }
+    words = flow_hints.format_settings(non_defaults | {"format": name_format(name)})
     return shell("vsodpipe", "flow", folder.name, *words, *catalogue.data_option(folder.parent))
 
 
 def _add_store(status: Status, path: Path) -> None:
     store = Store(str(path))
-    about = f"{store.dataset}, {counted(len(store.videos), 'video')}"
+    summary = f"{store.dataset}, {counted(len(store.videos), 'video')}"
     fault = None
     commands: list[str] = []
     if change := changes.compare_store(store):
         fault, commands = change.reason, change.commands
-    if status.outdated and (found := dataset_changes.compare_with_folder(store)):
-        fault = fault or status.describe_dependence([found.folder])
-        removed = set(status.removed.get(os.path.realpath(found.folder), ())) & set(store.videos)
+    # A store that matches its dataset or manifest now is still outdated if that is about to change.
+    if status.outdated and (folder_comparison := dataset_changes.compare_with_folder(store)):
+        dataset_dir = folder_comparison.folder
+        fault = fault or status.describe_dependence([dataset_dir])
+        removed = set(status.removed.get(os.path.realpath(dataset_dir), ())) & set(store.videos)
         differences = [Difference(Kind.MORE_FRAMES, tuple(sorted(removed)))] if removed else []
         if differences or not commands:
-            commands = dataset_changes.propose_update(store, differences, found.folder.parent)
-    if status.outdated and (packed := origin_changes.compare_with_origin(store)):
-        fault = fault or status.describe_dependence([packed.source.file])
-        commands = commands or packed.update
+            commands = dataset_changes.propose_update(store, differences, dataset_dir.parent)
+    if status.outdated and (origin_comparison := origin_changes.compare_with_origin(store)):
+        fault = fault or status.describe_dependence([origin_comparison.source.file])
+        commands = commands or origin_comparison.update
     if ledger.is_made_by_train(store.url) or (store_names.is_sized(store.url) and not commands):
-        about += (
+        summary += (
             ", older than its data; train packs what it needs" if fault else ", packed by train"
         )
         fault = None
     elif fault and not commands:
         fault += ". Pack it again as you did before"
-    status.add("store", path, about, fault, commands)
+    status.add("store", path, summary, fault, commands)
 
 
 def _add_manifest(status: Status, file: Path) -> None:
     outline = schema.read_outline(file)
-    about = ", ".join(split.dataset for split in outline.datasets)
+    summary = ", ".join(split.dataset for split in outline.datasets)
     sources: list[Path] = _list_stores(file)
-    flow: list[str] = []
+    flow_commands: list[str] = []
     try:
         source = open_source(file)
         if change := changes.find_changed_list(source):
-            return status.add("manifest", file, about, change.reason, change.commands)
-        local = [s for s in source.manifest.datasets if "://" not in source.of(s).location]
-        for split in local:
+            return status.add("manifest", file, summary, change.reason, change.commands)
+        local_splits = [s for s in source.manifest.datasets if "://" not in source.of(s).location]
+        for split in local_splits:
             if stores.open_store(source, split) is None:
                 sources.append(Path(source.of(split).root, split.original_name))
-        with_files = [split for split in local if current.has_local_files(source, split)]
-        fault = current.describe_outdated(source, [split.dataset for split in with_files])
-        if fault and any(current.find_flow_fault(s, source.of(s).root, source) for s in with_files):
+        file_splits = [split for split in local_splits if current.has_local_files(source, split)]
+        fault = current.describe_outdated(source, [split.dataset for split in file_splits])
+        if fault and any(
+            current.find_flow_fault(s, source.of(s).root, source) for s in file_splits
+        ):
             # the flow of a list has no line of its own, unlike that of a dataset folder
-            for listed in source_files.open_lists(source):
-                flow += origin_changes.propose_flow(Path(listed.file))
+            for frame_list in source_files.open_lists(source):
+                flow_commands += origin_changes.propose_flow(Path(frame_list.file))
     except VsodpipeError as error:
         fault = str(error)
     fault = fault or status.describe_dependence(sources)
     rewrite = _propose_rewrite(status, file, outline, sources)
-    status.add("manifest", file, about, fault, [*flow, *rewrite])
+    status.add("manifest", file, summary, fault, [*flow_commands, *rewrite])
 
 
 def _propose_rewrite(
@@ -237,25 +274,25 @@ def _propose_rewrite(
         return manifest_commands.list_commands(file)
     if outline.store is not None and sources:
         store = Store(str(sources[0]))
-        is_of_pack = is_decoded(store) and outline.name == store.dataset
-        if is_of_pack and os.path.realpath(store.url) in status.outdated:
+        is_written_by_pack = is_decoded(store) and outline.name == store.dataset
+        if is_written_by_pack and os.path.realpath(store.url) in status.outdated:
             return []  # packing writes it again
         name = () if file.stem == outline.name else ("--name", file.stem)
         return [shell("vsodpipe", "manifest", shorten_path(sources[0]), *name)]
     root = catalogue.data_root(None)
-    is_of_root = all(path.resolve().parent == root.resolve() for path in sources)
-    exist = sources and is_of_root and all(map(Path.exists, sources))
-    return [shell("vsodpipe", "manifest", outline.name)] if exist else []
+    are_in_root = all(path.resolve().parent == root.resolve() for path in sources)
+    can_rebuild = sources and are_in_root and all(map(Path.exists, sources))
+    return [shell("vsodpipe", "manifest", outline.name)] if can_rebuild else []
 
 
 def _add_run(status: Status, run: Path) -> None:
-    """Add a run. It is a result, so older data is only named."""
-    about = [str(read_run_record(run).get("model"))]
+    """Add a run. Changed data is mentioned but is no fault, since a run is a finished result."""
+    summary = [str(read_run_record(run).get("model"))]
     if compare_run_data(run).fault:
-        about.append("trained on older data")
+        summary.append("trained on older data")
     if (file := run / saved.NAME).is_file() and not _has_current_scores(file):
-        about.append(f"evaluated on older data; see {shell('vsodpipe', 'trace', run)}")
-    status.add("run", run, ", ".join(about), None)
+        summary.append(f"evaluated on older data; see {shell('vsodpipe', 'trace', run)}")
+    status.add("run", run, ", ".join(summary), None)
 
 
 def _has_current_scores(file: Path) -> bool:

@@ -2,6 +2,7 @@
 
 A strip shows one video: frame, mask, flow, and the map and errors of each method, as small WebP
 images. The `MAX_` constants limit the size of the page, which says what it omits.
+The entry point is `build_strips`. J is the region similarity (IoU) of the DAVIS benchmark.
 """
 
 import base64
@@ -70,26 +71,36 @@ def choose_videos(result: Mapping[str, Any]) -> tuple[list[ChosenVideo], int]:
     Videos are ranked by the first metric of the protocol, averaged over the methods, and by its
     range over the methods. Datasets take turns.
     """
-    of_datasets = []
-    for dataset, methods in tables.group_by_dataset(result).items():
-        key = next(iter(methods.values()))["protocol"]["headline"][0]
-        order = rank_videos(methods, key)
-        spread = {video: np.ptp(collect_video_scores(methods, video, key)) for video in order}
-        apart = sorted((v for v in order if spread[v] > 0), key=lambda v: -spread[v])
-        kinds = {
-            "worst": order[::-1][: min(WORST_VIDEOS, (len(order) + 1) // 2)],
-            "best": order[: min(BEST_VIDEOS, len(order) // 2)],
-            "most different": apart[:DIFFERENT_VIDEOS],
-        }
-        turns = zip_longest(*([(kind, v) for v in videos] for kind, videos in kinds.items()))
-        reasons: dict[str, list[str]] = {}
-        for kind, video in (pair for turn in turns for pair in turn if pair):
-            reasons.setdefault(video, []).append(kind)
-        of_datasets.append([ChosenVideo(dataset, v, tuple(why)) for v, why in reasons.items()])
-    everything = [c for turn in zip_longest(*of_datasets) for c in turn if c]
-    places = {dataset: place for place, dataset in enumerate(tables.group_by_dataset(result))}
-    chosen = sorted(everything[:MAX_STRIPS], key=lambda choice: places[choice.dataset])
-    return chosen, len(everything) - len(chosen)
+    scores = tables.group_by_dataset(result)
+    per_dataset = [_choose_in_dataset(dataset, methods) for dataset, methods in scores.items()]
+    candidates: list[ChosenVideo] = []
+    for turn in zip_longest(*per_dataset):
+        candidates += filter(None, turn)
+    dataset_order = list(scores)
+    choices = sorted(
+        candidates[:MAX_STRIPS], key=lambda choice: dataset_order.index(choice.dataset)
+    )
+    return choices, len(candidates) - len(choices)
+
+
+def _choose_in_dataset(dataset: str, methods: Mapping[str, Any]) -> list[ChosenVideo]:
+    """Return the worst, best and most different videos of a dataset, taking turns."""
+    metric = next(iter(methods.values()))["protocol"]["headline"][0]
+    ranking = rank_videos(methods, metric)
+    spread = {video: np.ptp(collect_video_scores(methods, video, metric)) for video in ranking}
+    differing_videos = [video for video in ranking if spread[video] > 0]
+    differing_videos.sort(key=lambda video: -spread[video])
+    videos_by_reason = {
+        "worst": ranking[::-1][: min(WORST_VIDEOS, (len(ranking) + 1) // 2)],
+        "best": ranking[: min(BEST_VIDEOS, len(ranking) // 2)],
+        "most different": differing_videos[:DIFFERENT_VIDEOS],
+    }
+    reasons: dict[str, list[str]] = {}
+    for turn in zip_longest(*videos_by_reason.values()):
+        for reason, video in zip(videos_by_reason, turn, strict=True):
+            if video is not None:
+                reasons.setdefault(video, []).append(reason)
+    return [ChosenVideo(dataset, video, tuple(reasons[video])) for video in reasons]
 
 
 class _VideoReader:
@@ -108,7 +119,9 @@ class _VideoReader:
         trims = methods[folders[0].method]["protocol"]["frames"] == "trim"
         ends = video.list_ends() if trims else ()
         frames = [frame for frame in frames if frame.name not in ends]
-        self.frames = [f for f in frames if all((video.name, f.name) in m for m in self._maps)]
+        for map_files in self._maps:
+            frames = [frame for frame in frames if (video.name, frame.name) in map_files]
+        self.frames = frames
         self.has_flow = any(frame.flow is not None for frame in self.frames)
         gt = mask_reading.get_mask_reading(split, source.root)
         maps = (mask_survey.survey_masks(list(files.values()), maps=True) for files in self._maps)
@@ -151,48 +164,50 @@ def build_strips(
     Thumbnails are base64 WebP, for each frame in the order of the strip's `layers`. Raises
     DataError if an image cannot be read.
     """
-    chosen, beyond = choose_videos(result)
-    notes = (
-        [f"{beyond} more videos are not shown (limit: {MAX_STRIPS} per page)."] if beyond else []
-    )
-    of_dataset: dict[str, list[match_maps.Folder]] = {}
+    choices, omitted_videos = choose_videos(result)
+    notes = []
+    if omitted_videos:
+        notes.append(f"{omitted_videos} more videos are not shown (limit: {MAX_STRIPS} per page).")
+    folders_by_dataset: dict[str, list[match_maps.Folder]] = {}
     for folder in folders:
-        of_dataset.setdefault(folder.split.dataset, []).append(folder)
-    omitted = max(map(len, of_dataset.values()), default=0) - MAX_METHODS
+        folders_by_dataset.setdefault(folder.split.dataset, []).append(folder)
+    omitted = max(map(len, folders_by_dataset.values()), default=0) - MAX_METHODS
     if omitted > 0:
         notes.append(
             f"Only the first {MAX_METHODS} methods have images; {omitted} more have scores."
         )
-    about = []
+    strips = []
     thumbnails = []
-    used = 0
+    total_bytes = 0
     scores = tables.group_by_dataset(result)
-    if any("objects" in scored for methods in scores.values() for scored in methods.values()):
+    if any(
+        "objects" in evaluation for methods in scores.values() for evaluation in methods.values()
+    ):
         notes.append("The images, and the J of their frames, take all objects as one foreground.")
-    with reporter.task("report: images", len(chosen), "video") as counter:
-        for number, choice in enumerate(chosen):
+    with reporter.task("report: images", len(choices), "video") as counter:
+        for number, choice in enumerate(choices):
             methods = scores[choice.dataset]
-            readable = [  # partial results lack some videos
+            video_folders = [  # partial results lack some videos
                 folder
-                for folder in of_dataset[choice.dataset][:MAX_METHODS]
+                for folder in folders_by_dataset[choice.dataset][:MAX_METHODS]
                 if choice.video in methods[folder.method]["videos"]
             ]
-            reader = _VideoReader(choice, readable, methods) if readable else None
+            reader = _VideoReader(choice, video_folders, methods) if video_folders else None
             if reader is None or not reader.frames:
                 counter.advance()
                 continue
-            described, frames = _build_strip(choice, methods, readable, reader)
+            strip, frames = _build_strip(choice, methods, video_folders, reader)
             size = sum(len(text) for frame in frames for text in frame)
-            if used + size > MAX_THUMBNAIL_BYTES:
-                remaining = len(chosen) - number
+            if total_bytes + size > MAX_THUMBNAIL_BYTES:
+                remaining = len(choices) - number
                 limit = f"{MAX_THUMBNAIL_BYTES // 10**6} MB per page"
                 notes.append(f"{remaining} more videos are not shown (limit: {limit}).")
                 break
-            used += size
-            about.append(described)
+            total_bytes += size
+            strips.append(strip)
             thumbnails.append(frames)
             counter.advance()
-    return about, thumbnails, notes
+    return strips, thumbnails, notes
 
 
 def _build_strip(
@@ -201,14 +216,18 @@ def _build_strip(
     folders: Sequence[match_maps.Folder],
     reader: _VideoReader,
 ) -> tuple[dict[str, Any], list[list[str]]]:
+    """Return the data of one strip for `report.js`, and its thumbnails by frame and layer."""
     key = methods[folders[0].method]["protocol"]["headline"][0]
-    plotted = images.spaced(range(len(reader.frames)), MAX_PLOTTED_FRAMES)
-    j = [[reader.compute_j(number, frame) for frame in plotted] for number in range(len(folders))]
-    opens = _choose_first_frame(choice.reasons[0], np.array(j, np.float64))
-    frames = sorted({opens, *images.spaced(range(len(plotted)), FRAMES_PER_STRIP)})
-    thumbnails = [list(reader.encode_layers(plotted[place])) for place in frames]
+    plotted_frames = images.spaced(range(len(reader.frames)), MAX_PLOTTED_FRAMES)
+    j = [
+        [reader.compute_j(number, frame) for frame in plotted_frames]
+        for number in range(len(folders))
+    ]
+    opening_frame = _choose_first_frame(choice.reasons[0], np.array(j, np.float64))
+    frames = sorted({opening_frame, *images.spaced(range(len(plotted_frames)), FRAMES_PER_STRIP)})
+    thumbnails = [list(reader.encode_layers(plotted_frames[index])) for index in frames]
     layers = ["frame", "mask", *(["flow"] if reader.has_flow else [])]
-    about = {
+    strip = {
         "dataset": escape_unprintable(choice.dataset),
         "video": escape_unprintable(choice.video),
         "reasons": choice.reasons,
@@ -223,12 +242,12 @@ def _build_strip(
             }
             for folder, values in zip(folders, j, strict=True)
         ],
-        "names": [escape_unprintable(reader.frames[frame].name) for frame in plotted],
+        "names": [escape_unprintable(reader.frames[frame].name) for frame in plotted_frames],
         "shown": frames,
-        "opens": frames.index(opens),
+        "opens": frames.index(opening_frame),
         "frames": len(reader.frames),
     }
-    return about, thumbnails
+    return strip, thumbnails
 
 
 def _choose_first_frame(reason: str, j: NDArray[np.float64]) -> int:

@@ -1,6 +1,11 @@
-"""Tracing a result back to its origins: maps, weights, recipe, manifest, flow and frames.
+"""`vsodpipe trace PATH`: follow a result back to its inputs, and report which have changed.
 
-Each step is compared with the current files, and changes are reported.
+    scores -> saliency maps -> weights -> recipe, training data
+                            -> manifest -> flow, frames
+
+The entry point is `trace_provenance`. Every output of vsodpipe has a *record*: metadata with its
+settings and the hashes of its inputs. Each `_trace_*` function compares one kind of record with the
+current files, yields a `Step`, and goes on to the inputs.
 """
 
 import json
@@ -31,13 +36,16 @@ from vsodpipe.store.reader import Store
 
 @dataclass(frozen=True)
 class Step:
-    """Something that a result depends on."""
+    """One line of the output. The field names are the keys of `vsodpipe trace --json`."""
 
     what: str
+    """The kind of item, such as "maps" or "weights"."""
     place: str
+    """The path, URL or name of the item."""
     about: str
+    """A short description, such as "DAVIS_test: 20 videos"."""
     fault: str | None = None
-    """What has changed since, if anything."""
+    """Why the item is outdated or unreadable; None if it is up to date."""
 
 
 def trace_provenance(path: Path) -> list[Step]:
@@ -49,6 +57,7 @@ def trace_provenance(path: Path) -> list[Step]:
 
 
 def _trace_path(path: Path) -> Iterator[Step]:
+    """Detect what kind of output `path` is, and yield its steps."""
     suffix = path.suffix.lower()
     if not path.exists():
         raise DataError(f"{path}: no such file or folder. Give scores, maps, a run or a store.")
@@ -63,8 +72,9 @@ def _trace_path(path: Path) -> Iterator[Step]:
         for split in source.manifest.datasets:
             yield from _trace_dataset(source, split)
     elif (path / "run.json").is_file():
-        parts = (path / saved.NAME, path / "maps", checkpoint.locate(path))
-        yield from _trace_path(next(part for part in parts if part.exists()))
+        # A run: start from its most derived result.
+        results = (path / saved.NAME, path / "maps", checkpoint.locate(path))
+        yield from _trace_path(next(result for result in results if result.exists()))
     elif (path / folders.FLOW_RECORD).is_file():
         yield _trace_flow(path)
     elif data_folder.is_imported(path):
@@ -96,13 +106,15 @@ def _read_report_scores(file: Path) -> dict[str, Any]:
 
 
 def _trace_scores(result: Mapping[str, Any], file: Path) -> Iterator[Step]:
-    for method, scored, folder, changed in saved.compare_with_files(result, file):
-        key = scored["protocol"]["headline"][0]
-        numbers = f"{METRICS[key].heading} {tables.format_metric(scored['total'][key])}"
-        about = f"{method} on {folder.split.dataset}: {numbers}"
-        about = ", ".join(
-            [about, f"protocol {scored['protocol']['name']}", *tables.list_notes(scored)]
-        )
+    for method, evaluation, folder, changed in saved.compare_with_files(result, file):
+        key = evaluation["protocol"]["headline"][0]
+        headline = f"{METRICS[key].heading} {tables.format_metric(evaluation['total'][key])}"
+        details = [
+            f"{method} on {folder.split.dataset}: {headline}",
+            f"protocol {evaluation['protocol']['name']}",
+            *tables.list_notes(evaluation),
+        ]
+        about = ", ".join(details)
         fault = f"{few(changed)} have changed: run vsodpipe eval again" if changed else None
         yield Step("scores", str(file), about, fault)
         yield from _trace_maps(folder.path)
@@ -110,35 +122,45 @@ def _trace_scores(result: Mapping[str, Any], file: Path) -> Iterator[Step]:
 
 
 def _trace_maps(path: Path) -> Iterator[Step]:
-    notes = {
-        file.parent: derived.read_record(file) for file in sorted(path.rglob(folders.MAPS_RECORD))
-    }
+    """Trace all saliency maps below `path`, which lie in folders DATASET/VIDEO."""
+    # Videos of one dataset that were predicted with the same settings share a step.
     groups: dict[tuple[Path, str], dict[Path, derived.Record]] = {}
-    for folder, record in notes.items():
+    for file in sorted(path.rglob(folders.MAPS_RECORD)):
+        record = derived.read_record(file)
         if record is not None:
-            groups.setdefault((folder.parent, json.dumps(record.settings)), {})[folder] = record
+            video_dir = file.parent
+            key = (video_dir.parent, json.dumps(record.settings))
+            groups.setdefault(key, {})[video_dir] = record
     if not groups:
         yield Step("maps", str(path), "no record: not made by vsodpipe test")
-    for (place, _), records in groups.items():
-        folder, first = next(iter(records.items()))
-        about = f"{counted(len(records), 'video')} by {first.settings.get('model')}"
-        about += f", CRF {crf}" if (crf := first.settings.get("crf")) else ""
-        sources = []
-        if name := first.made.get("manifest"):
-            is_file = "://" not in name and (folder / name).exists()
-            sources.append(open_source(shorten_path(folder / name) if is_file else name))
-        changed = [
-            video
-            for source in sources
-            for video in _find_changed_videos(source, place.name, records)
-        ]
-        fault = f"frames or flow of {few(changed)} have changed since: run vsodpipe test again"
-        yield Step("maps", str(shorten_path(place)), about, fault if changed else None)
-        if at := first.made.get("checkpoint"):
-            yield from _trace_weights(shorten_path(folder / at), first.settings["weights_sha256"])
-        for source in sources:
-            if place.name in source.names():
-                yield from _trace_dataset(source, source.split(place.name))
+    for (dataset_dir, _), records in groups.items():
+        yield from _trace_dataset_maps(dataset_dir, records)
+
+
+def _trace_dataset_maps(
+    dataset_dir: Path, records: Mapping[Path, derived.Record]
+) -> Iterator[Step]:
+    """Trace maps with equal settings. `records` has the record of each video's folder."""
+    dataset = dataset_dir.name
+    video_dir, record = next(iter(records.items()))
+    about = f"{counted(len(records), 'video')} by {record.settings.get('model')}"
+    if crf := record.settings.get("crf"):
+        about += f", CRF {crf}"
+
+    source = None
+    fault = None
+    if manifest := record.made.get("manifest"):
+        is_file = "://" not in manifest and (video_dir / manifest).exists()
+        source = open_source(shorten_path(video_dir / manifest) if is_file else manifest)
+        if videos := _find_changed_videos(source, dataset, records):
+            fault = f"frames or flow of {few(videos)} have changed since: run vsodpipe test again"
+    yield Step("maps", str(shorten_path(dataset_dir)), about, fault)
+
+    if checkpoint_path := record.made.get("checkpoint"):
+        weights_file = shorten_path(video_dir / checkpoint_path)
+        yield from _trace_weights(weights_file, record.settings["weights_sha256"])
+    if source is not None and dataset in source.names():
+        yield from _trace_dataset(source, source.split(dataset))
 
 
 def _find_changed_videos(
@@ -152,14 +174,18 @@ def _find_changed_videos(
     contents = current.fingerprint_videos(source, split)
     changed = []
     for folder, record in records.items():
-        sides = {f"{key} pictures": digest for key, digest in contents.get(folder.name, {}).items()}
-        latest = {**frames.get(folder.name, {}), **sides}
-        if any(latest.get(name) != digest for name, digest in record.inputs.items()):
+        current_hashes = dict(frames.get(folder.name, {}))
+        for kind, digest in contents.get(folder.name, {}).items():
+            current_hashes[f"{kind} pictures"] = (
+                digest  # the record's key for an input such as flow
+            )
+        if any(current_hashes.get(name) != digest for name, digest in record.inputs.items()):
             changed.append(folder.name)
     return changed
 
 
-def _trace_weights(file: Path, expected: str | None = None) -> Iterator[Step]:
+def _trace_weights(file: Path, expected_sha256: str | None = None) -> Iterator[Step]:
+    """Yield a checkpoint, its recipe and its training data; compare with the maps' hash, if any."""
     try:
         saved_weights = checkpoint.read_without_code(file)
     except VsodpipeError as error:
@@ -170,7 +196,9 @@ def _trace_weights(file: Path, expected: str | None = None) -> Iterator[Step]:
         f"stage {saved_weights.stage.name}",
         trained.describe_unfinished(saved_weights),
     ]
-    differs = expected and trained.weights_sha256(saved_weights.state_dict) != expected
+    differs = (
+        expected_sha256 and trained.weights_sha256(saved_weights.state_dict) != expected_sha256
+    )
     fault = "are newer than the maps: run vsodpipe test again" if differs else None
     yield Step("weights", str(file), ", ".join(filter(None, about)), fault)
     recipe = file.parent.parent / "recipe.toml"
@@ -190,9 +218,9 @@ def _trace_dataset(source: Source, split: Split) -> Iterator[Step]:
         yield Step("flow", split.dataset, flow_record.describe_metadata(split.flow))
     source = source.of(split)
     root = source.location if "://" in source.location else shorten_path(Path(source.location))
-    place = str(root) if source.store else f"{root}/{split.original_name}"
-    found = map(str, changes.find_changes(source, [split.dataset]))
-    yield Step("frames", place, counted(split.frames, "frame"), next(found, None))
+    location = str(root) if source.store else f"{root}/{split.original_name}"
+    faults = map(str, changes.find_changes(source, [split.dataset]))
+    yield Step("frames", location, counted(split.frames, "frame"), next(faults, None))
 
 
 def _trace_store(path: Path) -> Iterator[Step]:
@@ -207,16 +235,18 @@ def _trace_store(path: Path) -> Iterator[Step]:
 
 
 def _trace_flow(folder: Path) -> Step:
-    """Return a flow folder, compared with the frames beside it."""
+    """Return the step of a flow folder, with a fault if its frames have changed."""
     record = flow_record.read_metadata(folder) or {}
-    source = record.get("source", {})
+    recorded_digests = record.get("source", {})
     fault = None
-    beside = folders.find_frame_folder(folder.parent) or folder.with_name(
-        folder.name.partition("_FLOW")[0]
+    frame_dir = folders.find_frame_folder(folder.parent)
+    if frame_dir is None:  # flat layout: NAME_FLOW lies next to NAME
+        frame_dir = folder.with_name(folder.name.partition("_FLOW")[0])
+    frames = (
+        {file.stem: file for file in folders.list_images(frame_dir)} if frame_dir != folder else {}
     )
-    frames = {file.stem: file for file in folders.list_images(beside)} if beside != folder else {}
-    if frames and source:
+    if frames and recorded_digests:
         digests = dict(zip(frames, fingerprints.compute_digests([*frames.values()]), strict=True))
-        if changed := derived.list_changed_keys(source, digests):
+        if changed := derived.list_changed_keys(recorded_digests, digests):
             fault = f"made from other frames: {few(changed)}. Run vsodpipe flow again"
     return Step("flow", str(folder), flow_record.describe_metadata(record), fault)
