@@ -1,4 +1,10 @@
-"""The one choice of the store that serves a dataset, for loading, training, `test` and `trace`."""
+"""Choose the store from which a dataset is read, for loading, `train`, `test` and `trace`.
+
+A dataset can have several stores: `NAME.zarr` or `NAME.h5` from `pack`, and "sized" stores such as
+`NAME.352x352.zarr` that `train` packs for a stage of a recipe. `open_dataset` compares each with
+the caller's `Need`, and returns the first whose differences are acceptable. An *exact* store has
+the unchanged pixels of the files. *Twins* are a `.zarr` and an `.h5` store of the same name.
+"""
 
 import os
 from collections.abc import Callable, Iterator
@@ -22,11 +28,11 @@ from vsodpipe.resolve.differences import (
 from vsodpipe.store.reader import Store
 
 WITH_OWN_FLOW = frozenset(Kind) - OUTDATED - {Kind.LACKS}
-"""What a caller accepts that takes the flow of any store with the right frames and masks."""
+"""`Need.accepts` for a caller that takes any flow, as long as frames and masks are right."""
 
 
 class Candidate(NamedTuple):
-    """A store, unless it cannot be opened, and how it differs from what is needed."""
+    """A store that was considered, and its differences. `store` is None if it is unreadable."""
 
     url: str
     store: Store | None
@@ -39,12 +45,15 @@ class Candidate(NamedTuple):
 
 
 class Choice(NamedTuple):
-    """The store that serves a dataset, if any. It may hold more; see `view.select_frames`."""
+    """The chosen store, or None. `view.select_frames` hides any extra frames in the store."""
 
     store: Store | None
     accepted: list[Difference]
+    """The differences of the chosen store, all of which the caller accepts."""
     refused: list[Candidate]
-    """If none serves: the user's stores, with the differences that rule them out."""
+    """If no store fits: the stores that the user has packed, with their unacceptable
+    differences.
+    """
 
 
 def needs_exact_store(data: Data) -> bool:
@@ -94,30 +103,44 @@ def open_dataset(
         return Candidate(url, store, compare(store, split, is_part, inputs, need))
 
     def list_candidates() -> Iterator[Candidate]:
-        if source.store is not None:  # it is the dataset, so it can only lack what is needed
-            root = stores.open_unchanged(*source.store, source.local_file, open_url)
-            yield Candidate(root.url, root, list(compare_arrays(root, need)))
-        yield from map(inspect, _list_places(source, split, is_part, need))
+        if source.store is not None:
+            # The manifest describes this very store, so only the arrays need a check.
+            manifest_store = stores.open_unchanged(*source.store, source.local_file, open_url)
+            yield Candidate(
+                manifest_store.url, manifest_store, list(compare_arrays(manifest_store, need))
+            )
+        yield from map(inspect, _list_store_urls(source, split, is_part, need))
 
-    serving = []
+    fallbacks = []  # acceptable, but the remaining candidates have to be seen first
     refused = []
     for candidate in list_candidates():
-        if faults := [own for own in candidate.differences if own.kind not in need.accepts]:
-            is_root = source.store is not None and candidate.url == source.store[0]
-            if is_root or not store_names.is_sized(candidate.url):
+        faults = [
+            difference
+            for difference in candidate.differences
+            if difference.kind not in need.accepts
+        ]
+        if faults:
+            is_manifest_store = source.store is not None and candidate.url == source.store[0]
+            if is_manifest_store or not store_names.is_sized(candidate.url):
                 refused.append(candidate._replace(differences=faults))
         elif Kind.OTHER_SIZE in candidate.kinds or (need.is_required and _has_twin(candidate.url)):
-            serving.append(candidate)
+            fallbacks.append(candidate)
         else:
-            return Choice(candidate.store, candidate.differences, [])
-    if not serving:
-        return Choice(None, [], refused)
-    first = serving[0]
-    for twin in (own for own in serving if own.url == f"{first.url.removesuffix('.zarr')}.h5"):
-        if _read_settings(twin) != _read_settings(first):
-            doubt = Difference(Kind.TWIN, (twin.url,))
-            return Choice(None, [], [first._replace(differences=[doubt])])
-    return Choice(first.store, first.differences, [])
+            return Choice(candidate.store, candidate.differences, refused=[])
+    if fallbacks:
+        return _choose_fallback(fallbacks)
+    return Choice(None, accepted=[], refused=refused)
+
+
+def _choose_fallback(candidates: list[Candidate]) -> Choice:
+    """Choose the first candidate, unless a twin with other settings makes the choice ambiguous."""
+    first = candidates[0]
+    twin_url = f"{first.url.removesuffix('.zarr')}.h5"
+    for candidate in candidates:
+        if candidate.url == twin_url and _read_settings(candidate) != _read_settings(first):
+            ambiguity = Difference(Kind.TWIN, (twin_url,))
+            return Choice(None, accepted=[], refused=[first._replace(differences=[ambiguity])])
+    return Choice(first.store, first.differences, refused=[])
 
 
 def _has_twin(url: str) -> bool:
@@ -129,32 +152,39 @@ def _read_settings(candidate: Candidate) -> dict[str, object]:
     return {**candidate.store.attributes["packed_from"]["settings"], "container": None}
 
 
-def _list_places(source: Source, split: Split, is_part: bool, need: Need) -> list[str]:
-    """Return where stores of a dataset are, in order of preference.
+def _list_store_urls(source: Source, split: Split, is_part: bool, need: Need) -> list[str]:
+    """Return the paths or URLs of a dataset's stores, in order of preference.
 
-    A stage takes those that `train` has packed first. Other callers take them last, and only for
-    what files cannot give.
+    A training stage prefers sized stores. Other callers take sized stores last, and only for arrays
+    that the files cannot provide.
     """
     folder = store_names.locate_stores(source)
     is_remote = "://" in folder
     if is_remote and not (need.features or (need.is_required and source.store is None)):
         return []  # looking would cost requests
-    part = [store_names.name_store(source, split), split.dataset, split.original_name]
-    names = part if is_part else [split.dataset]
-    suffixes = (".zarr",) if need.features or is_remote else (".zarr", ".h5")
-    places = []
+    names = [split.dataset]
+    if is_part:  # a subset can also be read from the store of the whole dataset
+        names = [store_names.name_store(source, split), split.dataset, split.original_name]
     is_stage = need.size is not None or need.prefers_exact
-    for name in dict.fromkeys(names if is_stage or need.is_required else reversed(names)):
+    if not is_stage and not need.is_required:
+        names.reverse()
+    suffixes = (".zarr",) if need.features or is_remote else (".zarr", ".h5")
+
+    urls = []
+    for name in dict.fromkeys(names):
+        stem = f"{folder}/{name}"
         if not is_remote and need.accepts:
-            places += store_names.list_sized_stores(f"{folder}/{name}", need.size)
+            urls += store_names.list_sized_stores(stem, need.size)
         elif not is_remote and need.prefers_exact:
-            places += store_names.list_sized_stores(f"{folder}/{name}", "exact")
+            urls += store_names.list_sized_stores(stem, "exact")
         elif need.features and need.size:
-            places.append(store_names.name_sized_store(f"{folder}/{name}", need.size))
-        urls = (f"{folder}/{name}{suffix}" for suffix in suffixes if source.store is None)
-        places += (url for url in urls if is_remote or os.path.exists(url))
+            urls.append(store_names.name_sized_store(stem, need.size))
+        if source.store is None:
+            for suffix in suffixes:
+                if is_remote or os.path.exists(stem + suffix):
+                    urls.append(stem + suffix)
         if not is_remote and need.prefers_exact and need.size:  # the user asks for any store
-            places += store_names.list_sized_stores(f"{folder}/{name}", "exact")
+            urls += store_names.list_sized_stores(stem, "exact")
     if not is_stage:
-        places.sort(key=store_names.is_sized)
-    return places
+        urls.sort(key=store_names.is_sized)
+    return urls

@@ -1,6 +1,8 @@
-"""Manifests of any size. One that is too large to list its frames refers to those of its stores.
+"""Read (`load_manifest`) and write (`encode_manifest`) manifest files of any size.
 
-That compact form exists only in the file: reading it gives the manifest that was written.
+Version 1 lists every frame. If that exceeds the size limit, the compact version 2 is written, which
+refers to ranges of the frames in a store. An *outline* is a parsed file of either version. Loading
+expands its references, so callers always get a full manifest.
 """
 
 from functools import cache
@@ -23,9 +25,9 @@ from vsodpipe.resolve import stores
 from vsodpipe.store.stored_frames import StoredFrames
 
 _FRAME_BYTES = len('      {\n       "name": ""\n      }\n')
-"""What a frame takes in a file of version 1 at least, without its name and paths."""
+"""Minimum bytes per frame in a file of version 1, without the frame's name and paths."""
 _PATH_BYTES = len(',\n       "": "//.png"')
-"""What each of its paths in a store adds, without the names of video, kind and frame."""
+"""Bytes per path of a stored frame, without the names of video, kind and frame."""
 
 
 def load_manifest(file: Path | str) -> Source:
@@ -45,10 +47,12 @@ def expand_outline(outline: schema.Outline, file: Path | str) -> Source:
     with schema.valid(f"{file}: not a valid manifest", schema.REWRITE):
         for split in outline.datasets:
             store = locate_store(outline, split, file)
-            stored = index_videos(*store, file) if store else {}
-            place = f"{file}: {split.dataset}"
+            stored_videos = index_videos(*store, file) if store else {}
+            error_prefix = f"{file}: {split.dataset}"
             videos = tuple(
-                video if isinstance(video, Video) else _expand_video(video, stored, place)
+                video
+                if isinstance(video, Video)
+                else _expand_video(video, stored_videos, error_prefix)
                 for video in split.videos
             )
             splits.append(Split.model_validate(dict(split, videos=videos)))
@@ -70,10 +74,15 @@ def _index_videos(url: str, fingerprint: str, file: Path | str) -> dict[str, Vid
     return {video.name: video for video in stores.describe_videos(store)}
 
 
-def _expand_video(reference: VideoReference, stored: dict[str, Video], place: str) -> Video:
-    video = stored.get(reference.name)
+def _expand_video(
+    reference: VideoReference, stored_videos: dict[str, Video], error_prefix: str
+) -> Video:
+    """Return the stored video that `reference` names, reduced to the referenced frames."""
+    video = stored_videos.get(reference.name)
     if video is None:
-        raise DataError(f"{place}: no store has its video {reference.name}. {schema.REWRITE}")
+        raise DataError(
+            f"{error_prefix}: no store has its video {reference.name}. {schema.REWRITE}"
+        )
     try:
         if reference.ranges != ranges.format_all(len(video.frames)):
             video = video.keep_frames(ranges.parse_positions(reference.ranges, len(video.frames)))
@@ -81,25 +90,29 @@ def _expand_video(reference: VideoReference, stored: dict[str, Video], place: st
         if reference.cuts is not None:
             cuts = tuple(ranges.parse_positions(reference.cuts, len(video.frames), lowest=1))
     except ValueError as error:
-        raise DataError(f"{place}/{reference.name}: {error}. {schema.REWRITE}") from error
+        raise DataError(f"{error_prefix}/{reference.name}: {error}. {schema.REWRITE}") from error
     if (cuts, reference.ends) == (video.cuts, video.ends):
         return video
     return video.model_copy(update={"cuts": cuts, "ends": reference.ends})
 
 
 def encode_manifest(manifest: Manifest, folder: Path) -> bytes:
-    """Return the file of a manifest in `folder`: of version 1 if that fits the limit, else of 2.
+    """Serialise a manifest for `folder`: as version 1 if that fits the limit, else as version 2.
 
-    Only stores get shorter, so a manifest of files can still be too large.
+    Only datasets in stores can be compacted, so a manifest of image files can still be too large.
     """
-    if _may_fit(manifest) and len(data := schema.dump(manifest)) <= schema.MAX_BYTES:
-        return data
+    if _may_fit(manifest):
+        data = schema.dump(manifest)
+        if len(data) <= schema.MAX_BYTES:
+            return data
     file = folder / f"{manifest.name}.json"
     splits = []
     for split in manifest.datasets:
         store = locate_store(manifest, split, file)
-        stored = _index_videos(*store, file) if store else {}
-        videos = tuple(_refer_to_video(video, stored.get(video.name)) for video in split.videos)
+        stored_videos = _index_videos(*store, file) if store else {}
+        videos = tuple(
+            _refer_to_video(video, stored_videos.get(video.name)) for video in split.videos
+        )
         splits.append(CompactSplit.model_validate(dict(split, videos=videos)))
     return schema.dump(
         CompactManifest.model_validate(dict(manifest, version=2, datasets=tuple(splits)))
@@ -107,7 +120,7 @@ def encode_manifest(manifest: Manifest, folder: Path) -> bytes:
 
 
 def _may_fit(manifest: Manifest) -> bool:
-    """Return False if version 1 is surely too large, without the gigabytes that trying takes."""
+    """Return False if version 1 is surely too large. Serialising it could take gigabytes."""
     size = 0
     for video in (video for split in manifest.datasets for video in split.videos):
         size += _FRAME_BYTES * len(video.frames)
@@ -115,23 +128,27 @@ def _may_fit(manifest: Manifest) -> bool:
             lengths = np.count_nonzero(video.frames.names.table, axis=1)
             size += int(lengths.sum())
             for kind in video.contents or ():
-                own = lengths[video.list_present(kind)]
-                size += int(own.sum()) + len(own) * (_PATH_BYTES + 2 * len(kind) + len(video.name))
+                name_lengths = lengths[video.list_present(kind)]
+                bytes_per_path = _PATH_BYTES + 2 * len(kind) + len(video.name)
+                size += int(name_lengths.sum()) + len(name_lengths) * bytes_per_path
         if size > schema.MAX_BYTES:
             return False
     return True
 
 
-def _refer_to_video(video: Video, stored: Video | None) -> Video | VideoReference:
-    """Return a reference to the `stored` video; `video` itself if it is not just a part of that."""
-    if stored is None or (video.size, video.contents) != (stored.size, stored.contents):
+def _refer_to_video(video: Video, stored_video: Video | None) -> Video | VideoReference:
+    """Return `video` as ranges of `stored_video`, or unchanged if it is not a subset of it."""
+    if stored_video is None or (video.size, video.contents) != (
+        stored_video.size,
+        stored_video.contents,
+    ):
         return video
-    text = ranges.format_all(len(stored.frames))
-    if video.frames != stored.frames:
+    frame_ranges = ranges.format_all(len(stored_video.frames))
+    if video.frames != stored_video.frames:
         names = set(video.list_names())
-        positions = [n for n, name in enumerate(stored.list_names()) if name in names]
-        if video.frames != stored.keep_frames(positions).frames:  # the manifest was edited
+        positions = [n for n, name in enumerate(stored_video.list_names()) if name in names]
+        if video.frames != stored_video.keep_frames(positions).frames:  # the manifest was edited
             return video
-        text = ranges.format_positions(positions)
+        frame_ranges = ranges.format_positions(positions)
     cuts = None if video.cuts is None else ranges.format_positions(video.cuts)
-    return VideoReference(name=video.name, ranges=text, cuts=cuts, ends=video.ends)
+    return VideoReference(name=video.name, ranges=frame_ranges, cuts=cuts, ends=video.ends)

@@ -1,4 +1,9 @@
-"""What a caller needs of a store, and how a store differs from that. Nothing here reads a file."""
+"""List how a store differs from a dataset, and from what a caller wants to read.
+
+`compare` returns `Difference`s, such as "lacks some of the frames". The caller's `Need` says which
+kinds are acceptable, and `choice.py` picks a store accordingly. A `Split` is one dataset of a
+manifest. A *part* is a subset of a dataset, such as a selection. No source file is read here.
+"""
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
@@ -15,12 +20,14 @@ from vsodpipe.store import schema, view
 from vsodpipe.store.reader import Store
 
 MIN_FEATURE_SHARE = 0.5
-"""Share of the frames from which a part reads the store of its whole dataset although it needs
-cached features, which are computed for all frames of a store."""
+"""Minimum fraction of a store's frames that a part must use if it needs cached features.
+
+Features are computed for all frames of a store, so a smaller part gets a separate store.
+"""
 
 
 class Kind(Enum):
-    """A way in which a store can differ, and its wording."""
+    """A way in which a store can differ, most serious first. The value is the message."""
 
     UNREADABLE = "{}"
     FEWER_FRAMES = "lacks some of the frames"
@@ -51,8 +58,9 @@ OUTDATED = frozenset(
 INEXACT = frozenset(
     {Kind.RESIZED, Kind.LOSSY, Kind.LOSSY_SOURCE, Kind.CONVERTED, Kind.BINARY_MASKS}
 )
-"""What packing does to the pixels."""
+"""The differences which mean that stored pixels are not exactly the pixels of the files."""
 _SHARED_INPUTS = {MASK_READING: Kind.OTHER_READING, FLOW_KIND: Kind.OTHER_FLOW}
+"""Inputs that apply to the whole dataset, and the difference that a change of each means."""
 
 
 class Difference(NamedTuple):
@@ -67,7 +75,7 @@ class Difference(NamedTuple):
 
 @dataclass(frozen=True)
 class Need:
-    """What a caller reads."""
+    """What a caller requires of a store."""
 
     arrays: Collection[str] = ()
     """`flow` (vectors), `flow_picture`, `flow_backward`, and the keys of maps."""
@@ -85,7 +93,7 @@ class Need:
 
 
 class Inputs(NamedTuple):
-    """The fingerprints of some videos' files, by their names in the record of a store."""
+    """Hashes of a store's source files at packing time and now, by keys such as `bear/img`."""
 
     packed: Mapping[str, str]
     current: Mapping[str, str]
@@ -94,20 +102,23 @@ class Inputs(NamedTuple):
 def compare(
     store: Store, split: Split, is_part: bool, inputs: Inputs, need: Need
 ) -> list[Difference]:
-    """Return how `store` differs from the dataset `split` and from `need`, the gravest first.
+    """Return all differences from `split` and `need`, even accepted ones, most serious first.
 
-    A part of a dataset may lie among other frames. What `need` accepts is returned, too.
+    If `is_part`, the store may hold further frames without that being a difference.
     """
-    found = [
+    differences = [
         *_compare_frames(store, split, is_part, need),
         *compare_inputs(inputs),
         *compare_arrays(store, need),
     ]
     if is_decoded(store):
-        found.append(Difference(Kind.DECODED))
+        differences.append(Difference(Kind.DECODED))
     if _has_other_flow_images(store, split):
-        found.append(Difference(Kind.OTHER_FLOW))
-    return sorted(set(found), key=lambda own: (list(Kind).index(own.kind), own.names))
+        differences.append(Difference(Kind.OTHER_FLOW))
+    return sorted(
+        set(differences),
+        key=lambda difference: (list(Kind).index(difference.kind), difference.names),
+    )
 
 
 def is_decoded(store: Store) -> bool:
@@ -126,10 +137,11 @@ def _compare_frames(store: Store, split: Split, is_part: bool, need: Need) -> It
     annotated = np.concatenate([video.list_present("gt") for video in split.videos])
     if not np.array_equal(store.has("gt")[rows], annotated):
         yield Difference(Kind.OTHER_MASKS)
-    may_share = is_part and not (need.features and len(rows) < MIN_FEATURE_SHARE * len(store))
-    if not may_share and not np.array_equal(rows, np.arange(len(store))):
-        listed = {video.name for video in split.videos}
-        yield Difference(Kind.MORE_FRAMES, list_removed_videos(store, listed))
+    wastes_features = need.features and len(rows) < MIN_FEATURE_SHARE * len(store)
+    allows_extra_frames = is_part and not wastes_features
+    if not allows_extra_frames and not np.array_equal(rows, np.arange(len(store))):
+        video_names = {video.name for video in split.videos}
+        yield Difference(Kind.MORE_FRAMES, list_removed_videos(store, video_names))
     if view.lacks_cuts(store, split):
         yield Difference(Kind.FEWER_CUTS)
 
@@ -137,30 +149,30 @@ def _compare_frames(store: Store, split: Split, is_part: bool, need: Need) -> It
 def compare_inputs(inputs: Inputs) -> list[Difference]:
     """Return how files have changed since packing."""
     packed, current = inputs
-    found: dict[Kind, list[str]] = {}
+    names_by_kind: dict[Kind, list[str]] = {}
     for name in derived.list_changed_keys(packed, current):
         kind = Kind.OTHER_FILES
         if name in packed and name in current:
             kind = Kind.OTHER_VECTORS if name.endswith(name_input("flow")) else Kind.CHANGED_FILES
         elif name.endswith("/gt"):
             kind = Kind.CHANGED_FILES
-        found.setdefault(_SHARED_INPUTS.get(name, kind), []).append(name)
-    return [Difference(kind, tuple(found[kind])) for kind in Kind if kind in found]
+        names_by_kind.setdefault(_SHARED_INPUTS.get(name, kind), []).append(name)
+    return [Difference(kind, tuple(names_by_kind[kind])) for kind in Kind if kind in names_by_kind]
 
 
 def compare_arrays(store: Store, need: Need) -> Iterator[Difference]:
     """Yield what a store lacks of `need`, and what packing has done to its pixels."""
-    added = store.attributes.get("packed_from", {}).get("made", {}).get("maps", ())
+    added_maps = store.attributes.get("packed_from", {}).get("made", {}).get("maps", ())
     for name in need.arrays:
         array = store.maps.get(name)
         if array is None and store.name_source(name) not in store.arrays:
             yield Difference(Kind.LACKS, (name,))
-        elif array is None and name not in store.arrays:
+        elif array is None and name not in store.arrays:  # flow images rendered from vectors
             yield Difference(Kind.CONVERTED, ("flow",))
         elif array is not None:
             # `pack` warns in the one case where this loses anything: colours among grey images
             is_made_grey = array.channels > array.role.channels and not need.prefers_exact
-            if array.name in added or is_made_grey:
+            if array.name in added_maps or is_made_grey:
                 yield Difference(Kind.CONVERTED, (name,))
     if need.features and store.container != "zarr":
         yield Difference(Kind.ONE_FILE)
@@ -186,9 +198,9 @@ def list_pixel_changes(store: Store, names: Collection[str] | None = None) -> It
 
 def _has_other_flow_images(store: Store, split: Split) -> bool:
     """Return whether the flow images of a store, stored or rendered, are not those of `split`."""
-    stored = store.attributes.get("flow") or {}
+    stored_flow = store.attributes.get("flow") or {}
     if store.name_source("flow_picture") == "flow" and split.flow is not None:
-        is_same_colour = stored.get("colour", "frame") == split.flow.get("colour", "frame")
-        return not (is_same_colour and schema.is_same_flow(split.flow, stored))
-    listed = (split.flow or {}).get("fingerprint")
-    return "flow_picture" in store.arrays and stored.get("fingerprint") != listed
+        is_same_colour = stored_flow.get("colour", "frame") == split.flow.get("colour", "frame")
+        return not (is_same_colour and schema.is_same_flow(split.flow, stored_flow))
+    manifest_fingerprint = (split.flow or {}).get("fingerprint")
+    return "flow_picture" in store.arrays and stored_flow.get("fingerprint") != manifest_fingerprint

@@ -1,4 +1,8 @@
-"""What the data root has of each dataset, as folders or as stores."""
+"""List the datasets of the data root with their completeness, including packed datasets.
+
+`datasets.inventory` sees only folders of images. This module adds the datasets that exist as
+stores.
+"""
 
 from dataclasses import replace
 from pathlib import Path
@@ -10,7 +14,7 @@ from vsodpipe.store.reader import Store
 
 
 def inspect_datasets(root: Path, only: str | None = None) -> list[DatasetState]:
-    """Return the states of `inventory.inspect_datasets`, with the stores of the data root."""
+    """Return the state of each dataset in the data root `root`; `only` restricts it to a name."""
     states = {state.dataset: state for state in inventory.inspect_datasets(root, only)}
     for name, store in stores.open_stores(root).items():
         if name in states or only in (None, name):
@@ -20,6 +24,7 @@ def inspect_datasets(root: Path, only: str | None = None) -> list[DatasetState]:
 
 
 def _inspect_store(store: Store, expected: DatasetState) -> DatasetState:
+    """Return `expected` with the counts of `store`, marked incomplete if frames are missing."""
     problem = None
     if (expected.expected_frames or 0) > len(store):
         problem = f"the store has {len(store)} of {expected.expected_frames} frames"

@@ -1,4 +1,4 @@
-"""Turn what a user names into a manifest. Every command that takes a dataset asks here.
+"""Turn what a user names into a manifest. Every command that takes a dataset calls `open_source`.
 
     DAVIS_train, davis, clips     a dataset of the data root, folder or store, or a group of them
     split                         manifests/split.json
@@ -36,11 +36,11 @@ from vsodpipe.store.reader import Store
 MANIFESTS = manifest_commands.MANIFESTS
 """The default folder of manifests, in which a name is looked up last."""
 
-Place = str | os.PathLike[str]
+NameOrPath = str | os.PathLike[str]
 
 
 def open_source(
-    name: Place | Sequence[Place],
+    name: NameOrPath | Sequence[NameOrPath],
     reporter: Reporter | None = None,
     *,
     data: Path | None = None,
@@ -61,71 +61,83 @@ def open_source(
     reporter = reporter or Reporter(quiet=True)
     root = catalogue.data_root(data)
     if not isinstance(name, (str, os.PathLike)):
-        parts = [open_source(n, reporter, data=data, start=start, masks_as=masks_as) for n in name]
-        return parts[0] if len(parts) == 1 else subset.join_sources(parts, "joined")
-    place = os.fspath(name)
-    path = Path(place)
-    if is_in_data_root(place, root):
-        if catalogue.has_videos(path) and not _is_same_folder(path, root / place):
-            reporter.say(f"note: using {place} of {root}; for the folder here, write ./{place}")
-        (source,) = open_groups([place], root, reporter, masks_as).values()
-        return replace(source, file=_name_for_commands(source, place, root))
-    if is_store(place):
-        store = stores.open_named_store(place, root)
+        sources = [
+            open_source(item, reporter, data=data, start=start, masks_as=masks_as) for item in name
+        ]
+        return sources[0] if len(sources) == 1 else subset.join_sources(sources, "joined")
+    location = os.fspath(name)
+    path = Path(location)
+    if is_in_data_root(location, root):
+        if catalogue.has_videos(path) and not _is_same_folder(path, root / location):
+            reporter.say(
+                f"note: using {location} of {root}; for the folder here, write ./{location}"
+            )
+        (source,) = open_groups([location], root, reporter, masks_as).values()
+        return replace(source, file=_name_for_commands(source, location, root))
+    if is_store(location):
+        store = stores.open_named_store(location, root)
         if store.dataset != store.attributes["dataset"]:
             packed_as = store.attributes["dataset"]
             reporter.say(
-                f"note: {place} was packed as {packed_as}; its name makes it {store.dataset}"
+                f"note: {location} was packed as {packed_as}; its name makes it {store.dataset}"
             )
         return _describe_store(store, root, masks_as)
-    if "://" in place:
-        return mask_reading.override_encoding(load_manifest(place), masks_as)
-    _refuse_video_files(place, root)
-    if place and path.is_dir():
+    if "://" in location:
+        return mask_reading.override_encoding(load_manifest(location), masks_as)
+    _refuse_video_files(location, root)
+    if location and path.is_dir():
         manifest = layouts_read.read_layout(path, None, reporter, root, masks_as)
         return Source(manifest, path, manifest.root, is_built=True)
     if path.suffix.lower() in LIST_SUFFIXES:
         manifest = manifest_txt.read_txt_manifest(path, start, root, masks_as, reporter)
         return _mark_selection(Source(manifest, path, manifest.root), path)
-    if catalogue.is_bare(place) and not path.is_file() and path.suffix.lower() != ".json":
-        path = MANIFESTS / f"{place}.json"
+    if catalogue.is_bare(location) and not path.is_file() and path.suffix.lower() != ".json":
+        path = MANIFESTS / f"{location}.json"
         if not os.path.isfile(path):
-            raise catalogue.make_not_found_error(place, root, list_datasets(root))
+            raise catalogue.make_not_found_error(location, root, list_datasets(root))
     check_manifest_exists(str(path), data)
     return mask_reading.override_encoding(load_manifest(path), masks_as)
 
 
 def find_selection(file: Path) -> Path | None:
-    """Return the manifest of the selection that the list `file` was written for, if any."""
-    stems = (file.name[:end] for end, sign in enumerate(file.stem) if sign == ".")
-    siblings = (file.with_name(f"{stem}.json") for stem in stems)
-    return next((s for s in siblings if "made_by" in manifest_commands.read_head(s)), None)
+    """Return the manifest that was written together with a txt list, or None.
+
+    A selection (a subset made by `vsodpipe manifest`) is saved as NAME.json and NAME.*.txt.
+    """
+    for index, character in enumerate(file.stem):
+        if character == ".":  # NAME itself may contain dots
+            manifest_file = file.with_name(f"{file.name[:index]}.json")
+            if "made_by" in manifest_commands.read_head(manifest_file):
+                return manifest_file
+    return None
 
 
 def _mark_selection(source: Source, file: Path) -> Source:
-    """Return the list `file` with the marks of the selection that it was written for, if any."""
-    sibling = find_selection(file)
-    if sibling is None or len(source.names()) > 1:
+    """Return the source of a txt list, with the provenance of its selection if there is one."""
+    selection_file = find_selection(file)
+    if selection_file is None or len(source.names()) > 1:
         return source
-    (listed,) = source.manifest.datasets
-    selection = load_manifest(sibling).manifest
+    (list_split,) = source.manifest.datasets
+    selection = load_manifest(selection_file).manifest
     lists = build.row_files(selection, file.parent)
-    for split in (split for split in selection.datasets if lists.get(split.dataset) == file):
-        if [len(v.frames) for v in split.videos] == [len(v.frames) for v in listed.videos]:
-            marked = inheritance.copy_marks(split, listed)
-            return replace(
-                source, manifest=source.manifest.model_copy(update={"datasets": (marked,)})
-            )
+    video_lengths = [len(video.frames) for video in list_split.videos]
+    for split in selection.datasets:
+        if lists.get(split.dataset) != file:
+            continue
+        if [len(video.frames) for video in split.videos] == video_lengths:
+            marked_split = inheritance.copy_marks(split, list_split)
+            manifest = source.manifest.model_copy(update={"datasets": (marked_split,)})
+            return replace(source, manifest=manifest)
     return source
 
 
-def check_manifest_exists(place: str, data: Path | None = None) -> None:
-    """Raise DataError, with the command that writes it, if `place` is a missing JSON file."""
-    file = Path(place)
-    if "://" in place or file.suffix.lower() != ".json" or os.path.lexists(file):
+def check_manifest_exists(location: str, data: Path | None = None) -> None:
+    """Raise DataError, with a remedy, if `location` is a local JSON file that does not exist."""
+    file = Path(location)
+    if "://" in location or file.suffix.lower() != ".json" or os.path.lexists(file):
         return
     root = catalogue.data_root(data)
-    if is_in_data_root(place, root):  # a dataset may have such a name
+    if is_in_data_root(location, root):  # a dataset may have such a name
         return
     name = file.stem
     if is_in_data_root(name, root):
@@ -166,33 +178,33 @@ def is_in_data_root(name: str, root: Path) -> bool:
     return make_name_key(name) in groups or bool(stores.open_stores(root, [name]))
 
 
-def is_store(place: Place) -> bool:
-    """Return whether a path or URL is meant as a store: it has the content or the name of one."""
-    url = os.fspath(place)
+def is_store(location: NameOrPath) -> bool:
+    """Return whether a path or URL is a store, judged by its content or suffix."""
+    url = os.fspath(location)
     if "://" in url and url.partition("?")[0].endswith(MANIFEST_SUFFIXES):  # needs no request
         return False
     return detect_container(url) is not None
 
 
-def find_store(name: Place, data: Path | None = None) -> Store | None:
+def find_store(name: NameOrPath, data: Path | None = None) -> Store | None:
     """Open the store that `name` stands for; None if it is anything but a single store.
 
     Unlike `open_source`, this does not list every frame, and so suits stores of any size.
     """
-    place = os.fspath(name)
+    location = os.fspath(name)
     root = catalogue.data_root(data)
-    if is_in_data_root(place, root):
-        is_folder = catalogue.is_dataset(root / place)
-        return None if is_folder else stores.open_stores(root, [place]).get(place.rstrip("/"))
-    return stores.open_named_store(place, root) if is_store(place) else None
+    if is_in_data_root(location, root):
+        is_folder = catalogue.is_dataset(root / location)
+        return None if is_folder else stores.open_stores(root, [location]).get(location.rstrip("/"))
+    return stores.open_named_store(location, root) if is_store(location) else None
 
 
 def abbreviate(name: str) -> str:
     """Return a word to name results by: clips for `Clips` and for `datasets/clips.zarr`."""
     if catalogue.is_bare(name) and not os.path.isfile(name) and not is_store(name):
         return name.rstrip("/").lower()
-    place = name.partition("?")[0] if "://" in name else os.path.abspath(name)
-    return Path(place).name.partition(".")[0].lower()
+    location = name.partition("?")[0] if "://" in name else os.path.abspath(name)
+    return Path(location).name.partition(".")[0].lower()
 
 
 def open_groups(
@@ -202,34 +214,34 @@ def open_groups(
 
     `names` are datasets or groups of the data root `root`. Raises UsageError for other names.
     """
-    in_root = stores.open_stores(root, names)
+    root_stores = stores.open_stores(root, names)
     return {
-        group: _open_group(group, datasets, in_root, root, reporter, masks_as)
-        for group, datasets in build.select_datasets(names, root, reporter, in_root).items()
+        group: _open_group(group, datasets, root_stores, root, reporter, masks_as)
+        for group, datasets in build.select_datasets(names, root, reporter, root_stores).items()
     }
 
 
 def _open_group(
     group: str,
     datasets: Sequence[str],
-    in_root: Mapping[str, Store],
+    root_stores: Mapping[str, Store],
     root: Path,
     reporter: Reporter,
     masks_as: str | None,
 ) -> Source:
     parts = []
     for name in datasets:
-        if name in in_root:
-            parts.append(_describe_store(in_root[name], root, masks_as))
+        if name in root_stores:
+            parts.append(_describe_store(root_stores[name], root, masks_as))
             continue
         try:
             manifest = build.describe_folders(group, [name], root, reporter, masks_as)
         except DataError as error:
-            if (changed := repair.plan_repair(root / name)) is None:
+            if (repair_plan := repair.plan_repair(root / name)) is None:
                 raise
             # such as a link to a mask that was deleted
-            remedy = f". Run: {' && '.join(changed.commands)}" if changed.commands else ""
-            raise DataError(f"{root / name}: {changed.reason}{remedy}") from error
+            remedy = f". Run: {' && '.join(repair_plan.commands)}" if repair_plan.commands else ""
+            raise DataError(f"{root / name}: {repair_plan.reason}{remedy}") from error
         parts.append(Source(manifest, root / name, manifest.root))
     source = subset.join_sources(parts, group)
     # relative, so that its hash is the same after the project has moved
@@ -246,22 +258,25 @@ def _describe_store(store: Store, root: Path, masks_as: str | None) -> Source:
 
 
 def _name_for_commands(source: Source, name: str, root: Path) -> Path | str:
-    """Return what another command has to be given for the same data, also without --data."""
-    paths = list_datasets(root) if catalogue.data_option(root) else {}
-    return paths.get(source.names()[0], name) if len(source.names()) == 1 else name
+    """Return the name or path by which another command finds `source` without --data."""
+    if catalogue.data_option(root):  # not the default root, so the name alone would not be found
+        paths = list_datasets(root)
+        if len(source.names()) == 1:
+            return paths.get(source.names()[0], name)
+    return name
 
 
 def _is_same_folder(path: Path, other: Path) -> bool:
     return os.path.realpath(path) == os.path.realpath(other)
 
 
-def _refuse_video_files(place: str, root: Path) -> None:
-    """Raise UsageError if `place` is a video file, a glob or a folder of them: they need a pack."""
-    path = Path(place)
-    is_glob = glob.has_magic(place) and not os.path.exists(place)
+def _refuse_video_files(location: str, root: Path) -> None:
+    """Raise UsageError for a video file, or a glob or folder of videos; these must be packed."""
+    path = Path(location)
+    is_glob = glob.has_magic(location) and not os.path.exists(location)
     if is_glob:
-        files = [Path(match) for match in glob.glob(place, recursive=True)]
-    elif place and path.is_dir():
+        files = [Path(match) for match in glob.glob(location, recursive=True)]
+    elif location and path.is_dir():
         files = [] if catalogue.is_dataset(path) else folders.list_entries(path)
     else:
         files = [path]
@@ -270,8 +285,8 @@ def _refuse_video_files(place: str, root: Path) -> None:
     name = (files[0].parent if is_glob else path).resolve().stem
     store = root / f"{name}.zarr"
     engine = hints.suggest_options("flow") or ("--engine", "raft_large")
-    command = shell("vsodpipe", "pack", place, *engine, "--out", store)
+    command = shell("vsodpipe", "pack", location, *engine, "--out", store)
     raise UsageError(
-        f"{place}: video files are not a dataset yet. Pack them, with --masks FOLDER if you have "
-        f"masks, and then name the store: {command}"
+        f"{location}: video files are not a dataset yet. Pack them, with --masks FOLDER if you "
+        f"have masks, and then name the store: {command}"
     )

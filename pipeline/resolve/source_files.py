@@ -1,4 +1,10 @@
-"""The fingerprints of what a store was packed from: as its record has them, and as they are now."""
+"""Hash the files that a store was packed from, to detect that the store is outdated.
+
+A store's metadata has one hash per video and kind of file, under keys such as `bear/img` and
+`bear/gt`. These are its *inputs*. `read_inputs` returns the recorded and the current hashes, which
+`differences.py` compares. A `Source` is an open manifest, and a `Split` one of its datasets. A
+*decoded* store was packed by decoding videos, with flow computed on the way.
+"""
 
 from collections.abc import Container, Iterator, Mapping
 from contextlib import suppress
@@ -27,57 +33,88 @@ Files = dict[str, dict[str, Mapping[str, Path | str]]]
 
 
 def read_inputs(store: Store, source: Source, split: Split) -> Inputs:
-    """Return the inputs of the videos of `split`; none if their files are not on this machine."""
+    """Return the recorded and current hashes of `split`; both empty if its files are not local."""
     if source.store is not None:
         return _read_copied_inputs(store, filesystem.open_store(*source.store), split)
     if "://" in source.root or not current.has_local_files(source, split):
         return Inputs({}, {})
     files = list_files(source, split)
-    numbers = (n for n, name in enumerate(store.videos) if name in files)
-    if any(len(store.frames(n)) > len(files[store.videos[n]]) for n in numbers):
-        whole = _list_whole(source, split)  # a fingerprint covers all stored frames of a video
-        files = {name: whole.get(name, {}) | own for name, own in files.items()}
-    packed, latest = map(dict, fingerprint_files(store, files, split, source.root))
+    if _has_more_frames(store, files):
+        # A hash covers all stored frames of a video, including frames that `split` leaves out.
+        all_files = _list_parent_files(source, split)
+        files = {video: all_files.get(video, {}) | frames for video, frames in files.items()}
+    packed_hashes, current_hashes = map(dict, fingerprint_files(store, files, split, source.root))
+
+    # How mask values are interpreted, and the settings of the flow, count as inputs too.
     reading = mask_reading.get_mask_reading(split, source.root)
     if not is_decoded(store):
-        latest |= {
-            MASK_READING: str(reading),
-            FLOW_KIND: str((split.flow or {}).get("fingerprint")),
+        current_hashes[MASK_READING] = str(reading)
+        current_hashes[FLOW_KIND] = str((split.flow or {}).get("fingerprint"))
+        packed_hashes |= {
+            key: _read_recorded_hashes(store).get(key, "") for key in (MASK_READING, FLOW_KIND)
         }
-        packed |= {key: _read_record(store).get(key, "") for key in (MASK_READING, FLOW_KIND)}
     elif split.masks is not None and catalogue.is_dataset(Path(source.root, store.dataset)):
-        with suppress(DataError, UsageError):  # it has a bad video, which a part may well lack
+        with suppress(DataError, UsageError):  # a broken video need not be part of `split`
             dataset = names.open_source(store.dataset, data=Path(source.root))
-            packed[MASK_READING] = str(dataset.split(store.dataset).masks)
-            latest[MASK_READING] = split.masks
+            packed_hashes[MASK_READING] = str(dataset.split(store.dataset).masks)
+            current_hashes[MASK_READING] = split.masks
     for array in maps.list_maps(split, reading).values():
-        paths = (own.get(array.kind) for frames in files.values() for own in frames.values())
-        wanted = array_files.choose_stored_array(array, filter(None, paths))
-        if array.key in store.maps and wanted.channels > store.maps[array.key].channels:
-            latest[wanted.name] = "in colour"  # earlier versions stored such images in grey
-    return Inputs(packed, latest)
+        expected_array = array_files.choose_stored_array(array, _iterate_paths(files, array.kind))
+        if array.key in store.maps and expected_array.channels > store.maps[array.key].channels:
+            current_hashes[expected_array.name] = (
+                "in colour"  # earlier versions stored such images in grey
+            )
+    return Inputs(packed_hashes, current_hashes)
+
+
+def _has_more_frames(store: Store, files: Files) -> bool:
+    """Return whether any video of `files` has more frames in the store."""
+    return any(
+        len(store.frames(number)) > len(files[video])
+        for number, video in enumerate(store.videos)
+        if video in files
+    )
+
+
+def _iterate_paths(files: Files, kind: str) -> Iterator[Path | str]:
+    for frames in files.values():
+        for frame_files in frames.values():
+            if path := frame_files.get(kind):
+                yield path
 
 
 def fingerprint_files(store: Store, files: Files, split: Split, root: str) -> Inputs:
-    """Return the inputs of the stored videos among `files`, those of `split` in `root`."""
-    recorded = _select_videos(_read_record(store), files)
-    has_images = "flow_picture" in store.arrays or "flow" not in store.arrays
-    kinds = () if has_images and not is_decoded(store) else ("flow",)
-    groups: dict[str, dict[str, Path | str]] = {}
+    """Return the recorded and current hashes of the videos that are in both `store` and `files`.
+
+    `split` and the data root `root` are used to find the files of flow vectors.
+    """
+    packed_hashes = _select_videos(_read_recorded_hashes(store), files)
+    has_only_vectors = "flow" in store.arrays and "flow_picture" not in store.arrays
+    ignored_kinds = ("flow",) if has_only_vectors or is_decoded(store) else ()
+    files_by_input: dict[str, dict[str, Path | str]] = {}
     for number, video in enumerate(store.videos):
-        for position, frame in enumerate(store.frames(number) if video in files else ()):
+        if video not in files:
+            continue
+        for position, frame in enumerate(store.frames(number)):
             for kind, path in files[video].get(frame, {}).items():
-                if kind not in kinds:
-                    groups.setdefault(f"{video}/{kind}", {})[str(position)] = path
-        if video in files and f"{video}/gt" not in recorded and any(store.annotated(number)):
-            groups.pop(f"{video}/gt", None)  # its masks are those of `pack --masks`
+                if kind not in ignored_kinds:
+                    files_by_input.setdefault(f"{video}/{kind}", {})[str(position)] = path
+        if f"{video}/gt" not in packed_hashes and any(store.annotated(number)):
+            files_by_input.pop(f"{video}/gt", None)  # the stored masks came from `pack --masks`
     if "flow" in store.arrays and not is_decoded(store):
         try:
             for video, folder in store_inputs.find_vectors(split, root).folders.items():
-                groups[f"{video}/{name_input('flow')}"] = {**store_inputs.list_folder_files(folder)}
+                files_by_input[f"{video}/{name_input('flow')}"] = {
+                    **store_inputs.list_folder_files(folder)
+                }
         except DataError:  # vectors are large, and often deleted after packing
-            recorded = {k: v for k, v in recorded.items() if not k.endswith(name_input("flow"))}
-    return Inputs(recorded, dict(zip(groups, compute_fingerprints(groups.values()), strict=True)))
+            packed_hashes = {
+                k: v for k, v in packed_hashes.items() if not k.endswith(name_input("flow"))
+            }
+    return Inputs(
+        packed_hashes,
+        dict(zip(files_by_input, compute_fingerprints(files_by_input.values()), strict=True)),
+    )
 
 
 def list_dataset_files(dataset: catalogue.Dataset) -> Files:
@@ -106,31 +143,35 @@ def open_lists(source: Source) -> Iterator[Source]:
                 yield names.open_source(file, start=start)
 
 
-def _list_whole(source: Source, split: Split) -> Files:
+def _list_parent_files(source: Source, split: Split) -> Files:
     """Return the files of the folder or list that `split` was selected from, if that is here."""
     with suppress(DataError, UsageError):
         if catalogue.is_dataset(Path(source.root, split.original_name)):
             return list_dataset_files(catalogue.find(split.original_name, Path(source.root)))
-        for listed in open_lists(source):
-            if split.original_name in listed.names():
-                return list_files(listed, listed.split(split.original_name))
+        for frame_list in open_lists(source):
+            if split.original_name in frame_list.names():
+                return list_files(frame_list, frame_list.split(split.original_name))
     return {}
 
 
-def _read_copied_inputs(store: Store, root: Store, split: Split) -> Inputs:
-    """Return the inputs of a copy of the store `root`, which are checksums of its frames."""
+def _read_copied_inputs(store: Store, original: Store, split: Split) -> Inputs:
+    """Return the hashes for a store packed from the store `original`, from frame checksums."""
     ends = np.cumsum([len(video.frames) for video in split.videos])
-    rows = np.split(view.locate_frames(root, split), ends[:-1])
-    latest = {}
-    for array in (array for array in store.arrays if root.name_source(array) in root.arrays):
-        for video, own in zip(split.videos, rows, strict=True):
-            if array != SOFT_MASKS and root.has(array)[own].any():
-                digest = store_inputs.hash_stored_frames(root, array, own)
-                latest[f"{video.name}/{name_input(array)}"] = digest
-    return Inputs(_select_videos(_read_record(store), {v.name for v in split.videos}), latest)
+    rows = np.split(view.locate_frames(original, split), ends[:-1])
+    current_hashes = {}
+    for array in store.arrays:
+        if original.name_source(array) not in original.arrays:
+            continue
+        for video, video_rows in zip(split.videos, rows, strict=True):
+            if array != SOFT_MASKS and original.has(array)[video_rows].any():
+                digest = store_inputs.hash_stored_frames(original, array, video_rows)
+                current_hashes[f"{video.name}/{name_input(array)}"] = digest
+    return Inputs(
+        _select_videos(_read_recorded_hashes(store), {v.name for v in split.videos}), current_hashes
+    )
 
 
-def _read_record(store: Store) -> Mapping[str, str]:
+def _read_recorded_hashes(store: Store) -> Mapping[str, str]:
     record = store.attributes.get("packed_from")
     return derived.parse_record(record, store.url, schema.REPACK).inputs
 

@@ -1,4 +1,9 @@
-"""What a store calls the files that it was packed from, and where their flow vectors lie."""
+"""Names and locations of a store's inputs, shared by `pack` and the check for outdated stores.
+
+A store's metadata has a hash for each *input*: the files of one video and array, under a key such
+as `bear/img`. `name_input` gives the second half of that key. `find_vectors` locates the files of
+flow vectors, which manifests do not list.
+"""
 
 import hashlib
 import os
@@ -26,11 +31,13 @@ from vsodpipe.store.reader import Store
 VECTOR_FORMATS = ("raw", "flo", "kitti")
 """The file formats that the vectors of a store are read from, in order of preference."""
 MASK_READING = "reading of masks"
+"""Key of the input that says how mask values were interpreted."""
 FLOW_KIND = "kind of flow"
+"""Key of the input that holds the fingerprint of the flow settings."""
 
 
 def name_input(name: str) -> str:
-    """Return what the record of a store calls the files of an array, after the name of a video."""
+    """Return the KIND in the input key `VIDEO/KIND` for the array `name`."""
     array = get_array(name)
     return array.title if array.is_vectors else array.kind
 
@@ -44,12 +51,14 @@ def hash_stored_frames(store: Store, array: str, rows: NDArray[np.int64]) -> str
 
 
 def list_removed_videos(store: Store, present: Container[str]) -> tuple[str, ...]:
-    """Return the videos that a store has of a dataset, which now has only those that are `present`.
+    """Return the stored videos that have left the dataset, whose current videos are `present`.
 
-    A video file that the user has added to the store was never in the dataset, so it is left out.
+    A video file that the user has added to the store was never in the dataset, and does not count.
     """
-    recorded = store.attributes.get("packed_from", {}).get("inputs", ())
-    return tuple(v for v in store.videos if v not in present and f"{v}/img" in recorded)
+    inputs = store.attributes.get("packed_from", {}).get("inputs", ())
+    return tuple(
+        video for video in store.videos if video not in present and f"{video}/img" in inputs
+    )
 
 
 @dataclass(frozen=True)
@@ -79,11 +88,11 @@ def find_vectors(split: Split, root: str) -> VectorFolders:
     for form in VECTOR_FORMATS:
         folders = {name: videos[name].flow_beside(FLOW_FORMATS[form].folder) for name in names}
         records = {name: flow_record.read_metadata(folder) for name, folder in folders.items()}
-        more = f" --format {name_format(form)}"
-        record = flow_record.get_common_metadata(split.original_name, records, root, more)
+        format_option = f" --format {name_format(form)}"
+        record = flow_record.get_common_metadata(split.original_name, records, root, format_option)
         # a flow folder chosen by the user may hold any format, whatever its name
-        words = FLOW_FORMATS[form].words
-        if record is not None and record.get("format", words) == words:
+        format_description = FLOW_FORMATS[form].words
+        if record is not None and record.get("format", format_description) == format_description:
             return VectorFolders(form, record, {n: os.path.abspath(f) for n, f in folders.items()})
     raise DataError(f"{split.dataset}: no raw flow (u, v) found. {remedy}")
 
@@ -92,10 +101,12 @@ def _locate_videos(split: Split, root: Path) -> dict[str, catalogue.VideoFiles]:
     """Return the videos of a dataset of the data root `root`, or of a list, by name."""
     if split.files is not None:
         return {video.name: video for video in catalogue.find(split.original_name, root).videos}
-    owners = {(root / f.img).as_posix(): video.name for video in split.videos for f in video.frames}
-    rows = list(map(ListRow, owners))
+    video_by_image = {
+        (root / f.img).as_posix(): video.name for video in split.videos for f in video.frames
+    }
+    rows = list(map(ListRow, video_by_image))
     videos = group_rows(Path(split.dataset), rows, Reporter(quiet=True), are_stills=split.is_still)
-    return {owners[row.img]: video.place for video in videos for row in video.rows.values()}
+    return {video_by_image[row.img]: video.place for video in videos for row in video.rows.values()}
 
 
 def has_vector_files(split: Split, root: str) -> bool:

@@ -1,4 +1,4 @@
-"""Where the stores of a dataset lie.
+"""The file names and locations of a dataset's stores.
 
 `pack` writes `NAME.zarr` or `NAME.h5`. `train` packs `NAME.HEIGHTxWIDTH.zarr`, or `NAME.exact.zarr`
 at the native size. While another run needs that store, it packs `NAME.HEIGHTxWIDTH.2.zarr` and so
@@ -26,14 +26,14 @@ SIZED_STORE = re.compile(
 
 
 def is_part(source: Source, split: Split) -> bool:
-    """Return whether a dataset of a manifest is only a part of the one that it is named after."""
+    """Return whether `split` is only a subset of the dataset that it is named after."""
     source = source.of(split)
-    is_written = source.manifest.made_by is not None
-    if not is_written and (split.files is not None or source.store is not None):
+    has_recorded_command = source.manifest.made_by is not None
+    if not has_recorded_command and (split.files is not None or source.store is not None):
         return False  # all of a folder or store, even if that was made from a selection
     if split.selections or split.origin:
         return True
-    # lists have no marks, nor have the samples and splits of earlier versions
+    # Lists, and subsets written by earlier versions, record no selection: count their frames.
     if "://" not in source.root and Path(source.root, split.dataset).is_dir():
         with suppress(DataError, UsageError):
             videos = catalogue.find(split.dataset, Path(source.root)).videos
@@ -57,24 +57,29 @@ def locate_stem(source: Source, split: Split) -> str:
 
 
 def name_sized_store(stem: str, size: StageSize, mark: object = None) -> str:
-    """Return the place of a store for a stage; a `mark` tells it from others of its size."""
+    """Return `STEM.SIZE.zarr`, or `STEM.SIZE.MARK.zarr` to tell stores of one size apart."""
     label = size if size == "exact" else f"{size[0]}x{size[1]}"
-    return f"{stem}.{label}{f'.{mark}' if mark else ''}.zarr"
+    if mark:
+        return f"{stem}.{label}.{mark}.zarr"
+    return f"{stem}.{label}.zarr"
 
 
 def is_sized(url: str) -> bool:
-    """Return whether a store has the name of one for a stage."""
+    """Return whether a store is named like the stores that `train` packs, `NAME.SIZE.zarr`."""
     return SIZED_STORE.fullmatch(os.path.basename(url)) is not None
 
 
 def list_sized_stores(stem: str, size: StageSize | None) -> list[str]:
     """Return the local stores of `size`; for None all, the largest first."""
     folder, _, name = stem.rpartition("/")
-    found = []
+    ranked_urls = []
     for path in folders.list_entries(Path(folder)):
-        if (match := SIZED_STORE.fullmatch(path.name)) and match["name"] == name:
-            stored_size = (int(match[3]), int(match[4])) if match[3] else None
-            if size in (None, stored_size or "exact"):
-                pixels = math.prod(stored_size) if stored_size else math.inf
-                found.append((-pixels, int(match["number"] or 1), f"{folder}/{path.name}"))
-    return [url for *_, url in sorted(found)]
+        match = SIZED_STORE.fullmatch(path.name)
+        if match is None or match["name"] != name:
+            continue
+        height, width = match.group(3, 4)
+        stored_size: StageSize = (int(height), int(width)) if height else "exact"
+        if size is None or size == stored_size:
+            pixels = math.inf if stored_size == "exact" else math.prod(stored_size)
+            ranked_urls.append((-pixels, int(match["number"] or 1), f"{folder}/{path.name}"))
+    return [url for *_, url in sorted(ranked_urls)]

@@ -1,4 +1,9 @@
-"""Stores as datasets: those of the data root, their manifests, and the store of a manifest."""
+"""Use a store as a dataset, without the files that it was packed from.
+
+`open_stores` finds such stores in the data root, and `open_named_store` opens a store by its path.
+`describe_store` builds a manifest from a store. `open_store` goes the other way, from a dataset of
+a manifest (a `Split`) to the store that holds its frames.
+"""
 
 import hashlib
 import logging
@@ -66,7 +71,7 @@ def _list_candidates(root: Path) -> Iterator[tuple[str, Path]]:
 
 
 def _open_dataset(name: str, path: Path) -> Store | None:
-    """Open a store of the data root under `name`; None if it is no dataset of its own."""
+    """Open a store of the data root under `name`; None if it is unreadable or only a copy."""
     if _STAGE_STORE.fullmatch(name) or catalogue.is_dataset(path.with_name(name)):
         return None
     try:
@@ -87,8 +92,8 @@ def _open_dataset(name: str, path: Path) -> Store | None:
 def open_named_store(url: str, root: Path) -> Store:
     """Open the store at a path or URL.
 
-    Its file names the dataset in the data root `root`, and wherever it says another split than the
-    store was packed as, such as `cars_val.zarr`.
+    The file name replaces the recorded dataset name in two cases: the store is a dataset of the
+    data root `root`, or the file name states another split, such as `cars_val.zarr`.
     """
     if "://" not in url:
         for name, path in _list_candidates(root):
@@ -97,8 +102,8 @@ def open_named_store(url: str, root: Path) -> Store:
                 return store
     store = Store(url)
     name = re.split(r"[/\\]", store.url.partition("?")[0])[-1].partition(".")[0]
-    side = catalogue.group_in(card.load_cards(root), name)[1]
-    if side not in (None, find_split_name(store, root) or "train"):
+    named_split = catalogue.group_in(card.load_cards(root), name)[1]
+    if named_split not in (None, find_split_name(store, root) or "train"):
         store.dataset = name
     return store
 
@@ -108,11 +113,14 @@ def find_split_name(store: Store, root: Path) -> str | None:
 
     Under a name without a split, data for evaluation never turns into training data.
     """
-    by_name = catalogue.group_in(card.load_cards(root), store.dataset)[1]
+    named_split = catalogue.group_in(card.load_cards(root), store.dataset)[1]
     packed_as = store.attributes.get("split")
     is_renamed = store.dataset != store.attributes["dataset"]
-    is_kept = isinstance(packed_as, str) and not (is_renamed and packed_as == "train")
-    return by_name or (packed_as if is_kept else None)
+    if named_split:
+        return named_split
+    if not isinstance(packed_as, str) or (is_renamed and packed_as == "train"):
+        return None
+    return packed_as
 
 
 def describe_store(store: Store, data: Path | None = None) -> Source:
@@ -143,26 +151,32 @@ def describe_store(store: Store, data: Path | None = None) -> Source:
 
 def describe_videos(store: Store) -> Iterator[Video]:
     """Yield the videos of a store as its manifest lists them, with fingerprints of their pixels."""
-    stored = {get_array(name).kind: name for name in store.arrays}  # flow images replace vectors
+    array_by_kind = {
+        get_array(name).kind: name for name in store.arrays
+    }  # flow images replace vectors
     arrays = {
-        kind: name for kind, name in stored.items() if kind in FILE_KINDS or is_map_kind(kind)
+        kind: name
+        for kind, name in array_by_kind.items()
+        if kind in FILE_KINDS or is_map_kind(kind)
     }
     checksums = {kind: store.checksums(array) for kind, array in arrays.items()}
     ends = inheritance.read_part(store.attributes, store.url).ends
-    present = {kind: store.has(array) for kind, array in arrays.items()}
+    presence = {kind: store.has(array) for kind, array in arrays.items()}
     starts = store.offsets[:-1]
-    has_any = {kind: np.logical_or.reduceat(present[kind], starts).tolist() for kind in arrays}
+    has_any = {kind: np.logical_or.reduceat(presence[kind], starts).tolist() for kind in arrays}
     for number, (start, stop) in enumerate(pairwise(store.offsets.tolist())):
         video = store.videos[number]
-        has = {kind: present[kind][start:stop] for kind in arrays if has_any[kind][number]}
-        frames = StoredFrames(video, store.slice_names(number), has)
+        video_presence = {
+            kind: presence[kind][start:stop] for kind in arrays if has_any[kind][number]
+        }
+        frames = StoredFrames(video, store.slice_names(number), video_presence)
         # the store has checked the names; only a colon may yet make their paths invalid
         yield Video.model_construct(
             name=make_name_key(video),
             size=store.stored_size(start),
             contents={
                 kind: hashlib.sha256(checksums[kind][start:stop].tobytes()).hexdigest()[:16]
-                for kind in has
+                for kind in video_presence
             },
             cuts=tuple(store.cuts(number)) if store.attributes["has_cuts"] else None,
             ends=ends.get(video),
@@ -175,15 +189,20 @@ def open_store(source: Source, split: Split) -> Store | None:
 
     Raises DataError if the store has changed since the manifest was written.
     """
-    if (place := source.of(split).store) is None:
+    reference = source.of(split).store
+    if reference is None:
         return None
-    return view.select_frames(open_unchanged(*place, source.local_file), split)
+    url, fingerprint = reference
+    return view.select_frames(open_unchanged(url, fingerprint, source.local_file), split)
 
 
 def open_unchanged(
     url: str, fingerprint: str, manifest: Path | None, open_url: Callable[[str], Store] = Store
 ) -> Store:
-    """Open a store of a `manifest`, which is None unless it is a local file; see `open_store`."""
+    """Open a store, and raise DataError unless it still has the `fingerprint` from a manifest.
+
+    `manifest` is the local manifest file, if any; the error says how to rewrite that file.
+    """
     store = open_url(url)
     if store.fingerprint != fingerprint and manifest is not None:
         if command := manifest_commands.format_rewrite(manifest):
