@@ -1,9 +1,14 @@
 """Training: from the options of `vsodpipe train` to a run folder with checkpoints.
 
-job, options, one_network, own   the entry points, which turn options into a `run_folder.Job`
-splits, data, stores             which videos a stage trains and validates on, and their readers
-initial_weights, state           the network, optimiser, mixed precision, EMA and DDP of a stage
-loop, step, validate             stages and epochs; one optimiser step; validation
-saving, step_log, run_folder     checkpoints, logs and provenance
-distributed, nodes               ranks; what rank 0 sends to the others, and what they agree on
+Read `loop.py` first. A *recipe* is a sequence of *stages*, such as pretraining and fine-tuning,
+each with its datasets and hyperparameters. A *run* trains these stages into one folder.
+
+    job, options, one_network, own   entry points, which turn options into a `run_folder.Job`
+    loop, stage_run, validate        stages, epochs and validation
+    initial_weights                  the weights that a stage starts from
+    inputs/                          the datasets and stores of a stage
+    optimisation/                    one step: loss, optimiser, mixed precision and EMA
+    outputs/                         checkpoints, logs and provenance
+    parallel/                        DDP on several GPUs and nodes
+    a2s/                             the unsupervised method A2S-v2
 """

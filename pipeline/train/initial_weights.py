@@ -1,11 +1,13 @@
-"""Initial weights of a stage: random ones, those of `--init`, or those of earlier stages.
+"""Build the network of a training stage with its initial weights (`initialise_network`).
 
-A stage's `transfer` names a function of the model's file,
+A run trains the stages of a recipe in order. A stage starts from `--init`, from earlier stages,
+from a pretrained checkpoint, or from random weights. If the architecture changes between stages,
+the recipe key `transfer` names a function in the network's file that converts the weights:
 
     function(states, initial) -> state dict of the stage's network
 
-called with the state dicts of the stages in `init_from` (default: the previous stage) and that of
-its own network with random weights.
+`states` are the state dicts of the stages in `init_from` (default: the previous stage), and
+`initial` is the state dict of the new network with random weights.
 """
 
 import inspect
@@ -35,44 +37,60 @@ def check_transfers(job: run_folder.Job) -> None:
 
     Also raised for label refinement of a network that trains without labels.
     """
-    built = [recipe.without_backbone_weights(stage.network) for stage in job.stages]
-    for number, stage in enumerate(job.stages):
+    architectures = [recipe.without_backbone_weights(stage.network) for stage in job.stages]
+    for stage_index, stage in enumerate(job.stages):
         if stage.relabel_from is not None and hasattr(models.load(job.model), "objective"):
             raise UsageError(f"recipe key relabel_from: {job.model} does not use labels.")
         if stage.transfer:
             _find_transfer(job.model, stage)
-        elif number and not stage.from_scratch and built[number] != built[number - 1]:
+        elif (
+            stage_index
+            and not stage.from_scratch
+            and architectures[stage_index] != architectures[stage_index - 1]
+        ):
             raise UsageError(
-                f"stage {stage.name} has another network than stage {job.stages[number - 1].name}, "
-                "so the weights cannot be passed on. Run the stages separately."
+                f"stage {stage.name} has another network than stage "
+                f"{job.stages[stage_index - 1].name}, so the weights cannot be passed on. Run the "
+                "stages separately."
             )
 
 
-def initialise_network(job: run_folder.Job, number: int, before: StateDict | None) -> nn.Module:
-    """Return the initial network of stage `number`; `before` has the weights of the previous stage.
+def initialise_network(
+    job: run_folder.Job, stage_index: int, previous_weights: StateDict | None
+) -> nn.Module:
+    """Return the network of a stage with its initial weights.
 
-    Rank 0 reads the checkpoints, so all ranks must call this together. Raises UsageError if
-    required weights are missing, and WeightsError for those of another.
+    Rank 0 reads the checkpoints, so all ranks must call this together.
+
+    Args:
+        job: The settings of the run.
+        stage_index: The index into `job.stages`.
+        previous_weights: The final weights of the previous stage; None for the first stage.
+
+    Raises:
+        UsageError: If required weights are missing.
+        WeightsError: If the weights belong to another network.
     """
-    stage = job.stages[number]
+    stage = job.stages[stage_index]
     transfer = stage.transfer
     states: list[StateDict] = []
-    is_plain = False
-    if stage.init_from and {item.name for item in job.stages[:number]}.issuperset(stage.init_from):
+    is_plain = False  # a bare state dict from other code, whose keys may need aligning
+    earlier_names = {earlier_stage.name for earlier_stage in job.stages[:stage_index]}
+    if stage.init_from and earlier_names.issuperset(stage.init_from):
         files = [job.last.with_name(f"{name}.pt") for name in stage.init_from]
-        saved = nodes.share_checkpoints(
+        checkpoints = nodes.share_checkpoints(
             job.ranks, lambda: [checkpoint.read(file, job.model) for file in files]
         )
-        states = [item.state_dict for item in saved]
-    elif number == 0 and job.init:
-        saved = nodes.share_checkpoints(job.ranks, lambda: _read_init(job))
-        _check_init_stages(stage, saved)
-        states = [item.state_dict for item in saved]
-        is_plain = saved[0].is_plain
-        if [(item.model, item.stage.name) for item in saved] == [(job.model, stage.name)]:
+        states = [item.state_dict for item in checkpoints]
+    elif stage_index == 0 and job.init:
+        checkpoints = nodes.share_checkpoints(job.ranks, lambda: _read_init(job))
+        _check_init_stages(stage, checkpoints)
+        states = [item.state_dict for item in checkpoints]
+        is_plain = checkpoints[0].is_plain
+        if [(item.model, item.stage.name) for item in checkpoints] == [(job.model, stage.name)]:
             transfer = ""  # weights of this stage itself
-    elif before is not None and not stage.from_scratch:
-        states = [before]
+    elif previous_weights is not None and not stage.from_scratch:
+        states = [previous_weights]
     remedy = "Use the recipe they were trained with."
     pretrained = None if states else checkpoint.locate_pretrained(stage)
     if pretrained is not None:
@@ -88,74 +106,82 @@ def initialise_network(job: run_folder.Job, number: int, before: StateDict | Non
             remedy = "Give the network their settings, as in --set network.width=16."
         if transfer:
             state = _find_transfer(job.model, stage)(states, network.state_dict())
-        what = f"the weights for stage {stage.name} do not fit the network"
-        torch_file.load_checked_state_dict(network, state, what, remedy)
+        problem = f"the weights for stage {stage.name} do not fit the network"
+        torch_file.load_checked_state_dict(network, state, problem, remedy)
     return network
 
 
-def fetch_other_weights(job: run_folder.Job, number: int, network: nn.Module) -> None:
-    """Get the pretrained weights that the run needs besides the initial ones of stage `number`.
+def fetch_other_weights(job: run_folder.Job, stage_index: int, network: nn.Module) -> None:
+    """Download the pretrained weights that are needed later, so that a failure comes early.
 
-    These are those of the frozen encoder of its `network`, and the backbones of later stages.
+    These are the frozen encoder of `network`, and the backbones of the stages after `stage_index`.
     Raises WeightsError.
     """
     if isinstance(network, NetworkWithDino) and network.has_dinov2:
         _downloads.fetch_weights(_downloads.DINO)
-    first = job.stages[number]
-    for stage in job.stages[number + 1 :]:
+    first = job.stages[stage_index]
+    for stage in job.stages[stage_index + 1 :]:
         if stage.from_scratch and (job.init or stage.network != first.network):
             _build_network(job.model, stage, initial=True)
 
 
 def _read_init(job: run_folder.Job) -> list[checkpoint.Checkpoint]:
     """Return the checkpoints of `--init`, without their state for resuming."""
-    others = getattr(models.load(job.model), "TAKES", ())
+    compatible_models = getattr(models.load(job.model), "TAKES", ())
     files = run_folder.locate_initial_weights(job)
-    return [replace(checkpoint.read(file, job.model, others), training={}) for file in files]
+    return [
+        replace(checkpoint.read(file, job.model, compatible_models), training={}) for file in files
+    ]
 
 
-def restore_network(job: run_folder.Job, number: int, saved: checkpoint.Checkpoint) -> nn.Module:
-    """Return the network of the unfinished stage `number` with the weights of `saved`."""
-    network = _build_network(job.model, job.stages[number], initial=False)
+def restore_network(
+    job: run_folder.Job, stage_index: int, saved: checkpoint.Checkpoint
+) -> nn.Module:
+    """Return the network of the unfinished stage `stage_index` with the weights of `saved`."""
+    network = _build_network(job.model, job.stages[stage_index], initial=False)
     checkpoint.load_into(network, saved)
     return network
 
 
 def build_encoder(
-    job: run_folder.Job, number: int, saved: checkpoint.Checkpoint | None
+    job: run_folder.Job, stage_index: int, saved: checkpoint.Checkpoint | None
 ) -> nn.Module:
-    """Return the frozen encoder of stage `number`, before the run starts or resumes from `saved`.
+    """Return the frozen encoder of a stage, so that features can be cached before training.
 
-    Raises UsageError if the network has none, or if an earlier stage would change its weights.
+    `saved` is the checkpoint that the run resumes from, if any. Raises UsageError if the network
+    has no frozen encoder, or if an earlier stage would change the encoder's weights.
     """
     stages = job.stages
-    first = max(n for n in range(number + 1) if n == 0 or stages[n].from_scratch)
-    if any(stage.transfer for stage in stages[first + 1 : number + 1]):
-        encoder = frozen.require_encoder(_build_network(job.model, stages[number], initial=False))
+    # The encoder's weights date from the last stage that does not inherit any.
+    first = max(n for n in range(stage_index + 1) if n == 0 or stages[n].from_scratch)
+    if any(stage.transfer for stage in stages[first + 1 : stage_index + 1]):
+        encoder = frozen.require_encoder(
+            _build_network(job.model, stages[stage_index], initial=False)
+        )
         if not encoder.state_dict():  # its weights are no part of a checkpoint
             return encoder
         raise UsageError(
-            f"recipe key data.features: the encoder of stage {stages[number].name} comes from an "
-            "earlier stage. Run the stages separately."
+            f"recipe key data.features: the encoder of stage {stages[stage_index].name} comes from "
+            "an earlier stage. Run the stages separately."
         )
-    names = [stage.name for stage in stages[first : number + 1]]
+    names = [stage.name for stage in stages[first : stage_index + 1]]
     if saved is not None and saved.stage.name in names:
-        return frozen.require_encoder(restore_network(job, number, saved))
+        return frozen.require_encoder(restore_network(job, stage_index, saved))
     return frozen.require_encoder(initialise_network(job, first, None))
 
 
-def _check_init_stages(stage: recipe.Stage, saved: Sequence[checkpoint.Checkpoint]) -> None:
-    """Raise UsageError unless `saved` are of the stages in `init_from`, or of `stage` itself."""
-    if not stage.init_from or (len(saved) == 1 and saved[0].stage.name == stage.name):
+def _check_init_stages(stage: recipe.Stage, checkpoints: Sequence[checkpoint.Checkpoint]) -> None:
+    """Raise UsageError unless the checkpoints come from `stage.init_from`, or from `stage`."""
+    if not stage.init_from or (len(checkpoints) == 1 and checkpoints[0].stage.name == stage.name):
         return
-    names = stage.init_from if len(saved) == len(stage.init_from) else (stage.name,)
-    for name, part in zip(names, saved, strict=True):
+    names = stage.init_from if len(checkpoints) == len(stage.init_from) else (stage.name,)
+    for name, init_checkpoint in zip(names, checkpoints, strict=True):
         # published files do not name their stage
-        if part.provenance and part.stage.name != name:
+        if init_checkpoint.provenance and init_checkpoint.stage.name != name:
             raise UsageError(
-                f"{part.file}: has weights of stage {part.stage.name}, but stage {stage.name} "
-                f"needs {', '.join(stage.init_from)}. Name their run with --init, or each "
-                "checkpoint with its own --init in this order."
+                f"{init_checkpoint.file}: has weights of stage {init_checkpoint.stage.name}, but "
+                f"stage {stage.name} needs {', '.join(stage.init_from)}. Name their run with "
+                "--init, or each checkpoint with its own --init in this order."
             )
 
 
@@ -165,11 +191,11 @@ def _build_network(model: str, stage: recipe.Stage, *, initial: bool) -> nn.Modu
         options = recipe.without_backbone_weights(options)
     torch.manual_seed(stage.seed)
     network = models.load(model).build(options)
-    takes = inspect.signature(network.forward)
+    signature = inspect.signature(network.forward)
     try:
-        takes.bind(*stage.data.inputs)
+        signature.bind(*stage.data.inputs)
     except TypeError:
-        words = ", ".join(takes.parameters)
+        words = ", ".join(signature.parameters)
         raise UsageError(f"recipe key inputs: {model} takes {words}.") from None
     return network
 

@@ -1,4 +1,4 @@
-"""The training loop. Stages run in order, each starting from the weights of the previous one.
+"""The training loop (`train`). Stages run in order, each from the weights of the previous stage.
 
     for each stage:
         for each epoch:
@@ -66,6 +66,7 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
 
 
 def _train(job: Job, reporter: Reporter, resume: bool) -> Path:
+    """Check and load everything that can fail, and only then write to the run folder."""
     ranks = job.ranks
     if not resume:
         ranks.run_on_main(lambda: run_folder.check_new(job.run))
@@ -75,12 +76,12 @@ def _train(job: Job, reporter: Reporter, resume: bool) -> Path:
     stages = [train_data.add_ignored_pixels(job.model, stage, job.source) for stage in stages]
     data = ranks.run_on_each(lambda: _select_data(job, stages, reporter))
     nodes.check_same_data(job, data)
-    saved = _read_last(job) if resume else None
-    position = Position(**saved.training["position"]) if saved else Position()
-    if saved is not None:
-        run_folder.check_recipe(job, saved, reporter)
+    last_checkpoint = _read_last(job) if resume else None
+    position = Position(**last_checkpoint.training["position"]) if last_checkpoint else Position()
+    if last_checkpoint is not None:
+        run_folder.check_recipe(job, last_checkpoint, reporter)
         if position.stage >= len(job.stages):
-            if changed := run_folder.find_changed_data(job, data, saved.provenance):
+            if changed := run_folder.find_changed_data(job, data, last_checkpoint.provenance):
                 reporter.warn(f"frames or masks of {few(changed)} have changed since this run.")
             reporter.say(f"{job.run} is finished. To train again, choose another run folder.")
             return job.last
@@ -88,32 +89,34 @@ def _train(job: Job, reporter: Reporter, resume: bool) -> Path:
         train_data.report_choice(job, data, reporter)
         _propose_tf32(job, reporter)
     # before anything is written, so that missing weights leave no files
-    network = _load_network(job, position, saved)
+    network = _load_network(job, position, last_checkpoint)
     initial_weights.fetch_other_weights(job, position.stage, network)
     clips = [
-        _open_clips(job, number, stage, data[number], saved, reporter)
-        for number, stage in enumerate(stages)
+        _open_clips(job, stage_index, stage, data[stage_index], last_checkpoint, reporter)
+        for stage_index, stage in enumerate(stages)
     ]
-    for stage, own in zip(job.stages, data, strict=True):
-        ranks.run_on_each(partial(validate.prepare_vectors, job, stage, own.validation, reporter))
+    for stage, selection in zip(job.stages, data, strict=True):
+        ranks.run_on_each(
+            partial(validate.prepare_vectors, job, stage, selection.validation, reporter)
+        )
     nodes.check_same_position(job, clips, position)
-    if saved is not None:
-        run_folder.check_unchanged(job, data, clips, saved.provenance)
+    if last_checkpoint is not None:
+        run_folder.check_unchanged(job, data, clips, last_checkpoint.provenance)
         reporter.say(
             f"{job.run}: continuing stage {job.stages[position.stage].name} at epoch "
             f"{position.epoch + 1}, step {position.step + 1}"
         )
     state = _start_stage(job, position.stage, network)
-    if saved is not None and saved.stage.name == state.stage.name:
-        state.load_state_dict(saved.training)
-    if saved is None:
+    if last_checkpoint is not None and last_checkpoint.stage.name == state.stage.name:
+        state.load_state_dict(last_checkpoint.training)
+    if last_checkpoint is None:
         provenance = ranks.run_on_main(lambda: run_folder.build_provenance(job, data, clips))
     else:
-        provenance = saved.provenance
-        if "stream" in saved.training:  # raises if the sample order differs
-            clips[position.stage].resume(StreamState(**saved.training["stream"]))
-    runs = _plan_stages(job, data, clips, provenance, reporter)
-    _train_in_run_folder(runs, position, state, resume=resume)
+        provenance = last_checkpoint.provenance
+        if "stream" in last_checkpoint.training:  # raises if the sample order differs
+            clips[position.stage].resume(StreamState(**last_checkpoint.training["stream"]))
+    stage_runs = _plan_stages(job, data, clips, provenance, reporter)
+    _train_in_run_folder(stage_runs, position, state, resume=resume)
     return job.last
 
 
@@ -121,9 +124,9 @@ def _select_data(job: Job, stages: Sequence[Stage], reporter: Reporter) -> list[
     """Return the data of each stage. Raises DataError if the manifest is outdated for it."""
     data = [train_data.select_data(stage, job.source, strict=job.strict_data) for stage in stages]
     if job.ranks.is_main:
-        used = [name for own in data for name in own.datasets]
-        used += [split.dataset for own in data for split in own.validation]
-        changes.warn_of_changes(job.source, used, reporter.warn)
+        used_datasets = [name for selection in data for name in selection.datasets]
+        used_datasets += [split.dataset for selection in data for split in selection.validation]
+        changes.warn_of_changes(job.source, used_datasets, reporter.warn)
     train_data.check_current(job.source, data)
     return data
 
@@ -140,50 +143,56 @@ def _propose_tf32(job: Job, reporter: Reporter) -> None:
 
 def _read_last(job: Job) -> checkpoint.Checkpoint:
     """Return the checkpoint to resume from, as rank 0 has it."""
-    (saved,) = nodes.share_checkpoints(job.ranks, lambda: [saving.read_last(job)])
-    return saved
+    (last_checkpoint,) = nodes.share_checkpoints(job.ranks, lambda: [saving.read_last(job)])
+    return last_checkpoint
 
 
 def _open_clips(
     job: Job,
-    number: int,
+    stage_index: int,
     stage: Stage,
     data: StageData,
-    saved: checkpoint.Checkpoint | None,
+    last_checkpoint: checkpoint.Checkpoint | None,
     reporter: Reporter,
 ) -> Clips:
-    """Return the training samples of stage `number`; its stores are packed first if need be."""
+    """Return the training samples of a stage, after packing any missing stores."""
     return train_data.open_clips(
         stage,
         data,
         job,
         job.ranks,
         reporter,
-        encoder=initial_weights.build_encoder(job, number, saved) if stage.data.features else None,
-        from_files=_list_read_from_files(saved.provenance, stage, data) if saved else (),
-        has_lanes=saved is None or bool(saved.provenance.get("has_lanes")),
+        encoder=initial_weights.build_encoder(job, stage_index, last_checkpoint)
+        if stage.data.features
+        else None,
+        from_files=_list_read_from_files(last_checkpoint.provenance, stage, data)
+        if last_checkpoint
+        else (),
+        has_lanes=last_checkpoint is None or bool(last_checkpoint.provenance.get("has_lanes")),
     )
 
 
 def _list_read_from_files(provenance: dict[str, Any], stage: Stage, data: StageData) -> list[str]:
     """Return the datasets whose image files a stage of a started run reads."""
-    has_no_store = stage.name in provenance.get("stages_from_files", ())
-    stored = () if has_no_store else provenance.get("stores", ())
-    return [name for name in data.datasets if name not in stored]
+    if stage.name in provenance.get("stages_from_files", ()):
+        return list(data.datasets)
+    return [name for name in data.datasets if name not in provenance.get("stores", ())]
 
 
-def _load_network(job: Job, position: Position, saved: checkpoint.Checkpoint | None) -> nn.Module:
+def _load_network(
+    job: Job, position: Position, last_checkpoint: checkpoint.Checkpoint | None
+) -> nn.Module:
     """Return the network at `position`: new, between two stages, or within a stage."""
-    number = position.stage
-    if saved is None:
+    stage_index = position.stage
+    if last_checkpoint is None:
         return initial_weights.initialise_network(job, 0, None)
-    if saved.stage.name != job.stages[number].name:
-        return initial_weights.initialise_network(job, number, saved.state_dict)
-    return initial_weights.restore_network(job, number, saved)
+    if last_checkpoint.stage.name != job.stages[stage_index].name:
+        return initial_weights.initialise_network(job, stage_index, last_checkpoint.state_dict)
+    return initial_weights.restore_network(job, stage_index, last_checkpoint)
 
 
-def _start_stage(job: Job, number: int, network: nn.Module) -> TrainState:
-    stage = job.stages[number]
+def _start_stage(job: Job, stage_index: int, network: nn.Module) -> TrainState:
+    stage = job.stages[stage_index]
     devices.use_threads(stage.batch * stage.data.clip * math.prod(stage.data.size))
     return create_state(network, stage, job.device, job.ranks, compiled=job.compiled)
 
@@ -197,62 +206,66 @@ def _plan_stages(
 ) -> list[StageRun]:
     """Return a `StageRun` for each stage; their list of loggers is filled later."""
     shared_loggers: list[loggers.Logger] = []
-    steps = [clips[number].steps() * stage.epochs for number, stage in enumerate(job.stages)]
+    steps = [
+        clips[stage_index].steps() * stage.epochs for stage_index, stage in enumerate(job.stages)
+    ]
     return [
         StageRun(
             job=job,
             stage=stage,
-            data=data[number],
-            clips=clips[number],
+            data=data[stage_index],
+            clips=clips[stage_index],
             provenance=provenance,
             reporter=reporter,
             loggers=shared_loggers,
-            earlier_steps=sum(steps[:number]),
-            later_steps=sum(steps[number + 1 :]),
+            earlier_steps=sum(steps[:stage_index]),
+            later_steps=sum(steps[stage_index + 1 :]),
         )
-        for number, stage in enumerate(job.stages)
+        for stage_index, stage in enumerate(job.stages)
     ]
 
 
 def _train_in_run_folder(
-    runs: Sequence[StageRun], position: Position, state: TrainState, *, resume: bool
+    stage_runs: Sequence[StageRun], position: Position, state: TrainState, *, resume: bool
 ) -> None:
     """Lock and prepare the run folder, open the loggers, and train from `position` on."""
-    first = runs[0]
-    job = first.job
+    first_stage = stage_runs[0]
+    job = first_stage.job
 
     def open_run_folder() -> None:
         stack.enter_context(run_folder.lock_run_folder(job))
         if not resume:
             run_folder.check_new(job.run)  # again, now that the folder is locked
             # save before the first step, so that a run killed there can be resumed
-            saving.save_last(first, state, Position())
-            run_folder.write_metadata(job, first.provenance)
+            saving.save_last(first_stage, state, Position())
+            run_folder.write_metadata(job, first_stage.provenance)
         config = {stage.name: recipe.to_dict(stage) for stage in job.stages}
-        first.loggers.extend(stack.enter_context(loggers.open_loggers(job.logs, job.run, config)))
+        first_stage.loggers.extend(
+            stack.enter_context(loggers.open_loggers(job.logs, job.run, config))
+        )
         if resume:
             run_folder.truncate_events(job.run, [stage.name for stage in job.stages], position)
 
     with ExitStack() as after_unlocking, ExitStack() as stack:
         job.ranks.run_on_main(open_run_folder)
         try:
-            _run_stages(runs, position, state)
+            _run_stages(stage_runs, position, state)
         except Exception as error:
             if job.ranks.is_main and not (resume or distributed.is_communication_error(error)):
                 after_unlocking.callback(run_folder.remove_unless_started, job.run)
             raise
 
 
-def _run_stages(runs: Sequence[StageRun], position: Position, state: TrainState) -> None:
+def _run_stages(stage_runs: Sequence[StageRun], position: Position, state: TrainState) -> None:
     """Run the stages from `position` on, for which `state` is ready."""
-    for number, run in enumerate(runs[position.stage :], position.stage):
+    for stage_index, run in enumerate(stage_runs[position.stage :], position.stage):
         job = run.job
-        if number > position.stage:
+        if stage_index > position.stage:
             network = initial_weights.initialise_network(
-                job, number, state.eval_network.state_dict()
+                job, stage_index, state.eval_network.state_dict()
             )
-            state = _start_stage(job, number, network)
-            position = Position(number)
+            state = _start_stage(job, stage_index, network)
+            position = Position(stage_index)
         _announce_stage(run, state)
         _run_stage(run, position, state)
 
@@ -280,18 +293,20 @@ def _run_stage(run: StageRun, start: Position, state: TrainState) -> None:
     job = run.job
     stage = run.stage
     total = run.clips.steps() * stage.epochs
-    done = start.epoch * run.clips.steps() + start.step
+    finished_steps = start.epoch * run.clips.steps() + start.step
     are_leaks_deferred = leaks.report_leaks(run, may_defer=True)
     previews = validate.choose_previews(run) if run.loggers else []
     title = f"train {job.model}" if stage.name == "train" else f"train {job.model} {stage.name}"
     with (
-        run.reporter.task(title, total, "step", done) as counter,
+        run.reporter.task(title, total, "step", finished_steps) as counter,
         open(job.events, "a", encoding="utf-8", buffering=1) as events,
         catch_stop_signals(run.reporter.say) as stop,
     ):
         log = StepLog(run, state, events, counter, Throughput(stage.batch, state.device))
         gradients = GradientWatch(state.network)
-        trainer = _StageTrainer(run, state, log, gradients, stop, previews, first_step=done)
+        trainer = _StageTrainer(
+            run, state, log, gradients, stop, previews, first_step=finished_steps
+        )
         for epoch in range(start.epoch, stage.epochs):
             trainer.run_epoch(start if epoch == start.epoch else Position(start.stage, epoch))
             if are_leaks_deferred and epoch == start.epoch:
@@ -367,8 +382,8 @@ class _StageTrainer:
         """Save after the step at `position` if a signal asks to stop, or SAVE_SECONDS are over."""
         run = self.run
         is_last_step = position.step + 1 == run.clips.steps()
-        is_saved_next = is_last_step and not run.needs_validation(position.epoch)
-        is_overdue = time.monotonic() - self.saved_at > SAVE_SECONDS and not is_saved_next
+        epoch_end_saves = is_last_step and not run.needs_validation(position.epoch)
+        is_overdue = time.monotonic() - self.saved_at > SAVE_SECONDS and not epoch_end_saves
         # if one rank stops or saves, all must
         stop_share, overdue_share = run.job.ranks.all_reduce_mean([self.stop.requested, is_overdue])
         if stop_share > 0 or overdue_share > 0:

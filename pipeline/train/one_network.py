@@ -1,4 +1,9 @@
-"""Train one network: turn the options into a `Job`, run it, and explain failures."""
+"""Train one network: turn the options of `vsodpipe train` into a `Job`, and call `loop.train`.
+
+The entry point is `train_network`. It chooses the run folder and the stages of the recipe, checks
+that a resumed run has the same settings, and adds remedies to errors. Without a GPU, a built-in
+network trains its small "CPU stages" by default, instead of the full recipe.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -65,13 +70,15 @@ def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
     next_command = _propose_test(options.model, job)
     value = {"run": str(job.run), "weights": str(weights)}
     summary = [f"weights: {weights}"]
-    if job.last.is_file() and (best := checkpoint.locate(job.run)) != job.last:
-        summary.append(f"best weights, which test and predict load: {best}")
+    if job.last.is_file():
+        best_weights = checkpoint.locate(job.run)
+        if best_weights != job.last:
+            summary.append(f"best weights, which test and predict load: {best_weights}")
     return Outcome(value, tuple(summary), next_command)
 
 
 def _has_offline_stage(job: Job) -> bool:
-    """Return whether the stage `debug` of the network is one without downloads."""
+    """Return whether the stage `debug` is worth proposing as a way to train without downloads."""
     is_built_in = not models.is_own(job.model) and "debug" in models.stages(job.model)
     return is_built_in and job.model != "objects" and job.stages[0].name != "debug"
 
@@ -80,10 +87,10 @@ def _explain_out_of_memory(job: Job, cause: BaseException) -> VsodpipeError:
     """Return the error for a lack of memory that the training could not adapt to."""
     remedy = "Free the device, or use one with more memory."
     if job.ranks.world > 1:
-        keep = f" and --init {shell(job.run)}" if job.last.is_file() else ""
+        init_option = f" and --init {shell(job.run)}" if job.last.is_file() else ""
         remedy = (
             f"Start a new run with --set gradient_checkpointing=true, or with smaller "
-            f"micro-batches, such as --set accumulate=2{keep}."
+            f"micro-batches, such as --set accumulate=2{init_option}."
         )
     elif job.last.is_file():
         remedy += f" The run in {job.run} can be continued."
@@ -102,9 +109,9 @@ def _prepare_job(
     name = ranks.run_on_each(lambda: own_file.register_network(options.model))
     source = ranks.run_on_each(lambda: _open_data(options, reporter))
     folder, is_started = ranks.run_on_main(lambda: _find_run(options, name))
-    saved = nodes.share_saved_stages(ranks, folder, name, source) if is_started else ()
+    saved_stages = nodes.share_saved_stages(ranks, folder, name, source) if is_started else ()
     stages = ranks.run_on_each(
-        lambda: _choose_stages(options, name, source, device, reporter, saved)
+        lambda: _choose_stages(options, name, source, device, reporter, saved_stages)
     )
     job = Job(
         name,
@@ -125,8 +132,8 @@ def _prepare_job(
     )
     nodes.check_same_recipe(job)
     if is_started:
-        ranks.run_on_main(lambda: _check_same_command(options, job, saved))
-        return replace(job, stages=saved), True
+        ranks.run_on_main(lambda: _check_same_command(options, job, saved_stages))
+        return replace(job, stages=saved_stages), True
     if ranks.is_main and not options.run:
         if (interrupted := continuing.find_interrupted(job)) is not None:
             options.warn_of_interrupted_run(interrupted, reporter)
@@ -150,27 +157,27 @@ def _choose_stages(
     source: Source,
     device: str,
     reporter: Reporter,
-    saved: tuple[Stage, ...],
+    saved_stages: tuple[Stage, ...],
 ) -> tuple[Stage, ...]:
-    """Return the stages that the options ask for; `saved` are those of a started run."""
+    """Return the stages that the options ask for. `saved_stages` is empty for a new run."""
     if options.resume:
-        return saved
-    names = _choose_stage_names(options, model, device, reporter, saved)
+        return saved_stages
+    names = _choose_stage_names(options, model, device, reporter, saved_stages)
     stages = options.recipe or choose.choose_stages(
         model, names, options.assignments, options.backbone_weights, options.file
     )
-    if device == "cpu" and not saved:
+    if device == "cpu" and not saved_stages:
         _warn_of_full_recipe(options, model, reporter)
     if options.strict_data:
         return stages
     return choose.fit_stages(model, stages, source.names())
 
 
-def _check_same_command(options: TrainOptions, job: Job, saved: Sequence[Stage]) -> None:
+def _check_same_command(options: TrainOptions, job: Job, saved_stages: Sequence[Stage]) -> None:
     """Raise UsageError unless the run in the folder was started with the same options."""
     if options.resume:
         return
-    difference = continuing.compare_recipes(saved, job.stages)
+    difference = continuing.compare_recipes(saved_stages, job.stages)
     difference = difference or continuing.compare_initial_weights(job, job.run)
     if not difference:
         return
@@ -181,34 +188,38 @@ def _check_same_command(options: TrainOptions, job: Job, saved: Sequence[Stage])
 
 
 def _choose_stage_names(
-    options: TrainOptions, model: str, device: str, reporter: Reporter, saved: Sequence[Stage] = ()
+    options: TrainOptions,
+    model: str,
+    device: str,
+    reporter: Reporter,
+    saved_stages: Sequence[Stage] = (),
 ) -> Sequence[str]:
     """Return the stages to run, and say so if a CPU has changed the choice.
 
-    A run with `saved` stages keeps its choice, also on another device.
+    A run that has `saved_stages` keeps its choice, also on another device.
     """
-    on_cpu = choose.name_cpu_stages(model)
-    if options.names_stages or not on_cpu:
+    cpu_stages = choose.name_cpu_stages(model)
+    if options.names_stages or not cpu_stages:
         return options.stage
     is_changed = bool(options.recipe_option)
-    begun = [stage.name for stage in saved]
-    names = choose.choose_stage_names(model, device, is_changed=is_changed, begun=begun)
-    if device == "cpu" and names == on_cpu:
-        full = options.format_command(
+    saved_names = [stage.name for stage in saved_stages]
+    names = choose.choose_stage_names(model, device, is_changed=is_changed, begun=saved_names)
+    if device == "cpu" and names == cpu_stages:
+        full_command = options.format_command(
             "train", options.model, *_list_flags(models.load(model).CHAIN)
         )
         reporter.say(
             f"No GPU in use, so {model} trains its stage {', '.join(names)}. The full recipe takes "
-            f"weeks on a CPU: {full}"
+            f"weeks on a CPU: {full_command}"
         )
     return names
 
 
 def _warn_of_full_recipe(options: TrainOptions, model: str, reporter: Reporter) -> None:
     """Warn if an option has selected the full recipe for a new run on a CPU."""
-    on_cpu = choose.name_cpu_stages(model)
-    if on_cpu and options.recipe_option and not options.names_stages:
-        words = ("train", options.model, *_list_flags(on_cpu), *options.list_changes())
+    cpu_stages = choose.name_cpu_stages(model)
+    if cpu_stages and options.recipe_option and not options.names_stages:
+        words = ("train", options.model, *_list_flags(cpu_stages), *options.list_changes())
         command = options.format_command(*words)
         choose.warn_of_full_recipe(options.recipe_option, model, command, reporter)
 
@@ -226,8 +237,8 @@ def _propose_test(model: str, job: Job) -> str:
     datasets = []
     for split in splits:
         dataset = progress.describe_dataset(job.source, split)
-        datasets.append(
-            dataset if loader.needs_flow(stage, split) else replace(dataset, flow="images")
-        )
+        if not loader.needs_flow(stage, split):
+            dataset = replace(dataset, flow="images")  # so that no `flow` command is proposed
+        datasets.append(dataset)
     manifest = progress.describe_manifest(job.source)
     return next_step.propose_command(datasets, manifest, network=[model], run=job.run)

@@ -20,8 +20,11 @@ class TrainOptions:
     model: str
     manifest: str | Source
     stage: Sequence[str] = ()
+    """Names of the recipe's stages to run; by default the network's usual sequence."""
     file: Path | None = None
+    """The recipe file of --recipe."""
     assignments: Sequence[str] = ()
+    """Changes to the recipe from --set, such as "optim.lr=1e-4"."""
     backbone_weights: str | None = None
     recipe: tuple[Stage, ...] = ()
     """Complete stages; replaces `stage`, `file`, `assignments` and `backbone_weights`."""
@@ -50,7 +53,10 @@ class TrainOptions:
 
     @property
     def recipe_option(self) -> str:
-        """The first option that addresses the full recipe, unless --stage is given; or empty."""
+        """The first of --backbone-weights, --set and --init that was given; empty if none.
+
+        Without --stage, such an option selects the full recipe even on a CPU.
+        """
         values = {
             "--backbone-weights": self.backbone_weights,
             "--set": self.assignments,
@@ -59,20 +65,26 @@ class TrainOptions:
         return next((option for option, value in values.items() if value), "")
 
     def list_changes(self) -> list[str]:
-        """Return the options that also apply to the stages for a CPU, as words of a command."""
-        values = {"--set": self.assignments, "--init": self.init, "--run": filter(None, [self.run])}
-        return [str(word) for flag in values for value in values[flag] for word in (flag, value)]
+        """Return --set, --init and --run with their values, to repeat in a proposed command."""
+        words = []
+        for assignment in self.assignments:
+            words += ["--set", assignment]
+        for path in self.init:
+            words += ["--init", str(path)]
+        if self.run:
+            words += ["--run", str(self.run)]
+        return words
 
     @property
     def changes_run(self) -> bool:
         """Whether an option changes the recipe or the run folder, which `resume` does not allow."""
-        choice = (self.stage, self.file, self.assignments, self.backbone_weights, self.task)
-        return any((*choice, self.init, self.run, self.strict_data))
+        recipe_options = (self.stage, self.file, self.assignments, self.backbone_weights, self.task)
+        return any((*recipe_options, self.init, self.run, self.strict_data))
 
     def choose_folder(self, name: str) -> Path:
         """Return the run folder; the default is runs/NAME-TIME, numbered if that exists."""
-        if chosen := self.resume or self.run:
-            return chosen
+        if named_folder := self.resume or self.run:
+            return named_folder
         stem = f"{name}-{time.strftime('%Y%m%d-%H%M%S')}"
         folder = continuing.RUNS / stem
         number = 1
@@ -87,7 +99,7 @@ class TrainOptions:
         return shell("vsodpipe", *words, "--manifest", file)
 
     def add_offline_training(self, error: WeightsError) -> WeightsError:
-        """Return `error`; if a download has failed, with a training that needs none."""
+        """Return `error`. After a failed download, add a command that trains without downloads."""
         if not isinstance(error.__cause__, DownloadError):
             return error
         task = ("--task", self.task) if self.task else ()

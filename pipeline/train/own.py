@@ -1,4 +1,8 @@
-"""Train your own network from Python, like `vsodpipe train my_network.py`."""
+"""`vsodpipe.fit`: train the user's own network from Python, like `vsodpipe train my_network.py`.
+
+`fit` registers the network, joins its data arguments into one manifest, turns the other arguments
+into a recipe with a single stage, and runs the same job as the command.
+"""
 
 import hashlib
 import math
@@ -173,10 +177,9 @@ def _list_data(argument: str, value: Any) -> list[DataArgument]:
 def _check_samplers(items: Sequence[DataArgument], network_sampler: object) -> None:
     """Raise UsageError if a VideoDataset has a clip sampler that training would not use."""
     for item in items:
-        if isinstance(item, VideoDataset) and item.get_clip_sampler() not in (
-            None,
-            network_sampler,
-        ):
+        if not isinstance(item, VideoDataset):
+            continue
+        if item.get_clip_sampler() not in (None, network_sampler):
             raise UsageError(
                 "source: fit takes the clip_sampler of the network, not that of a VideoDataset. "
                 "Give the class of the network the attributes clip_sampler and frames_per_clip."
@@ -185,8 +188,12 @@ def _check_samplers(items: Sequence[DataArgument], network_sampler: object) -> N
 
 def _choose_size(items: Sequence[DataArgument]) -> tuple[int, int]:
     """Return the size of the VideoDatasets among `items`. Raises UsageError if they differ."""
-    datasets = [item for item in items if isinstance(item, VideoDataset)]
-    sizes = {size for dataset in datasets if (size := dataset.describe_samples()[1])}
+    sizes = set()
+    for item in items:
+        if isinstance(item, VideoDataset):
+            size = item.describe_samples()[1]
+            if size:
+                sizes.add(size)
     if len(sizes) > 1:
         raise UsageError(f"size: the datasets have the sizes {sorted(sizes)}. Pass one as size.")
     return sizes.pop() if sizes else DEFAULT_SIZE
@@ -195,7 +202,11 @@ def _choose_size(items: Sequence[DataArgument]) -> tuple[int, int]:
 def _join_data(
     training: Sequence[DataArgument], validation: Sequence[DataArgument], stage: recipe.Stage
 ) -> tuple[Source, recipe.Stage]:
-    """Write a manifest of all the data; return it, and `stage` with its sampling."""
+    """Write one manifest of all the data.
+
+    Returns:
+        The manifest, and `stage` with the sampling settings of any training VideoDataset.
+    """
     parts: list[Source] = []
     for role, items in (("train", training), ("val", validation)):
         for item in items:
@@ -218,28 +229,33 @@ def _join_data(
 
 
 def _list_splits(item: DataArgument, role: str, with_val: bool) -> list[tuple[Source, Split]]:
-    """Return the datasets of `item` that serve as train or val, its `role`, each with its root.
+    """Return (manifest, dataset) for each dataset that a data argument contributes.
 
-    A manifest of several splits gives the one of that name, and `with_val` its val splits too.
+    Args:
+        item: One item of the argument `source` or `validation` of `fit`.
+        role: "train" or "val". Of a manifest with several splits, only this split is taken.
+        with_val: Whether to take the val splits of such a manifest, too.
     """
     if isinstance(item, VideoDataset):
         pairs: list[tuple[Source, Split]] = []
-        chosen = set(item.videos)
+        video_names = set(item.videos)
         for source, split in (reader.describe_source() for reader in item.readers):
-            videos = tuple(v for v in split.videos if f"{split.dataset}/{v.name}" in chosen)
-            pairs += [(source, split.model_copy(update={"videos": videos}))] if videos else []
+            videos = tuple(v for v in split.videos if f"{split.dataset}/{v.name}" in video_names)
+            if videos:
+                pairs.append((source, split.model_copy(update={"videos": videos})))
     elif isinstance(item, Store):
         pairs = [StoreReader(item).describe_source()]
     else:
-        opened = names.open_source(item)
-        pairs = [(opened.of(split), split) for split in opened.manifest.datasets]
+        item_source = names.open_source(item)
+        pairs = [(item_source.of(split), split) for split in item_source.manifest.datasets]
         if len({split.split for _, split in pairs}) > 1:
             if not any(split.split == role for _, split in pairs):
                 raise UsageError(
-                    f"{item}: has no split {role}, only {', '.join(opened.names())}. Choose one: "
-                    f"VideoDataset({os.fspath(item)!r}, {opened.names()[-1]!r})"
+                    f"{item}: has no split {role}, only {', '.join(item_source.names())}. Choose "
+                    f"one: VideoDataset({os.fspath(item)!r}, {item_source.names()[-1]!r})"
                 )
-            return [pair for pair in pairs if pair[1].split in (role, "val" if with_val else role)]
+            split_names = {role, "val"} if with_val else {role}
+            return [(source, split) for source, split in pairs if split.split in split_names]
     if tests := [split.dataset for _, split in pairs if split.split == "test"]:
         Reporter().warn(
             f"{', '.join(tests)} is test data but serves as {role}: its scores will be biased."
@@ -248,7 +264,7 @@ def _list_splits(item: DataArgument, role: str, with_val: bool) -> list[tuple[So
 
 
 def _adopt_sampling(stage: recipe.Stage, dataset: VideoDataset, name: str) -> recipe.Stage:
-    """Return `stage` with the steps and the form of flow of a `dataset`, for its part `name`."""
+    """Return `stage` with the frame steps and flow format that `dataset` uses for `name`."""
     sampling = dataset.describe_samples()[0]
     data = stage.data
     has_even_clips = sampling.sample != "frame" and dataset.get_clip_sampler() is None

@@ -1,4 +1,7 @@
-"""One stage within a run: its data, and where its steps lie among those of all stages."""
+"""`StageRun`: what the training loop, logging and saving need to know of the current stage.
+
+A run trains the stages of a recipe in order, such as pretraining and then fine-tuning.
+"""
 
 from dataclasses import dataclass, replace
 from typing import Any

@@ -43,10 +43,11 @@ PREVIEWS = 4
 
 
 def prepare_vectors(job: Job, stage: Stage, splits: Sequence[Split], reporter: Reporter) -> None:
-    """Pack the flow vectors that the validation of a stage lacks. Raises DataError without any."""
-    for split in (split for split in splits if stored.needs_vectors(split, stage.data)):
-        stores.provide_vectors(job, stage.data, split, reporter)
-        _open_split(job, stage, split)
+    """Pack any flow vectors that validation needs. Raises DataError if a dataset has none."""
+    for split in splits:
+        if stored.needs_vectors(split, stage.data):
+            stores.provide_vectors(job, stage.data, split, reporter)
+            _open_split(job, stage, split)  # fail now, not after the first epoch
 
 
 def _open_split(job: Job, stage: Stage, split: Split) -> FileReader:
@@ -70,17 +71,18 @@ def compute_metrics(
     """
     readers = [_open_split(job, state.stage, split) for split in splits]
     videos = [(reader, number) for reader in readers for number in range(len(reader.videos))]
-    own = []
+    local_results = []
     with eval_mode(state.eval_network) as network:
         device = str(state.device)
         stop = threading.Event()
         predictor = FramePredictor(job.model, network, state.stage, device, 0, None, stop, say)
         for reader, number in videos[job.ranks.rank :: job.ranks.world]:
-            own.append((reader.dataset, _evaluate_video(predictor, reader, number)))
+            local_results.append((reader.dataset, _evaluate_video(predictor, reader, number)))
     by_dataset: dict[str, list[dict[str, float]]] = {}
-    for dataset, row in (item for part in job.ranks.gather(own) for item in part):
-        if row:
-            by_dataset.setdefault(dataset, []).append(row)
+    for rank_results in job.ranks.gather(local_results):
+        for dataset, metrics in rank_results:
+            if metrics:
+                by_dataset.setdefault(dataset, []).append(metrics)
     if not by_dataset:
         names = ", ".join(split.dataset for split in splits)
         raise UsageError(
@@ -101,19 +103,19 @@ def is_better(stage: Stage, metrics: dict[str, float], best: float | None) -> bo
     return value < best if stage.validate.metric == "mae" else value > best
 
 
-def _evaluate_video(predictor: FramePredictor, files: FileReader, video: int) -> dict[str, float]:
+def _evaluate_video(predictor: FramePredictor, reader: FileReader, video: int) -> dict[str, float]:
     """Return the mean metrics over the annotated frames of a video; empty if there are none."""
-    annotated = files.annotated(video)
+    annotated = reader.annotated(video)
     frames: dict[int, FrameScores] = {}
 
     def evaluate_frame(frame: int, saliency: Saliency) -> None:
-        gt = files.read(video, frame, "gt").view(bool)
-        prediction = predictor.finished(files, video, frame, saliency)
+        gt = reader.read(video, frame, "gt").view(bool)
+        prediction = predictor.finished(reader, video, frame, saliency)
         frames[frame] = frame_scores(prediction, gt, frozenset(METRICS))
 
-    threads = choose_threads(THREAD_BYTES_PER_PIXEL * math.prod(files.size(video)))
+    threads = choose_threads(THREAD_BYTES_PER_PIXEL * math.prod(reader.size(video)))
     with run_behind(threads, max(MIN_QUEUED_MAPS, 2 * threads)) as run:
-        for frame, saliency in predictor.video(files, video):
+        for frame, saliency in predictor.video(reader, video):
             if annotated[frame]:
                 run(partial(evaluate_frame, frame, saliency))
     # The order of a sum changes its last bits, so it must not be that of the threads.
@@ -127,9 +129,10 @@ def choose_previews(run: StageRun) -> list[tuple[str, Sample]]:
     data = replace(stage.data, features=False)
     unaugmented = replace(stage, augment=Augment(), data=data, batch=1, accumulate=1)
     clips = Clips(run.clips.readers, unaugmented, held_out=run.data.held_out, may_pin=False)
-    videos = clips.anchors[:, :2]
-    firsts = [0, *(np.flatnonzero((videos[1:] != videos[:-1]).any(axis=1)) + 1).tolist()]
-    samples = [clips.batch([(0, 0, number)]) for number in firsts[:PREVIEWS]]
+    videos = clips.anchors[:, :2]  # (dataset, video) of each sample
+    starts_video = (videos[1:] != videos[:-1]).any(axis=1)
+    first_samples = [0, *(np.flatnonzero(starts_video) + 1).tolist()]
+    samples = [clips.batch([(0, 0, number)]) for number in first_samples[:PREVIEWS]]
     return [("/".join(sample["key"][0][:2]), sample) for sample in samples]
 
 

@@ -1,1 +1,4 @@
-"""A2S-v2: training in two stages without labels."""
+"""A2S-v2, an unsupervised method: one network makes pseudo labels, and a second trains on them.
+
+Read `chain.py` first.
+"""

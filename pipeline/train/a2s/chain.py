@@ -6,8 +6,9 @@
     RUN/scores.json    scores of the pseudo labels and of stage 2, if there are masks
     RUN/chain.json     the options of the run
 
-Each part is the same as from its own command (train, pseudo-labels, pack, test, eval). The same
-call continues an interrupted run.
+A task is a letter for the input: c (RGB), d (RGB-D), o (video with optical flow), t (RGB-T).
+The entry point is `run`, and `run_parts` has the sequence. Each step gives the same result as its
+separate command (train, pseudo-labels, pack, test, eval). Repeating a call resumes the run.
 """
 
 import json
@@ -75,7 +76,7 @@ class ChainOptions:
 
 @dataclass(frozen=True)
 class Chain:
-    """One run."""
+    """Everything that the steps of one A2S-v2 run share: options, manifest, folder and device."""
 
     options: ChainOptions
     source: Source
@@ -92,8 +93,14 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
 
     Raises Interrupted if the run can be continued, and the errors of `run_parts`.
     """
-    own = (options.file, options.init, options.strict_data, options.compiled, options.cache_dir)
-    if any(own):
+    unsupported_options = (
+        options.file,
+        options.init,
+        options.strict_data,
+        options.compiled,
+        options.cache_dir,
+    )
+    if any(unsupported_options):
         raise UsageError(
             "a2s-v2 does not support --recipe, --init, --strict-data, --compile or --cache-dir. To "
             "use them, train a2s and then cornet or midnet."
@@ -141,8 +148,10 @@ def _parse_options(options: TrainOptions) -> ChainOptions:
             "a2s-v2 needs --task: c (RGB), d (RGB-D), o (video), t (RGB-T), or cdot for all."
         )
     weights = options.backbone_weights
-    if weights and (file := Path(weights).expanduser()).is_file():
-        weights = str(file.absolute())  # --resume may run in another folder
+    if weights:
+        file = Path(weights).expanduser()
+        if file.is_file():
+            weights = str(file.absolute())  # --resume may run in another folder
     stage = next(iter(options.stage), None)
     return ChainOptions(options.task, stage, tuple(options.assignments), weights)
 
@@ -152,25 +161,26 @@ def _choose_default_stage(
 ) -> ChainOptions:
     """Return `settings` with `CPU_STAGE` on a CPU. A started run keeps its choice on any device."""
     option = options.recipe_option
-    began_with = read_options(run).stage == CPU_STAGE if (run / RECORD).is_file() else None
-    is_small = takes_cpu_stages(device, is_changed=bool(option), began_with=began_with)
+    began_on_cpu = read_options(run).stage == CPU_STAGE if (run / RECORD).is_file() else None
+    uses_cpu_stage = takes_cpu_stages(device, is_changed=bool(option), began_with=began_on_cpu)
     words = ("train", NAME, "--task", settings.task)
-    if began_with is None and is_small:
+    if began_on_cpu is None and uses_cpu_stage:
         command = options.format_command(*words, "--backbone-weights", MOCO)
         reporter.say(
             f"No GPU in use, so {NAME} trains its stage {CPU_STAGE}, behind a frozen DINOv2. The "
             f"full recipe is meant for a GPU: {command}"
         )
-    elif began_with is None and device == "cpu":
+    elif began_on_cpu is None and device == "cpu":
         command = options.format_command(*words, "--stage", CPU_STAGE, *options.list_changes())
         warn_of_full_recipe(option, NAME, command, reporter)
-    return replace(settings, stage=CPU_STAGE) if is_small else settings
+    return replace(settings, stage=CPU_STAGE) if uses_cpu_stage else settings
 
 
 def read_options(run: Path) -> ChainOptions:
     """Return the saved options of a run folder. Raises DataError if it is not one of a2s-v2."""
     try:
-        values = record.settings if (record := derived.read_record(run / RECORD)) else {}
+        record = derived.read_record(run / RECORD)
+        values = record.settings if record else {}
         return ChainOptions(**{**values, "assignments": tuple(values["assignments"])})
     except (TypeError, KeyError) as error:
         raise DataError(f"{run / RECORD} is corrupt. Start a new run with --run.") from error
@@ -184,56 +194,61 @@ def run_parts(chain: Chain, reporter: Reporter) -> dict[str, Any]:
     input of stage 2.
     """
     letters = _select_tasks(chain)
-    first = _choose_stage1(chain.options, letters)
-    second = {letter: _choose_stage2(chain.options, letter) for letter in letters}
-    check_losses("a2s", [first])
-    for letter, stage in second.items():
+    stage1 = _choose_stage1(chain.options, letters)
+    stage2_by_task = {letter: _choose_stage2(chain.options, letter) for letter in letters}
+    check_losses("a2s", [stage1])
+    for letter, stage in stage2_by_task.items():
         check_losses(a2s_tasks.TASKS[letter].network, [stage])
-    if first.network.encoder == "resnet" and first.network.backbone_weights is None:
+    if stage1.network.encoder == "resnet" and stage1.network.backbone_weights is None:
         reporter.warn(
             "both stages start from random weights; the paper starts from MoCo-v2: "
             f"--backbone-weights {MOCO}"
         )
     for letter in letters:
         _check_second_input(chain, letter)
-    new = _open_run(chain)
+    is_new = _open_run(chain)
     try:
-        teacher = _train_stage(chain, "a2s", first, chain.source, chain.run / "stage1", reporter)
+        teacher = _train_stage(chain, "a2s", stage1, chain.source, chain.run / "stage1", reporter)
     except VsodpipeError:
-        if new and not (chain.run / "stage1").exists():
+        if is_new and not (chain.run / "stage1").exists():
             remove(chain.run)
         raise
-    scores: dict[str, Any] = {}
+    scores = {}
     for letter in letters:
-        originals = [
-            n for n in _list_training_sets(chain.options, letter) if n in chain.source.names()
-        ]
-        out = chain.run / f"pseudo-{letter}"
-        stage = second[letter]
-        anchors = _select_anchors(chain.source, originals, stage.data.anchor_stride)
-        options = pseudo_labels.LabelOptions(
-            checkpoint=teacher.file,
-            manifest=anchors,
-            out=out,
-            dataset=originals,
-            device=chain.device,
-        )
-        labelled = read_manifest(Path(pseudo_labels.run(options, reporter).value["manifest"]))
-        data = replace(stage.data, datasets=tuple(labelled.names()), anchor_stride={})
-        stage = replace(stage, data=data)
-        if stage.data.source == "store":
-            for name, original in zip(labelled.names(), originals, strict=True):
-                _pack_pseudo_dataset(
-                    chain.source, original, labelled, name, out / f"{name}.zarr", reporter
-                )
-        model = a2s_tasks.TASKS[letter].network
-        run = chain.run / f"stage2-{letter}"
-        student = _train_stage(chain, model, stage, labelled, run, reporter)
-        scores[letter] = _evaluate_task(
-            replace(chain, source=anchors), letter, student, out, run, reporter
-        )
+        scores[letter] = _run_task(chain, letter, teacher, stage2_by_task[letter], reporter)
     write_bytes(chain.run / SCORES, json.dumps(scores, indent=1).encode() + b"\n")
     return scores
+
+
+def _run_task(
+    chain: Chain, letter: str, teacher: Checkpoint, stage: recipe.Stage, reporter: Reporter
+) -> dict[str, Any]:
+    """Label the data of one task with `teacher`, train stage 2, and return the task's metrics."""
+    training_sets = _list_training_sets(chain.options, letter)
+    datasets = [name for name in training_sets if name in chain.source.names()]
+    label_dir = chain.run / f"pseudo-{letter}"
+    anchors = _select_anchors(chain.source, datasets, stage.data.anchor_stride)
+    options = pseudo_labels.LabelOptions(
+        checkpoint=teacher.file,
+        manifest=anchors,
+        out=label_dir,
+        dataset=datasets,
+        device=chain.device,
+    )
+    pseudo_source = read_manifest(Path(pseudo_labels.run(options, reporter).value["manifest"]))
+
+    # Only every n-th frame was labelled, so the stride must not be applied again.
+    data = replace(stage.data, datasets=tuple(pseudo_source.names()), anchor_stride={})
+    stage = replace(stage, data=data)
+    if stage.data.source == "store":
+        for name, original in zip(pseudo_source.names(), datasets, strict=True):
+            store = label_dir / f"{name}.zarr"
+            _pack_pseudo_dataset(chain.source, original, pseudo_source, name, store, reporter)
+
+    model = a2s_tasks.TASKS[letter].network
+    run = chain.run / f"stage2-{letter}"
+    student = _train_stage(chain, model, stage, pseudo_source, run, reporter)
+    return _evaluate_task(replace(chain, source=anchors), letter, student, label_dir, run, reporter)
 
 
 def _select_anchors(source: Source, datasets: list[str], strides: Mapping[str, int]) -> Source:
@@ -246,9 +261,11 @@ def _select_anchors(source: Source, datasets: list[str], strides: Mapping[str, i
         stride = strides.get(a2s_tasks.name_pseudo_dataset(split.dataset), 1)
         if stride == 1 or split.dataset not in datasets:
             return {}
-        changes = ({"frames": video.frames[::stride], "contents": None} for video in split.videos)
-        pairs = zip(split.videos, changes, strict=True)
-        return {"videos": tuple(video.model_copy(update=change) for video, change in pairs)}
+        videos = [
+            video.model_copy(update={"frames": video.frames[::stride], "contents": None})
+            for video in split.videos
+        ]
+        return {"videos": tuple(videos)}
 
     return replace(source, manifest=source.manifest.updated(thin_videos))
 
@@ -256,11 +273,19 @@ def _select_anchors(source: Source, datasets: list[str], strides: Mapping[str, i
 def _select_tasks(chain: Chain) -> list[str]:
     """Return the tasks with training data in the manifest."""
     tasks = a2s_tasks.parse_tasks(chain.options.task)
-    asked = [letter for letter, task in a2s_tasks.TASKS.items() if task in tasks]
+    requested_letters = [letter for letter, task in a2s_tasks.TASKS.items() if task in tasks]
     names = set(chain.source.names())
-    letters = [x for x in asked if names.intersection(_list_training_sets(chain.options, x))]
+    letters = [
+        task_letter
+        for task_letter in requested_letters
+        if names.intersection(_list_training_sets(chain.options, task_letter))
+    ]
     if not letters:
-        sets = ", ".join(name for x in asked for name in _list_training_sets(chain.options, x))
+        sets = ", ".join(
+            name
+            for task_letter in requested_letters
+            for name in _list_training_sets(chain.options, task_letter)
+        )
         raise DataError(
             f"{chain.source.file}: task {chain.options.task} trains on {sets}; the manifest "
             f"has {', '.join(chain.source.names())}. Import a dataset of the task, and add it to "
@@ -276,12 +301,15 @@ def _list_training_sets(options: ChainOptions, letter: str) -> tuple[str, ...]:
 
 
 def _choose_stage1(options: ChainOptions, letters: list[str]) -> recipe.Stage:
-    usual = "cdot" if len(options.task) > 1 else options.task
-    (stage,) = choose_stages("a2s", [options.stage or usual], [], options.backbone_weights)
+    default_name = "cdot" if len(options.task) > 1 else options.task
+    (stage,) = choose_stages("a2s", [options.stage or default_name], [], options.backbone_weights)
     sets = tuple(name for letter in letters for name in _list_training_sets(options, letter))
-    seconds = tuple(key for letter in letters if (key := a2s_tasks.TASKS[letter].second))
-    beside = tuple(key for key in models.stages("a2s")["cdot"].data.aux_inputs if key in seconds)
-    stage = replace(stage, data=replace(stage.data, datasets=sets, aux_inputs=beside, labels=False))
+    second_inputs = {a2s_tasks.TASKS[letter].second for letter in letters}
+    all_aux_inputs = models.stages("a2s")["cdot"].data.aux_inputs
+    aux_inputs = tuple(key for key in all_aux_inputs if key in second_inputs)
+    stage = replace(
+        stage, data=replace(stage.data, datasets=sets, aux_inputs=aux_inputs, labels=False)
+    )
     assignments = [a for a in options.assignments if a.partition("=")[0].strip() != RELABEL_KEY]
     return recipe.override(stage, assignments)
 
@@ -295,7 +323,10 @@ def _choose_stage2(options: ChainOptions, letter: str) -> recipe.Stage:
 
 
 def _check_second_input(chain: Chain, letter: str) -> None:
-    """Raise DataError if a frame lacks the second input, since stage 2 would fail hours later."""
+    """Raise DataError if a frame lacks the task's depth, flow or thermal image.
+
+    Otherwise stage 2 would fail hours later.
+    """
     task = a2s_tasks.TASKS[letter]
     source = chain.source
     if task.second is None:
@@ -304,12 +335,14 @@ def _check_second_input(chain: Chain, letter: str) -> None:
     for split in (source.split(name) for name in names if name in source.names()):
         if task.second == "flow":
             require_flow(split, source.of(split).root, source.local_file)
-        frames = ((video.name, frame) for video in split.videos for frame in video.frames)
-        if lacking := next((f"{v}/{f.name}" for v, f in frames if not getattr(f, task.second)), ""):
-            raise DataError(
-                f"{source.file}: {split.dataset}/{lacking} has no {task.second}, which "
-                f"{task.network} takes. Add it, and rewrite the manifest."
-            )
+        for video in split.videos:
+            for frame in video.frames:
+                if not getattr(frame, task.second):
+                    raise DataError(
+                        f"{source.file}: {split.dataset}/{video.name}/{frame.name} has no "
+                        f"{task.second}, which {task.network} takes. Add it, and rewrite the "
+                        "manifest."
+                    )
 
 
 def _describe_run(chain: Chain) -> derived.Record:
@@ -326,10 +359,10 @@ def _find_interrupted(chain: Chain) -> Path | None:
 
 def _open_run(chain: Chain) -> bool:
     """Save the options of a new run, or check those of an old one; return whether it is new."""
-    note = chain.run / RECORD
+    record_file = chain.run / RECORD
     record = _describe_run(chain)
-    if note.is_file():
-        if read_bytes(note) != record.dump():
+    if record_file.is_file():
+        if read_bytes(record_file) != record.dump():
             raise UsageError(
                 f"{chain.run} has a run with other options or another manifest. "
                 "Choose another folder with --run, or continue it with: --resume "
@@ -337,7 +370,7 @@ def _open_run(chain: Chain) -> bool:
             )
         return False
     run_folder.check_new(chain.run)
-    write_bytes(note, record.dump())
+    write_bytes(record_file, record.dump())
     return True
 
 
@@ -361,16 +394,21 @@ def _train_stage(
 
 
 def _pack_pseudo_dataset(
-    source: Source, trained: str, labelled: Source, name: str, store: Path, reporter: Reporter
+    source: Source,
+    original_name: str,
+    pseudo_source: Source,
+    name: str,
+    store: Path,
+    reporter: Reporter,
 ) -> None:
     """Pack a training set with pseudo labels like the store of the original."""
-    split = source.split(trained)
+    split = source.split(original_name)
     choice = open_dataset(source, split, Need(is_required=True))
-    opened = view.select_frames(remedies.require_store(choice, source, split), split)
-    sizes = set(map(opened.stored_size, opened.offsets[:-1].tolist()))
-    size = opened.find_resized_size() if len(sizes) == 1 else None
-    options = PackSettings(size, opened.attributes["compression"])
-    pack_job.pack(labelled.split(name), labelled.root, store, options, reporter)
+    original_store = view.select_frames(remedies.require_store(choice, source, split), split)
+    sizes = set(map(original_store.stored_size, original_store.offsets[:-1].tolist()))
+    size = original_store.find_resized_size() if len(sizes) == 1 else None
+    options = PackSettings(size, original_store.attributes["compression"])
+    pack_job.pack(pseudo_source.split(name), pseudo_source.root, store, options, reporter)
 
 
 def _evaluate_task(
@@ -378,11 +416,13 @@ def _evaluate_task(
 ) -> dict[str, Any]:
     """Score the pseudo labels and stage 2 with protocol a2s, where masks exist."""
     source = chain.source
-    record = run / "scores-a2s.json"
+    scores_file = run / "scores-a2s.json"
     digest = run_folder.hash_file(student.file)
-    if record.is_file() and (earlier := read_json(record)).get("weights_sha256") == digest:
-        reporter.say(f"{record} is finished.")
-        return dict(earlier["scores"])
+    if scores_file.is_file():
+        saved_result = read_json(scores_file)
+        if saved_result.get("weights_sha256") == digest:
+            reporter.say(f"{scores_file} is finished.")
+            return dict(saved_result["scores"])
     folders = {"pseudo labels": labels / pseudo_labels.LABELS}
     tests = [name for name in a2s_tasks.TASKS[letter].test if name in source.names()]
     if tests:
@@ -396,25 +436,30 @@ def _evaluate_task(
     evaluation = evaluate.EvalOptions(protocol=protocols.get("a2s"))
     scores: dict[str, Any] = {}
     for method, folder in folders.items():
-        named = [
-            replace(f, method=method)
-            for f in match_maps.find_folders([folder], [source])
-            if any(frame.gt for video in f.split.videos for frame in video.frames)
+        annotated_folders = [
+            replace(maps, method=method)
+            for maps in match_maps.find_folders([folder], [source])
+            if any(frame.gt for video in maps.split.videos for frame in video.frames)
         ]
-        result = evaluate.evaluate(named, evaluation, reporter) if named else {"methods": {}}
+        result = (
+            evaluate.evaluate(annotated_folders, evaluation, reporter)
+            if annotated_folders
+            else {"methods": {}}
+        )
         for row in result["methods"].values():
             scores[method] = {name: part["total"] for name, part in row["datasets"].items()}
-    note = {"weights_sha256": digest, "scores": scores}
-    write_bytes(record, json.dumps(note, indent=1).encode() + b"\n")
+    content = {"weights_sha256": digest, "scores": scores}
+    write_bytes(scores_file, json.dumps(content, indent=1).encode() + b"\n")
     return scores
 
 
-def describe_scores(found: dict[str, Any]) -> list[str]:
-    keys = {"mean_f": "F", "adaptive_e": "E", "mae": "MAE", "s_measure": "S"}
-    return [
-        f"task {letter}, {method} on {name}: "
-        + ", ".join(f"{title} {total[key]:.3f}" for key, title in keys.items())
-        for letter, methods in found.items()
-        for method, sets in methods.items()
-        for name, total in sets.items()
-    ]
+def describe_scores(scores: dict[str, Any]) -> list[str]:
+    """Return a line of metrics for each task, method and dataset in the result of `run_parts`."""
+    headings = {"mean_f": "F", "adaptive_e": "E", "mae": "MAE", "s_measure": "S"}
+    lines = []
+    for letter, methods in scores.items():
+        for method, datasets in methods.items():
+            for name, total in datasets.items():
+                metrics = [f"{heading} {total[key]:.3f}" for key, heading in headings.items()]
+                lines.append(f"task {letter}, {method} on {name}: {', '.join(metrics)}")
+    return lines

@@ -1,4 +1,4 @@
-"""Write the predictions of a network for its training data as a labelled dataset.
+"""`vsodpipe pseudo-labels` (`run`): save the predictions of an a2s network as a labelled dataset.
 
 OUT/labels/DUTS_train/      the labels, as from `vsodpipe test --crf`
 OUT/DUTS_pseudo/            a dataset: links to the images, with the labels as masks
@@ -35,6 +35,7 @@ LABELS = "labels"
 RECORD = "provenance.json"
 NAME = "pseudo"
 FOLDERS = {kind: FILE_KINDS[kind].folder for kind in ("img", "flow", *USUAL_MAPS)}
+"""Kind of input file -> its subfolder in a video of the new dataset."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -63,24 +64,15 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
     source = options.manifest
     if (task is None) == (not options.dataset):
         raise UsageError("choose what to label with either --task or --dataset.")
-    saved = checkpoint.read(options.checkpoint, "a2s")
+    teacher = checkpoint.read(options.checkpoint, "a2s")
     if not isinstance(source, Source):
         source = open_source(source, reporter)
-    for part in map(source.of, source.manifest.datasets):
-        if part.store is not None:
-            raise make_store_error(part.location)
-        if "://" in part.root:
-            raise UsageError(f"{part.root}: pseudo labels need local data.")
-    names = [source.split(name).dataset for name in options.dataset]
-    if task is not None:
-        usual = [name for part in a2s_tasks.parse_tasks(task) for name in part.train]
-        names = [name for name in usual if name in source.names()]
-        if not names:
-            raise UsageError(f"{source.file}: has none of {', '.join(usual)}. Use --dataset.")
+    _check_local_files(source)
+    names = _choose_datasets(options, source)
     file = options.out / f"{NAME}.json"
     with derived.build_result(
         options.out / RECORD,
-        describe_provenance(saved, source, names, options.crf),
+        describe_provenance(teacher, source, names, options.crf),
         partial(_hash_inputs, source, names),
         force=options.force,
         resume=True,
@@ -90,22 +82,7 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
         if draft is None:
             reporter.say(f"{options.out} is finished.")
         else:
-            test = predict_job.TestOptions(
-                saved,
-                source,
-                dataset=names,
-                out=draft / LABELS,
-                crf=options.crf,
-                batch=options.batch,
-                device=options.device,
-                owns_out=True,
-            )
-            predict_job.test(test, reporter)
-            splits = tuple(_write_dataset(source, source.split(name), draft) for name in names)
-            inputs = ("--checkpoint", saved.file, "--manifest", source.file)
-            command = shell("vsodpipe", "pseudo-labels", *inputs, "--out", options.out)
-            manifest = Manifest(name=NAME, root=".", made_by=command, datasets=splits)
-            write_files(manifest, draft, options.out)
+            _write_labels(options, teacher, source, names, draft, reporter)
     frames = {split.dataset: split.frames for split in read_manifest(file).manifest.datasets}
     network = a2s_tasks.TASKS[task].network if task in a2s_tasks.TASKS else "midnet"
     return Outcome(
@@ -115,41 +92,92 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
     )
 
 
+def _check_local_files(source: Source) -> None:
+    """Raise unless all datasets are local files, to which the new dataset can link."""
+    for split in source.manifest.datasets:
+        split_source = source.of(split)
+        if split_source.store is not None:
+            raise make_store_error(split_source.location)
+        if "://" in split_source.root:
+            raise UsageError(f"{split_source.root}: pseudo labels need local data.")
+
+
+def _choose_datasets(options: LabelOptions, source: Source) -> list[str]:
+    """Return the names from --dataset, or the training sets of --task that the manifest has."""
+    if options.task is None:
+        return [source.split(name).dataset for name in options.dataset]
+    task_datasets = [name for task in a2s_tasks.parse_tasks(options.task) for name in task.train]
+    names = [name for name in task_datasets if name in source.names()]
+    if not names:
+        raise UsageError(f"{source.file}: has none of {', '.join(task_datasets)}. Use --dataset.")
+    return names
+
+
+def _write_labels(
+    options: LabelOptions,
+    teacher: Checkpoint,
+    source: Source,
+    names: list[str],
+    draft: Path,
+    reporter: Reporter,
+) -> None:
+    """Write labels, datasets and manifest into the folder `draft`, which later becomes OUT."""
+    test_options = predict_job.TestOptions(
+        teacher,
+        source,
+        dataset=names,
+        out=draft / LABELS,
+        crf=options.crf,
+        batch=options.batch,
+        device=options.device,
+        owns_out=True,
+    )
+    predict_job.test(test_options, reporter)
+    splits = tuple(_write_dataset(source, source.split(name), draft) for name in names)
+    inputs = ("--checkpoint", teacher.file, "--manifest", source.file)
+    command = shell("vsodpipe", "pseudo-labels", *inputs, "--out", options.out)
+    manifest = Manifest(name=NAME, root=".", made_by=command, datasets=splits)
+    write_files(manifest, draft, options.out)
+
+
 def describe_provenance(
-    saved: Checkpoint, source: Source, datasets: list[str], parameters: str
+    teacher: Checkpoint, source: Source, datasets: list[str], crf_name: str
 ) -> Record:
     """Return everything that affects the labels: weights, CRF and image contents."""
     settings = {
-        "model": saved.model,
-        "stage": saved.stage.name,
-        "checkpoint_sha256": hashlib.sha256(saved.file.read_bytes()).hexdigest(),
-        "size": list(saved.stage.data.size),
-        "resize": saved.stage.data.resize,
-        "crf": {"name": parameters, **asdict(crf.find(parameters))},
+        "model": teacher.model,
+        "stage": teacher.stage.name,
+        "checkpoint_sha256": hashlib.sha256(teacher.file.read_bytes()).hexdigest(),
+        "size": list(teacher.stage.data.size),
+        "resize": teacher.stage.data.resize,
+        "crf": {"name": crf_name, **asdict(crf.find(crf_name))},
         "datasets": {name: a2s_tasks.name_pseudo_dataset(name) for name in datasets},
     }
-    origin = {"checkpoint": str(saved.file), "manifest": str(source.file), "vsodpipe": __version__}
+    origin = {
+        "checkpoint": str(teacher.file),
+        "manifest": str(source.file),
+        "vsodpipe": __version__,
+    }
     return Record("vsodpipe pseudo-labels", settings, _hash_inputs(source, datasets), origin)
 
 
 def _hash_inputs(source: Source, datasets: list[str]) -> dict[str, str]:
     """Return the digests of all images of the datasets."""
-    return {
-        f"{name}/{video}/{key}": digest
-        for name in datasets
-        for video, digests in current.fingerprint_videos(
-            source, source.split(name), (*FOLDERS,)
-        ).items()
-        for key, digest in digests.items()
-    }
+    hashes = {}
+    for name in datasets:
+        video_digests = current.fingerprint_videos(source, source.split(name), tuple(FOLDERS))
+        for video, digests in video_digests.items():
+            for kind, digest in digests.items():
+                hashes[f"{name}/{video}/{kind}"] = digest
+    return hashes
 
 
 def _write_dataset(source: Source, split: Split, draft: Path) -> Split:
     """Write a labelled copy of one training set: links to images, and copies of labels."""
     labels = draft / LABELS / split.dataset
     target = draft / a2s_tasks.name_pseudo_dataset(split.dataset)
-    with replace_atomically(target) as partial:
-        videos = [_write_video(source, v, labels, partial, target.name) for v in split.videos]
+    with replace_atomically(target) as temporary_dir:
+        videos = [_write_video(source, v, labels, temporary_dir, target.name) for v in split.videos]
     return split.model_copy(
         update={"dataset": target.name, "split": "train", "files": None, "videos": tuple(videos)}
     )

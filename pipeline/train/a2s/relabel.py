@@ -71,12 +71,12 @@ class RefinedLabels:
 
     def commit(self, ranks: Distributed) -> None:
         """Use the collected labels of all ranks from now on. Waits for the GPU."""
-        own: dict[str, Label] = {}
+        local_labels: dict[str, Label] = {}
         for names, flips, maps in self._pending:
             for name, flipped, label in zip(names, flips, maps.cpu().numpy(), strict=True):
                 # stored unflipped, like its file
-                own[name] = label.shape, np.packbits(label[:, ::-1] if flipped else label)
-        for labels in ranks.gather(own):
+                local_labels[name] = label.shape, np.packbits(label[:, ::-1] if flipped else label)
+        for labels in ranks.gather(local_labels):
             self._refined |= labels
         self._pending = []
 

@@ -1,6 +1,10 @@
-"""Accounting for every training set of a manifest: its samples in an epoch, or why it has none."""
+"""Tell the user how many samples each training dataset adds to an epoch, or why it adds none.
 
-from typing import Any
+`report_datasets` prints this at the start of a training stage, and `account_for_datasets` gives the
+same facts for `run.json`. So no dataset of the manifest is left out silently.
+"""
+
+from typing import NotRequired, TypedDict
 
 from vsodpipe.errors import counted
 from vsodpipe.flows.records import record as flow_record
@@ -11,20 +15,30 @@ from vsodpipe.stream import loader
 from vsodpipe.train.inputs.splits import StageData, format_datasets_option, lacks_zero_flow
 
 
+class DatasetUsage(TypedDict):
+    """How a stage uses one dataset, as saved in `run.json`."""
+
+    samples: int
+    """Samples per epoch."""
+    weight: NotRequired[float]
+    left_out: NotRequired[str]
+    """If there are no samples: the reason, and how to include the dataset."""
+
+
 def account_for_datasets(
     stage: Stage, data: StageData, clips: loader.Clips
-) -> dict[str, dict[str, Any]]:
-    """Return the `samples` in an epoch of each training set; if none, also why it is `left_out`."""
-    accounts: dict[str, dict[str, Any]] = {}
+) -> dict[str, DatasetUsage]:
+    """Return the usage of each training dataset of the manifest, by name."""
+    usages: dict[str, DatasetUsage] = {}
     for name, samples in zip(data.datasets, clips.count_by_dataset(), strict=True):
         split = data.training.split(name)
-        accounts[name] = {"samples": samples, "weight": split.weight or 1.0}
+        usages[name] = {"samples": samples, "weight": split.weight or 1.0}
         if not samples:
-            accounts[name]["left_out"] = explain_omission(stage, data, split)
+            usages[name]["left_out"] = explain_omission(stage, data, split)
     for name in data.left_out:
         reason = explain_omission(stage, data, data.source.split(name))
-        accounts[name] = {"samples": 0, "left_out": reason}
-    return accounts
+        usages[name] = {"samples": 0, "left_out": reason}
+    return usages
 
 
 def explain_omission(stage: Stage, data: StageData, split: Split) -> str:
@@ -35,8 +49,8 @@ def explain_omission(stage: Stage, data: StageData, split: Split) -> str:
         return "its weight is too low for one sample. Raise it with vsodpipe manifest --weight"
     reasons = []
     options = []
-    kinds_in_use = {data.source.split(name).split for name in data.datasets}
-    if stage.data.datasets or split.split not in kinds_in_use:
+    used_split_names = {data.source.split(name).split for name in data.datasets}
+    if stage.data.datasets or split.split not in used_split_names:
         is_named = bool(stage.data.datasets)
         reasons.append("the recipe does not name it" if is_named else "it is no train split")
         options.append(format_datasets_option([*data.datasets, split.dataset]))
@@ -53,16 +67,20 @@ def explain_omission(stage: Stage, data: StageData, split: Split) -> str:
 
 
 def report_datasets(stage: Stage, data: StageData, clips: loader.Clips, reporter: Reporter) -> None:
-    """Print `account_for_datasets`. An omission that no recipe asks for is a warning."""
-    accounts = account_for_datasets(stage, data, clips)
-    counts = {name: account["samples"] for name, account in accounts.items() if account["samples"]}
+    """Print the samples per dataset. An unused dataset is a warning, unless the recipe omits it."""
+    usages = account_for_datasets(stage, data, clips)
+    counts = {name: usage["samples"] for name, usage in usages.items() if usage["samples"]}
     shares = ", ".join(f"{counted(count, 'sample')} of {name}" for name, count in counts.items())
     steps = counted(clips.steps(), "step")
-    taken = clips.steps() * stage.batch
-    use = f"; it takes {taken} of them at random" if taken < sum(counts.values()) else ""
-    reporter.say(f"stage {stage.name}: an epoch has {shares}{use}, in {steps}")
-    for name, account in accounts.items():
-        if "left_out" in account:
-            is_asked_for = bool(stage.data.datasets) and name not in stage.data.datasets
-            report = reporter.say if is_asked_for else reporter.warn
-            report(f"stage {stage.name}: does not use {name}: {account['left_out']}")
+    epoch_samples = clips.steps() * stage.batch
+    subset_note = (
+        f"; it takes {epoch_samples} of them at random"
+        if epoch_samples < sum(counts.values())
+        else ""
+    )
+    reporter.say(f"stage {stage.name}: an epoch has {shares}{subset_note}, in {steps}")
+    for name, usage in usages.items():
+        if "left_out" in usage:
+            is_intended = bool(stage.data.datasets) and name not in stage.data.datasets
+            report = reporter.say if is_intended else reporter.warn
+            report(f"stage {stage.name}: does not use {name}: {usage['left_out']}")

@@ -1,7 +1,9 @@
-"""The hashes by which a run recognises its data.
+"""Hash the data of a training run, so that the run is never resumed on other data.
 
-The paths of a store's frames follow from their names, so only these are hashed: a store may have
-millions. Some runs have recorded hashes of the whole text instead.
+`record_hashes` returns the hashes for `run.json`, and `has_same_data` checks them on resuming. What
+is hashed is the manifest's entry of each dataset (a `Split`). For a store, which may have millions
+of frames, the *compact* encoding takes only the frame names, from which the paths follow. Runs of
+earlier versions hashed the full JSON text, so both encodings are supported.
 """
 
 import hashlib
@@ -15,40 +17,43 @@ from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Stage
 
 Encoder = Callable[[Source, Split], Iterator[bytes]]
-"""Yields the bytes that stand for a dataset."""
+"""Serialises the manifest entry of a dataset for hashing."""
 
 COMPACT = "has_compact_hashes"
-"""The key of the provenance that tells the two kinds apart."""
-_LEFT_OUT = ("root", "store", "files")
-"""Fields of a dataset that say where it lies, or also cover videos that it does not list."""
+"""The key in `run.json` that is true if the run's hashes use the compact encoding."""
+_UNHASHED_FIELDS = ("root", "store", "files")
+"""Fields of a `Split` that are not hashed: they give its location, or cover unlisted videos."""
 
 
-_FIRST_KINDS = ("img", "gt", "flow", *USUAL_MAPS)
+_DEFAULT_KINDS = ("img", "gt", "flow", *USUAL_MAPS)
+"""The kinds of files whose presence is hashed if a video does not list its `contents`."""
 
 
 def _encode_text(source: Source, split: Split) -> Iterator[bytes]:
-    yield split.model_dump_json(exclude={*_LEFT_OUT}, exclude_none=True).encode()
+    yield split.model_dump_json(exclude={*_UNHASHED_FIELDS}, exclude_none=True).encode()
 
 
 def _encode_compactly(source: Source, split: Split) -> Iterator[bytes]:
     if source.of(split).store is None:
         yield from _encode_text(source, split)
         return
-    left_out: dict[str, Any] = dict.fromkeys(_LEFT_OUT, True) | {"videos": {"__all__": {"frames"}}}
+    left_out: dict[str, Any] = dict.fromkeys(_UNHASHED_FIELDS, True) | {
+        "videos": {"__all__": {"frames"}}
+    }
     yield split.model_dump_json(exclude=left_out, exclude_none=True).encode()
     for video in split.videos:
         yield "/".join([*video.list_names(), ""]).encode()
-        yield from (video.list_present(kind).tobytes() for kind in video.contents or _FIRST_KINDS)
+        yield from (video.list_present(kind).tobytes() for kind in video.contents or _DEFAULT_KINDS)
 
 
 def record_hashes(source: Source, stages: Sequence[Stage]) -> dict[str, Any]:
-    """Return the provenance of the data; without a manifest file, stores have no text to hash."""
+    """Return the entries of `run.json` that identify the manifest and its datasets."""
     hashes = hash_data(source, stages)
-    if _is_built_from_stores(source):
-        manifest = hashlib.sha256("".join(hashes.values()).encode()).hexdigest()
+    if _is_built_from_stores(source):  # there is no manifest file to hash
+        manifest_hash = hashlib.sha256("".join(hashes.values()).encode()).hexdigest()
     else:
-        manifest = source.sha256()
-    return {"manifest_sha256": manifest, **hashes, COMPACT: True}
+        manifest_hash = source.sha256()
+    return {"manifest_sha256": manifest_hash, **hashes, COMPACT: True}
 
 
 def hash_data(
@@ -56,8 +61,10 @@ def hash_data(
 ) -> dict[str, str]:
     """Return hashes of the datasets that `stages` may train on, and may validate on."""
 
-    def hash_chosen(kinds: Container[str | None], names: Container[str]) -> str:
-        splits = [s for s in source.manifest.datasets if s.split in kinds or s.dataset in names]
+    def hash_chosen(split_names: Container[str | None], names: Container[str]) -> str:
+        splits = [
+            s for s in source.manifest.datasets if s.split in split_names or s.dataset in names
+        ]
         return _hash_splits(source, splits, encode)
 
     trained_names = {name for stage in stages for name in stage.data.datasets}
@@ -68,7 +75,7 @@ def hash_data(
 
 
 def hash_contents(source: Source, split: Split) -> str | None:
-    """Return a hash of the frames and masks of a dataset; None if its files are not here."""
+    """Return a hash of the frame and mask files of a dataset; None if the files are not local."""
     if not current.has_local_files(source, split):
         return None
     contents = json.dumps(current.fingerprint_videos(source, split, ("img", "gt")), sort_keys=True)
@@ -76,16 +83,21 @@ def hash_contents(source: Source, split: Split) -> str | None:
 
 
 def has_same_data(
-    started: Mapping[str, Any], source: Source, stages: Sequence[Stage], is_finished: bool
+    run_record: Mapping[str, Any], source: Source, stages: Sequence[Stage], is_finished: bool
 ) -> bool:
-    """Return whether `source` has the data that a run `started` with, as far as it matters."""
-    keys = ["training_data_sha256", *([] if is_finished else ["validation_data_sha256"])]
-    is_compact = bool(started.get(COMPACT))
+    """Return whether `source` has the data whose hashes are in `run_record`, the `run.json`.
+
+    Test data may change at any time, and validation data once the run `is_finished`.
+    """
+    keys = ["training_data_sha256"]
+    if not is_finished:
+        keys.append("validation_data_sha256")
+    is_compact = bool(run_record.get(COMPACT))
     has_hash_of_text = not (is_compact and _is_built_from_stores(source))
-    if has_hash_of_text and started.get("manifest_sha256") == source.sha256():
+    if has_hash_of_text and run_record.get("manifest_sha256") == source.sha256():
         return True
     hashes = hash_data(source, stages, _encode_compactly if is_compact else _encode_text)
-    return all(started.get(key) == hashes[key] for key in keys)
+    return all(run_record.get(key) == hashes[key] for key in keys)
 
 
 def _is_built_from_stores(source: Source) -> bool:

@@ -1,7 +1,8 @@
-"""Warn if a stage trains on near-duplicates of its validation or test data.
+"""Warn of leaks: training frames that are near-duplicates of validation or test frames.
 
-Comparing them reads every frame once. So that training does not wait for that, all but small
-datasets are compared after the first epoch.
+The training loop calls `report_leaks`. The search compares cached thumbnails, and must first read
+every frame that has none (an *unread* frame). So that the start is not delayed, large datasets are
+searched after the first epoch, and very large datasets are compared only by name.
 """
 
 from vsodpipe.errors import DataError, counted, shell
@@ -13,59 +14,69 @@ from vsodpipe.stats.readers import DatasetReader, open_reader
 from vsodpipe.train.stage_run import StageRun
 
 MAX_FRAMES_AT_START = 5000
-"""Frames that are compared before the first step if their thumbnails are kept, at most."""
+"""With more frames than this, the search waits until after the first epoch."""
 MAX_UNREAD_AT_START = 200
-"""Frames that are read for it before the first step, at most."""
+"""With more unread frames than this, the search waits until after the first epoch."""
 MAX_FRAMES = 200_000
-"""Frames that training compares at all; other ranks wait meanwhile."""
+"""With more frames than this, the search is skipped, since the other ranks wait meanwhile."""
 MAX_UNREAD = 50_000
-"""Frames that training reads for it, at most."""
+"""With more unread frames than this, the search is skipped."""
 MAX_LISTED_LEAKS = 10
-"""Leaks of a dataset that are named."""
+"""Maximum number of leaks that the warning lists per dataset."""
 
 
 def report_leaks(run: StageRun, *, may_defer: bool) -> bool:
-    """Warn of leaks. Return whether that was deferred, as it would delay the first step."""
-    training = [run.data.training.split(name) for name in run.data.datasets]
-    evaluated = _list_evaluated(run)
-    if not (run.job.ranks.is_main and evaluated):
+    """Search for leaks on rank 0, and warn of them.
+
+    Returns:
+        True if `may_defer` is set and the search would delay the first step. The caller must then
+        call again later, without `may_defer`.
+    """
+    training_splits = [run.data.training.split(name) for name in run.data.datasets]
+    evaluation_splits = _list_evaluated(run)
+    if not (run.job.ranks.is_main and evaluation_splits):
         return False
-    frames = sum(split.frames for split in (*training, *evaluated))
+    frames = sum(split.frames for split in (*training_splits, *evaluation_splits))
     if may_defer and frames > MAX_FRAMES_AT_START:
         return True
     reason = "there are too many frames"
     try:
         if frames <= MAX_FRAMES:
-            search = LeakSearch(
-                *([_open_frames(run, s) for s in side] for side in (training, evaluated))
-            )
+            training_readers = [_open_frames(run, split) for split in training_splits]
+            evaluation_readers = [_open_frames(run, split) for split in evaluation_splits]
+            search = LeakSearch(training_readers, evaluation_readers)
             is_quick = search.unread_frames <= MAX_UNREAD_AT_START
             if may_defer and not is_quick:
                 return True
             if search.needs_network and not is_quick:
                 reason = "that would download all frames"
             elif search.unread_frames <= MAX_UNREAD:
-                _warn_of_leaks(run, evaluated, search.find_leaks(Reporter(quiet=True)))
+                _warn_of_leaks(run, evaluation_splits, search.find_leaks(Reporter(quiet=True)))
                 return False
     except DataError as error:
         reason = f"a frame cannot be read ({error})"
-    _warn_of_leaks(run, evaluated, list(find_named_leaks(training, evaluated)))
+    _warn_of_leaks(
+        run, evaluation_splits, list(find_named_leaks(training_splits, evaluation_splits))
+    )
     check = shell("vsodpipe", "manifest", "--check", run.job.source.file)
     run.reporter.say(f"note: leaks between the splits were not searched, as {reason}. Run: {check}")
     return False
 
 
 def _list_evaluated(run: StageRun) -> list[Split]:
-    """Return the validation data, and the manifest's other test data whose frames are at hand."""
+    """Return the validation data, and the manifest's other val and test data with local files."""
     source = run.data.source
-    used = {*run.data.datasets, *(split.dataset for split in run.data.validation)}
-    further = (s for s in source.manifest.datasets if s.split in ("val", "test"))
-    further = (s for s in further if s.dataset not in used)
-    return [*run.data.validation, *(s for s in further if current.has_local_files(source.of(s), s))]
+    used_names = {*run.data.datasets, *(split.dataset for split in run.data.validation)}
+    splits = list(run.data.validation)
+    for split in source.manifest.datasets:
+        is_candidate = split.split in ("val", "test") and split.dataset not in used_names
+        if is_candidate and current.has_local_files(source.of(split), split):
+            splits.append(split)
+    return splits
 
 
 def _open_frames(run: StageRun, split: Split) -> DatasetReader:
-    """Return a reader of the files of a dataset; of its store if only that is here."""
+    """Return a reader of a dataset's files, or of its store if the files are not local."""
     source = run.data.source.of(split)
     if not current.has_local_files(source, split):
         for reader in run.clips.readers:
@@ -74,16 +85,16 @@ def _open_frames(run: StageRun, split: Split) -> DatasetReader:
     return open_reader(source, split, frames_only=True)
 
 
-def _warn_of_leaks(run: StageRun, evaluated: list[Split], leaks: list[Leak]) -> None:
-    for split in evaluated:
-        own = [leak for leak in leaks if leak.evaluated.split.dataset == split.dataset]
-        if not own:
+def _warn_of_leaks(run: StageRun, evaluation_splits: list[Split], leaks: list[Leak]) -> None:
+    for split in evaluation_splits:
+        split_leaks = [leak for leak in leaks if leak.evaluated.split.dataset == split.dataset]
+        if not split_leaks:
             continue
-        videos = len({leak.evaluated.video for leak in own})
-        lines = [str(leak) for leak in own[:MAX_LISTED_LEAKS]]
-        if len(own) > MAX_LISTED_LEAKS:
-            lines.append(f"and {len(own) - MAX_LISTED_LEAKS} more")
-        shared = "frames" if all(leak.is_copy for leak in own) else "frames or recordings"
+        videos = len({leak.evaluated.video for leak in split_leaks})
+        lines = [str(leak) for leak in split_leaks[:MAX_LISTED_LEAKS]]
+        if len(split_leaks) > MAX_LISTED_LEAKS:
+            lines.append(f"and {len(split_leaks) - MAX_LISTED_LEAKS} more")
+        shared = "frames" if all(leak.is_copy for leak in split_leaks) else "frames or recordings"
         run.reporter.warn(
             f"stage {run.stage.name}: {videos} of {counted(len(split.videos), 'video')} of "
             f"{split.dataset} have {shared} that are also training data, so its scores mean little:"

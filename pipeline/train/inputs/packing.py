@@ -1,4 +1,10 @@
-"""The stores that `train` packs for itself: their place, packing, and keeping them for a run."""
+"""Find or pack the store from which a training stage reads a dataset.
+
+`train` packs image files into a store at the stage's input size, such as `DAVIS.352x352.zarr`, or
+into `DAVIS.exact.zarr` if the stage needs the original pixels. `StageStore.find` looks for a
+suitable store, and `StageStore.provide` packs one if necessary. The run then *claims* the store in
+the *ledger*, a record of which runs use which store, so that no other training repacks the store.
+"""
 
 import os
 import shutil
@@ -6,7 +12,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
-from itertools import chain, count, filterfalse
 from pathlib import Path
 from typing import Any
 
@@ -38,12 +43,12 @@ from vsodpipe.store.settings import PackSettings, format_size
 from vsodpipe.train.outputs.run_folder import Job
 
 MAX_DISK_SHARE = 0.25
-"""Share of the free space that the stores of a stage may take unasked."""
+"""Fraction of the free disk space that `train` may fill with the stores of one stage."""
 
 
 @dataclass
 class StageStore:
-    """The store of the dataset `split` for a stage with `data`, which may not exist yet."""
+    """The store, existing or not, of the dataset `split` for a stage with the settings `data`."""
 
     job: Job
     source: Source
@@ -53,12 +58,12 @@ class StageStore:
 
     @cached_property
     def stem(self) -> str:
-        """Its path or URL, without size and suffix."""
+        """The path or URL of the store, without size and suffix."""
         return store_names.locate_stem(self.source, self.split)
 
     @property
     def size(self) -> store_names.StageSize:
-        """The size in its name."""
+        """The size in the name of the store: (height, width) or "exact"."""
         is_exact = needs_exact_store(self.data) and self.source.store is None
         return "exact" if is_exact else self.data.size
 
@@ -71,50 +76,71 @@ class StageStore:
 
     @cached_property
     def bytes(self) -> int:
-        """Its estimated size. Raises DataError if the dataset lacks the vectors for it."""
+        """The estimated size on disk. Raises DataError if required flow vectors are missing."""
         return estimate_pack(open_listed_source(self.split, self.source.root, self._settings)).bytes
 
     def find(self, *, is_required: bool = False) -> Choice:
-        """Look for a store that serves the stage; one that `is_required` may have any size."""
+        """Look for an existing store that fits the stage; with `is_required`, any size fits.
+
+        A damaged store that `train` can pack again counts as missing.
+        """
         need = describe_need(self.split, self.data, is_required=is_required)
         choice = open_dataset(self.source, self.split, need, self.job.open_store)
         url = choice.store.url if choice.store else ""
         is_repairable = store_names.is_sized(url) and Path(url, journal.DAMAGED).exists()
         return Choice(None, [], []) if is_repairable else choice
 
-    def provide(self, found: Store | None) -> Store:
-        """Return the store that was `found`, or else pack one. No other training will change it."""
-        if found is not None and not store_names.is_sized(found.url):
-            if self.source.store or not (self.data.features or has_features(found.url)):
-                return found  # `train` updates a store of the user only to keep its features
-        entries = ledger.Ledger(os.path.dirname(self.stem), self.split.original_name)
-        if "://" in self.stem or not entries.is_writable:
-            return found or self._pack(self._choose_place())
-        with entries.hold(self.reporter.say):
-            if found is None or _read_fingerprint(found.url) != found.fingerprint:
-                found = self.find().store  # another training may have packed meanwhile
-            if found is None:
-                url = self._choose_place()
-                if not os.path.exists(url):
-                    entries.note_made(url)
-                found = self._pack(url)
-            self.job.claims.enter_context(entries.claim(found.url, self.job.run, self.job.result))
-        return found
+    def provide(self, store: Store | None) -> Store:
+        """Return `store`, the result of `find`, or pack a store if that is None.
 
-    def _choose_place(self) -> str:
-        """Return an earlier local store that may be updated, or else the next free name."""
-        earlier = store_names.list_sized_stores(self.stem, self.size)
-        if self.data.features:  # an update of NAME.zarr keeps the features that it has
-            usual = for_stage.choose_target(self.source, self.split, self.data, self._settings)
-            earlier = [usual] * has_features(usual) + earlier
-        numbers = chain([None], count(2))
-        places = (store_names.name_sized_store(self.stem, self.size, n) for n in numbers)
-        return next(chain(filter(self._may_update, earlier), filterfalse(os.path.exists, places)))
+        A store that other trainings might update is claimed until this run ends.
+        """
+        if store is not None and not store_names.is_sized(store.url):
+            if self.source.store or not (self.data.features or has_features(store.url)):
+                return store  # `train` updates a store of the user only to keep its features
+        store_ledger = ledger.Ledger(os.path.dirname(self.stem), self.split.original_name)
+        if "://" in self.stem or not store_ledger.is_writable:
+            return store or self._pack(self._choose_url())
+        with store_ledger.hold(self.reporter.say):
+            if store is None or _read_fingerprint(store.url) != store.fingerprint:
+                store = self.find().store  # another training may have packed meanwhile
+            if store is None:
+                url = self._choose_url()
+                if not os.path.exists(url):
+                    store_ledger.note_made(url)
+                store = self._pack(url)
+            self.job.claims.enter_context(
+                store_ledger.claim(store.url, self.job.run, self.job.result)
+            )
+        return store
+
+    def _choose_url(self) -> str:
+        """Return where to pack: an existing store that may be updated, or the next free name."""
+        existing_urls = store_names.list_sized_stores(self.stem, self.size)
+        if self.data.features:  # an update of NAME.zarr keeps its cached features
+            default_url = for_stage.choose_target(
+                self.source, self.split, self.data, self._settings
+            )
+            if has_features(default_url):
+                existing_urls.insert(0, default_url)
+        for url in existing_urls:
+            if self._may_update(url):
+                return url
+
+        url = store_names.name_sized_store(self.stem, self.size)
+        number = 1
+        while os.path.exists(url):
+            number += 1
+            url = store_names.name_sized_store(self.stem, self.size, number)
+        return url
 
     def _may_update(self, url: str) -> bool:
+        """Return whether repacking would neither undo the user's settings nor disturb a run."""
         if self._has_other_settings(url) and not ledger.is_made_by_train(url):
             return False
-        return not (ledger.is_read(url) if _is_damaged(url) else ledger.is_needed(url))
+        if _is_damaged(url):
+            return not ledger.is_read(url)
+        return not ledger.is_needed(url)
 
     def _has_other_settings(self, url: str) -> bool:
         with suppress(DataError):  # there is no store, or packing says what is wrong with it
@@ -123,7 +149,7 @@ class StageStore:
 
     def _pack(self, url: str) -> Store:
         force = self._has_other_settings(url)
-        if force or _is_damaged(url):  # or absent; an update says itself what has changed
+        if force or _is_damaged(url):  # a mere update prints its own message
             size = "its native size" if self.size == "exact" else format_size(self.data.size)
             times = "again" if os.path.exists(url) else "once"
             self.reporter.say(
@@ -136,7 +162,7 @@ class StageStore:
         return self.job.open_store(url)
 
     def format_command(self, **options: Any) -> str:
-        """Return the command that packs just these frames; empty if nothing names them."""
+        """Return the `pack` command for this store; empty if no command packs only this dataset."""
         name = str(self.source.file)
         folder = Path(self.source.root, self.split.dataset)
         if catalogue.is_dataset(folder) and not store_names.is_part(self.source, self.split):
@@ -155,6 +181,7 @@ class StageStore:
 
 
 def _is_damaged(url: str) -> bool:
+    """Return whether a store is missing, unreadable, or marked as damaged."""
     return _read_fingerprint(url) is None or Path(url, journal.DAMAGED).exists()
 
 
@@ -164,29 +191,32 @@ def _read_fingerprint(url: str) -> str | None:
     return None
 
 
-def find_obstacle(missing: Sequence[StageStore]) -> str | None:
-    """Return what keeps `train` from packing the `missing` stores of one root, and a remedy."""
-    if not missing:
+def explain_why_not_packable(stores: Sequence[StageStore]) -> str | None:
+    """Return why `train` cannot pack `stores`, with a remedy; None if it can.
+
+    All `stores` must have the same data root.
+    """
+    if not stores:
         return None
-    root = missing[0].source.root
+    root = stores[0].source.root
     if "://" in root or not os.access(root, os.W_OK):
         cause = f"their root is {'at a URL' if '://' in root else 'read-only'}."
         purpose = "To stream, pack elsewhere and train on that store"
-        commands = [store.format_command(out=f"{store.split.dataset}.zarr") for store in missing]
+        commands = [store.format_command(out=f"{store.split.dataset}.zarr") for store in stores]
     else:
-        needed = sum(store.bytes for store in missing)
-        free = shutil.disk_usage(root).free
-        if needed <= MAX_DISK_SHARE * free:
+        needed_bytes = sum(store.bytes for store in stores)
+        free_bytes = shutil.disk_usage(root).free
+        if needed_bytes <= MAX_DISK_SHARE * free_bytes:
             return None
         cause = (
-            f"a store would take {filesize.decimal(needed)}, more than {MAX_DISK_SHARE:.0%} of the "
-            f"free {filesize.decimal(free)}."
+            f"a store would take {filesize.decimal(needed_bytes)}, more than {MAX_DISK_SHARE:.0%} "
+            f"of the free {filesize.decimal(free_bytes)}."
         )
-        if missing[0].size == "exact":  # a smaller store would change the samples
+        if stores[0].size == "exact":  # a smaller store would change the samples
             return cause
         purpose = "For a smaller one"
         commands = []
-        for store in missing:
+        for store in stores:
             out = shorten_location(store_names.name_sized_store(store.stem, store.data.size))
             force = os.path.exists(out)
             commands.append(store.format_command(compression="jpeg", out=out, force=force))

@@ -1,4 +1,8 @@
-"""The training and validation splits of a stage."""
+"""`StageData`, the datasets of one training stage, and the choice of its validation videos.
+
+`stage_data.select_data` builds it with `split_off_validation`. A `Source` is an open manifest, and
+a `Split` is one dataset of a manifest, whose field `split` is "train", "val", "test" or None.
+"""
 
 import json
 from collections.abc import Iterable
@@ -32,7 +36,10 @@ class StageData:
 
 
 def lacks_zero_flow(stage: Stage, split: Split) -> bool:
-    """Return whether a dataset has still images, and `stage` needs real flow."""
+    """Return whether a dataset of still images is unusable because `stage` needs flow.
+
+    Still images are usable if the recipe substitutes zero flow, or if zero vectors were written.
+    """
     data = stage.data
     has_zero_vectors = data.needs_vectors and split.flow is not None  # of flow --tail zero
     needs_real_flow = data.takes_flow and data.without_flow != "zero"
@@ -47,9 +54,10 @@ def format_datasets_option(names: Iterable[str]) -> str:
 def split_off_validation(
     stage: Stage, source: Source, datasets: tuple[str, ...]
 ) -> tuple[Source, tuple[Split, ...]]:
-    """Return the manifest to train on and the validation splits, as `validate.split` says.
+    """Return the manifest to train on, and the validation datasets.
 
-    For the value `train`, videos of `datasets` are held out.
+    The recipe key `validate.split` decides: "none", "val" (the val splits of the manifest), "train"
+    (random videos of `datasets` are held out), or the name of a dataset.
     """
     choice = stage.validate.split
     if choice == "none":

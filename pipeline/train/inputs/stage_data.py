@@ -1,4 +1,10 @@
-"""The data of a stage: select datasets from a manifest, open them, move batches to the device."""
+"""Prepare the data of a training stage, for `train.loop`.
+
+`select_data` picks the recipe's datasets from the manifest and checks them. `open_clips` opens
+their files or stores, and `move_to_device` makes a batch ready for the network. The `report_*` and
+`describe_*` functions tell the user what is used. A `Source` is an open manifest, and a `Split` one
+of its datasets. *Aux inputs* are arrays that only the loss reads.
+"""
 
 from collections.abc import Container, Sequence
 from dataclasses import replace
@@ -52,8 +58,8 @@ def add_ignored_pixels(model: str, stage: Stage, source: Source) -> Stage:
     is_read = "ignore" in (*data.inputs, *data.aux_inputs)
     if is_read or not getattr(models.load(model), "has_default_loss", False):
         return stage
-    named = data.datasets or _find_train_splits(stage, source)
-    splits = (split for split in source.manifest.datasets if split.dataset in named)
+    recipe_datasets = data.datasets or _find_train_splits(stage, source)
+    splits = (split for split in source.manifest.datasets if split.dataset in recipe_datasets)
     if not any(FileReader(source, split).holds("ignore") for split in splits):
         return stage
     return replace(stage, data=replace(data, aux_inputs=(*data.aux_inputs, "ignore")))
@@ -65,9 +71,9 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
     Raises DataError if the manifest has none of the recipe's datasets, or with `strict` not all of
     them, and if flow is missing.
     """
-    named = stage.data.datasets or _find_train_splits(stage, source)
-    datasets = tuple(name for name in named if name in source.names())
-    lacking = tuple(name for name in named if name not in source.names())
+    recipe_datasets = stage.data.datasets or _find_train_splits(stage, source)
+    datasets = tuple(name for name in recipe_datasets if name in source.names())
+    lacking = tuple(name for name in recipe_datasets if name not in source.names())
     if not datasets or (strict and lacking):
         needs = f"all of {', '.join(lacking)}" if datasets else f"one of {', '.join(lacking)}"
         raise DataError(
@@ -75,41 +81,49 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
             f"{', '.join(source.names())}. To train on these: {_propose_datasets(stage, source)}"
         )
     training, validation = split_off_validation(stage, source, datasets)
+    _check_inputs(stage, source, datasets, validation)
+    used_datasets = {*datasets, *(split.dataset for split in validation)}
+    left_out = tuple(
+        split.dataset
+        for split in source.manifest.datasets
+        if split.split in ("train", None) and split.dataset not in used_datasets
+    )
+    held_out: set[tuple[str, str]] = set()
+    if stage.validate.split == "train":
+        for split in validation:
+            held_out.update((split.dataset, video.name) for video in split.videos)
+    return StageData(datasets, lacking, source, training, validation, left_out, frozenset(held_out))
+
+
+def _check_inputs(
+    stage: Stage, source: Source, datasets: Sequence[str], validation: Sequence[Split]
+) -> None:
+    """Raise DataError if the datasets lack an array that the network or the loss reads."""
     splits = [source.split(name) for name in datasets]
+    all_splits = [*splits, *validation]
     aux_inputs = stage.data.aux_inputs
+    # Called only for the errors that they raise.
     find_sparse_maps([FileReader(source, split) for split in splits], aux_inputs, aux_inputs)
-    find_sparse_maps([FileReader(source, s) for s in (*splits, *validation)], stage.data.inputs)
-    aux_splits = {
-        key: [split for split in splits if FileReader(source, split).provides(key)]
-        for key in stage.data.aux_inputs
-    }
+    find_sparse_maps([FileReader(source, split) for split in all_splits], stage.data.inputs)
+    aux_splits = {}
+    for key in aux_inputs:
+        aux_splits[key] = [split for split in splits if FileReader(source, split).provides(key)]
     if aux_splits and not any(aux_splits.values()):
         raise DataError(
             f"{source.file}: stage {stage.name} needs {', '.join(aux_splits)} for its loss, but "
             f"{', '.join(datasets)} has none. To train without: --set data.aux_inputs=[]."
         )
-    for split in (*splits, *validation):
+    for split in all_splits:
         if loader.needs_flow(stage, split) or split in aux_splits.get("flow", ()):
             _require_flow(source.of(split), split)
-    used = {*datasets, *(split.dataset for split in validation)}
-    left_out = tuple(
-        split.dataset
-        for split in source.manifest.datasets
-        if split.split in ("train", None) and split.dataset not in used
-    )
-    held_out = frozenset(
-        (split.dataset, video.name)
-        for split in (validation if stage.validate.split == "train" else ())
-        for video in split.videos
-    )
-    return StageData(datasets, lacking, source, training, validation, left_out, held_out)
 
 
 def _require_flow(source: Source, split: Split) -> None:
-    """Raise DataError if a dataset lacks flow; if its store has some, the error names that."""
+    """Raise DataError if a dataset has no flow files. The error names a store with flow, if any."""
     need = Need(["flow_picture"], accepts=frozenset(Kind) - {Kind.LACKS, Kind.UNREADABLE})
-    if split.flow is None and (found := open_dataset(source, split, need).store) is not None:
-        store = shorten_location(found.url)
+    flow_store = open_dataset(source, split, need).store if split.flow is None else None
+    if flow_store is not None:
+        store = shorten_location(flow_store.url)
         remedy = flow_record.format_remedy(split.original_name, source.root, "", source.local_file)
         raise DataError(
             f"{split.dataset} has no flow files, but {store} has flow. Train on that store with "
@@ -123,11 +137,11 @@ def _find_train_splits(stage: Stage, source: Source) -> tuple[str, ...]:
     """Return the default training data: the train splits, or else data without splits."""
     splits = source.manifest.datasets
     for kind in ("train", None):
-        chosen = [split for split in splits if split.split == kind]
+        candidates = [split for split in splits if split.split == kind]
         # still images have no flow, so a stage that needs it takes the videos among them
-        with_flow = [s for s in chosen if not lacks_zero_flow(stage, s)]
-        if chosen:
-            return tuple(split.dataset for split in with_flow or chosen)
+        with_flow = [s for s in candidates if not lacks_zero_flow(stage, s)]
+        if candidates:
+            return tuple(split.dataset for split in with_flow or candidates)
     raise DataError(
         f"{source.file}: has no train split, only {', '.join(source.names())}. Choose the "
         f"training data: {_propose_datasets(stage, source)}"
@@ -160,27 +174,26 @@ def check_current(source: Source, stages: Sequence[StageData]) -> None:
 def report_choice(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
     """Say if built-in stages lack datasets of their recipe; warn if little data is left."""
     built_in = models.stages(job.model)
-    named = dict.fromkeys(
-        name
-        for stage in job.stages
-        if stage.name in built_in
-        and stage.data.datasets in ((), built_in[stage.name].data.datasets)
-        for name in built_in[stage.name].data.datasets
-    )
-    used = dict.fromkeys(name for own in data for name in own.datasets)
-    lacking = ", ".join(name for name in named if name not in used)
+    recipe_datasets: dict[str, None] = {}  # an ordered set
+    for stage in job.stages:
+        if stage.name in built_in:
+            default_datasets = built_in[stage.name].data.datasets
+            if stage.data.datasets in ((), default_datasets):  # not chosen by the user
+                recipe_datasets |= dict.fromkeys(default_datasets)
+    used_datasets = dict.fromkeys(name for selection in data for name in selection.datasets)
+    lacking = ", ".join(name for name in recipe_datasets if name not in used_datasets)
     if not lacking:
         return
-    if named.keys().isdisjoint(job.source.names()):
+    if recipe_datasets.keys().isdisjoint(job.source.names()):
         reporter.say(
             f"note: the manifest has none of the recipe's datasets ({lacking}), so {job.model} "
-            f"trains on {', '.join(used)}"
+            f"trains on {', '.join(used_datasets)}"
         )
-    videos = sum(len(job.source.split(name).videos) for name in used)
-    on_cpu = choose.name_cpu_stages(job.model)
-    if on_cpu and videos < FEW_VIDEOS and job.stages[0].name in models.load(job.model).CHAIN:
+    videos = sum(len(job.source.split(name).videos) for name in used_datasets)
+    cpu_stages = choose.name_cpu_stages(job.model)
+    if cpu_stages and videos < FEW_VIDEOS and job.stages[0].name in models.load(job.model).CHAIN:
         epochs = counted(sum(stage.epochs for stage in job.stages), "epoch")
-        flags = [word for name in on_cpu for word in ("--stage", name)]
+        flags = [word for name in cpu_stages for word in ("--stage", name)]
         command = shell("vsodpipe", "train", job.model, *flags, "--manifest", job.source.file)
         reporter.warn(
             f"the recipe of {job.model} is meant for more data: without {lacking}, it runs "
@@ -190,9 +203,9 @@ def report_choice(job: Job, data: Sequence[StageData], reporter: Reporter) -> No
 
 
 def describe_data(stage: Stage, data: StageData, stores: Sequence[str] = ()) -> list[str]:
-    """Describe the data of a stage in one line, and each doubtful setting in a further one.
+    """Return a line that describes the data of a stage, and a line per doubtful setting.
 
-    `stores` are the names of those that it streams from.
+    `stores` are the names of the stores that the stage reads.
     """
     lacking = f" (not in the manifest: {', '.join(data.lacking)})" if data.lacking else ""
     facts = [f"trains on {', '.join(data.datasets)}{lacking}"]
@@ -200,8 +213,8 @@ def describe_data(stage: Stage, data: StageData, stores: Sequence[str] = ()) -> 
         facts.append(f"streams from {', '.join(stores)}")
     for key in stage.data.aux_inputs:
         splits = [data.training.split(name) for name in data.datasets]
-        having = [s.dataset for s in splits if FileReader(data.training, s).provides(key)]
-        facts.append(f"{key} for the loss: {', '.join(having) or 'none'}")
+        providers = [s.dataset for s in splits if FileReader(data.training, s).provides(key)]
+        facts.append(f"{key} for the loss: {', '.join(providers) or 'none'}")
     notes = []
     drops = stage.optim.step_epochs if stage.optim.schedule == "step" else ()
     if max(drops, default=0) >= stage.epochs:
@@ -209,24 +222,33 @@ def describe_data(stage: Stage, data: StageData, stores: Sequence[str] = ()) -> 
             f"optim.step_epochs={list(drops)} is after its {stage.epochs} epochs, so the learning "
             "rate will not drop there"
         )
-    names = ", ".join(split.dataset for split in data.validation)
     if data.validation:
-        use = f"{stage.name}-best.pt is chosen on {names}"
-        if stage.validate.split == "train":
-            count = sum(len(split.videos) for split in data.validation)
-            use = f"{count} videos of {names} are held out for validation"
-        mean = ", with equal weight per dataset" if len(data.validation) > 1 else ""
-        is_test = stage.validate.split != "train" and "test" in (s.split for s in data.validation)
-        bias = " (this is test data, so its test scores will be biased)" if is_test else ""
-        facts.append(f"{use}{mean}{bias}")
+        facts.append(_describe_validation(stage, data.validation))
     elif stage.validate.split == "val":
         facts.append("no validation data, so no best.pt (--set validate.split=train adds it)")
     return [f"stage {stage.name}: {note}" for note in ("; ".join(facts), *notes)]
 
 
+def _describe_validation(stage: Stage, splits: Sequence[Split]) -> str:
+    names = ", ".join(split.dataset for split in splits)
+    is_held_out = stage.validate.split == "train"
+    if is_held_out:
+        count = sum(len(split.videos) for split in splits)
+        text = f"{count} videos of {names} are held out for validation"
+    else:
+        text = f"{stage.name}-best.pt is chosen on {names}"
+    if len(splits) > 1:
+        text += ", with equal weight per dataset"
+    if not is_held_out and any(split.split == "test" for split in splits):
+        text += " (this is test data, so its test scores will be biased)"
+    return text
+
+
 def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter) -> None:
     """Warn of unusual masks, and say how masks are read if no earlier command has."""
-    for reader in clips.readers if stage.data.labels else ():
+    if not stage.data.labels:
+        return
+    for reader in clips.readers:
         split = data.training.split(reader.dataset)
         is_known = mask_reading.is_encoding_known(data.training, split)
         reader.report_masks(split, reporter, is_known=is_known)
@@ -246,7 +268,7 @@ def open_clips(
     """Return the training clips of this rank.
 
     `stores.open_stores` and `Clips` explain the keyword arguments.
-    For a GPU they stay uint8 until they are on the device, which saves three quarters of the copy.
+    For a GPU, images stay uint8 until they are on the device, which saves 3/4 of the copy.
     """
     hooks = data_hooks.get_data_hooks(job.model, stage)
     if job.device != "cpu" and stage.data.without_flow != "zero":
@@ -262,10 +284,11 @@ def open_clips(
     splits = [data.source.split(name) for name in data.datasets]
     readers: list[Reader] = []
     for _, group in groupby(splits, lambda split: data.source.of(split).root):
-        neighbours = list(group)
-        names = tuple(split.dataset for split in neighbours)
-        if opened := open_stores(data.source.of(neighbours[0]), names):
-            readers += map(StoreReader, map(view.select_frames, opened, neighbours))
+        root_splits = list(group)
+        names = tuple(split.dataset for split in root_splits)
+        if root_stores := open_stores(data.source.of(root_splits[0]), names):
+            for store, split in zip(root_stores, root_splits, strict=True):
+                readers.append(StoreReader(view.select_frames(store, split)))
         else:  # files are listed without the held-out videos; a store has them all
             readers += [FileReader(data.training, data.training.split(name)) for name in names]
     for reader, split in zip(readers, splits, strict=True):
@@ -293,12 +316,13 @@ def move_to_device(batch: Sample, device: torch.device, model: str, data: Data) 
     `annotated` holds the numbers of the frames with a mask. They are counted here, on the host,
     because counting them on a GPU would make the host wait. `flipped` stays on the host.
     """
-    sent = {
+    tensors = {
         k: copy_to_device(v, device)
         for k, v in batch.items()
         if torch.is_tensor(v) and k != "flipped"
     }
-    sent |= {key: value.float() for key, value in frozen.select_features(sent).items()}
-    inputs = layout.lay_out_inputs(model, transforms.to_float(sent, data))
+    tensors |= {key: value.float() for key, value in frozen.select_features(tensors).items()}
+    inputs = layout.lay_out_inputs(model, transforms.to_float(tensors, data))
     sample = loader.fed(model, {**batch, **inputs})
-    return {**sample, "annotated": copy_to_device(batch["valid"].flatten().nonzero()[:, 0], device)}
+    annotated_indices = batch["valid"].flatten().nonzero()[:, 0]
+    return {**sample, "annotated": copy_to_device(annotated_indices, device)}

@@ -1,4 +1,9 @@
-"""Where a stage reads its data: image files, a store that fits, or one that is packed for it."""
+"""Decide whether a training stage reads image files or stores, and open the stores.
+
+The entry point is `open_stores`. The recipe key `data.source` is "files", "store" (a store must
+exist) or "auto" (pack a store if none fits, and read files if packing is impossible). Cached
+features and backward flow exist only in stores. `packing.StageStore` finds or packs a single store.
+"""
 
 from collections.abc import Container
 from dataclasses import replace
@@ -19,7 +24,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.reading import store_choice
 from vsodpipe.stream.reading.readers import is_zero_flow
-from vsodpipe.train.inputs.packing import StageStore, find_obstacle
+from vsodpipe.train.inputs.packing import StageStore, explain_why_not_packable
 from vsodpipe.train.outputs.run_folder import Job
 
 
@@ -33,28 +38,38 @@ def open_stores(
     encoder: nn.Module | None = None,
     from_files: Container[str] = (),
 ) -> list[Store]:
-    """Return the store of each dataset of a stage, packed if need be; none if it reads files.
+    """Return the store of each dataset, packed if necessary; empty if the stage reads files.
 
-    `data.features` needs the stage's frozen `encoder`. `from_files` are the datasets that the run
-    began to read as files, as it has to go on. All ranks must call this together.
+    All ranks must call this together.
+
+    Args:
+        job: The settings of the run.
+        stage: The stage of the recipe that reads the data.
+        source: The manifest.
+        datasets: Names of datasets of the manifest that have the same data root.
+        reporter: Receives progress and notes.
+        encoder: The frozen encoder of the stage; required if the recipe caches features.
+        from_files: Datasets that a resumed run has read as files so far, and must keep reading so.
     """
     data = stage.data
-    wanted = [StageStore(job, source, source.split(name), data, reporter) for name in datasets]
+    stage_stores = [
+        StageStore(job, source, source.split(name), data, reporter) for name in datasets
+    ]
     if data.features:
         assert encoder is not None
-        return [_open_with_features(own, encoder) for own in wanted]
+        return [_open_with_features(stage_store, encoder) for stage_store in stage_stores]
     reads_soft_masks = data.labels and data.masks == "soft"
     if data.takes_backward_flow:
-        stores = list(map(_open_both_directions, wanted))
+        stores = list(map(_open_both_directions, stage_stores))
     elif data.source == "store" or (source.store and data.source == "auto"):
-        stores = list(map(_require_store, wanted))
+        stores = list(map(_require_store, stage_stores))
     elif data.source == "files":
         if reads_soft_masks and source.store:
             _warn_of_unread_soft_masks(job.open_store(source.store[0]), reporter)
         return []
     else:
-        return _provide_stores(job, stage, wanted, from_files, reporter)
-    for stage_store, store in zip(wanted, stores, strict=True):
+        return _provide_stores(job, stage, stage_stores, from_files, reporter)
+    for stage_store, store in zip(stage_stores, stores, strict=True):
         if reads_soft_masks and store.may_lack_soft_masks:
             _report_binary_masks(stage_store, store)
         _warn_of_small_frames(store, data, reporter)
@@ -62,73 +77,89 @@ def open_stores(
 
 
 def _provide_stores(
-    job: Job, stage: Stage, wanted: list[StageStore], from_files: Container[str], reporter: Reporter
+    job: Job,
+    stage: Stage,
+    stage_stores: list[StageStore],
+    from_files: Container[str],
+    reporter: Reporter,
 ) -> list[Store]:
-    """Return the `wanted` stores, or say why the stage reads files."""
+    """Find or pack all stores. If that is impossible, print the reason and return no store."""
     ranks = job.ranks
 
     def read_files(reason: str) -> list[Store]:
         reporter.say(f"stage {stage.name}: reads image files, because {reason}")
         return []
 
-    if any(own.split.dataset in from_files for own in wanted):
+    if any(stage_store.split.dataset in from_files for stage_store in stage_stores):
         return read_files("the run began with them.")
-    choices = [(own, own.find()) for own in wanted]
-    for own, choice in choices:
-        for damage in (r.differences[0] for r in choice.refused if r.store is None):
-            reporter.warn(f"a store of {own.split.dataset} cannot be used: {damage}")
-    missing = [own for own, choice in choices if choice.store is None]
-    for obstacle in filter(None, ranks.gather(ranks.run_on_each(lambda: find_obstacle(missing)))):
-        return read_files(obstacle)
+    choices = [(stage_store, stage_store.find()) for stage_store in stage_stores]
+    for stage_store, choice in choices:
+        for candidate in choice.refused:
+            if candidate.store is None:
+                damage = candidate.differences[0]
+                reporter.warn(f"a store of {stage_store.split.dataset} cannot be used: {damage}")
+    missing_stores = [stage_store for stage_store, choice in choices if choice.store is None]
+
+    # All ranks must read the same source, so one rank that cannot pack decides for all.
+    local_reason = ranks.run_on_each(lambda: explain_why_not_packable(missing_stores))
+    reasons = [reason for reason in ranks.gather(local_reason) if reason]
+    if reasons:
+        return read_files(reasons[0])
 
     def provide_stores() -> list[Store]:
-        return [own.provide(choice.store) for own, choice in choices]
+        return [stage_store.provide(choice.store) for stage_store, choice in choices]
 
-    # rank 0 goes first, so that only nodes with a disk of their own pack too
-    first = ranks.run_on_each(lambda: provide_stores() if ranks.is_main else [])
-    return ranks.run_on_each(lambda: first or provide_stores())
+    # Rank 0 packs first. Other ranks then find its stores, unless their node has a separate disk.
+    main_stores = ranks.run_on_each(lambda: provide_stores() if ranks.is_main else [])
+    return ranks.run_on_each(lambda: main_stores or provide_stores())
 
 
 def provide_vectors(job: Job, data: Data, split: Split, reporter: Reporter) -> None:
-    """Keep a store with the vectors of a validation split for the run, packed if they are files."""
+    """Reserve a store with the flow vectors of a validation dataset; pack vector files first."""
     source = job.source.of(split)
-    found = store_choice.find_vectors(source, split, data)
-    if found is not None or has_vector_files(split, source.root):
-        StageStore(job, source, source.split(split.dataset), data, reporter).provide(found)
+    vector_store = store_choice.find_vectors(source, split, data)
+    if vector_store is not None or has_vector_files(split, source.root):
+        StageStore(job, source, source.split(split.dataset), data, reporter).provide(vector_store)
 
 
-def _require_store(wanted: StageStore) -> Store:
+def _require_store(stage_store: StageStore) -> Store:
     """Return the store that was packed for this stage, or else the dataset's, of any size."""
-    choice = wanted.find(is_required=True)
-    if wanted.source.store and choice.refused and (root := choice.refused[0].store):
-        return root  # its reader says what it lacks
-    return wanted.provide(remedies.require_store(choice, wanted.source, wanted.split))
+    choice = stage_store.find(is_required=True)
+    if stage_store.source.store and choice.refused:
+        manifest_store = choice.refused[0].store
+        if manifest_store:
+            return manifest_store  # the reader will report which array is missing
+    return stage_store.provide(
+        remedies.require_store(choice, stage_store.source, stage_store.split)
+    )
 
 
-def _open_both_directions(wanted: StageStore) -> Store:
+def _open_both_directions(stage_store: StageStore) -> Store:
     """Return the store for a network that takes backward flow, which files lack."""
-    if wanted.data.source == "files":
+    if stage_store.data.source == "files":
         raise UsageError("recipe key source: backward flow needs --set data.source=store.")
-    if is_zero_flow("flow_backward", wanted.split, wanted.data):
-        images = replace(wanted, data=replace(wanted.data, inputs=("img",)))
-        return images.provide(images.find().store)
-    return store_choice.open_both_directions(wanted.source, wanted.split, wanted.job.open_store)
+    if is_zero_flow("flow_backward", stage_store.split, stage_store.data):
+        image_store = replace(stage_store, data=replace(stage_store.data, inputs=("img",)))
+        return image_store.provide(image_store.find().store)
+    return store_choice.open_both_directions(
+        stage_store.source, stage_store.split, stage_store.job.open_store
+    )
 
 
-def _report_binary_masks(wanted: StageStore, store: Store) -> None:
-    """Tell a stage with soft masks what the `store` of an earlier version has lost, or may have."""
-    source = wanted.source
-    if "://" in source.root or not current.has_local_files(source, wanted.split):
-        wanted.reporter.say(
+def _report_binary_masks(stage_store: StageStore, store: Store) -> None:
+    """Warn that an earlier version of `pack` has, or may have, binarised soft masks."""
+    source = stage_store.source
+    if "://" in source.root or not current.has_local_files(source, stage_store.split):
+        stage_store.reporter.say(
             f"note: an earlier version has packed {store.url}. If its mask files have grey levels, "
             "pack them again with --force to train on those."
         )
         return
-    encoding = mask_reading.get_mask_reading(wanted.split, source.root)
-    for file in mask_reading.list_masks(wanted.split.videos, source.root):
+    encoding = mask_reading.get_mask_reading(stage_store.split, source.root)
+    for file in mask_reading.list_masks(stage_store.split.videos, source.root):
         levels = mask_decoding.read_soft_mask(file, encoding)
         if ((levels > 0) & (levels < 255)).any():
-            wanted.reporter.warn(
+            stage_store.reporter.warn(
                 f"{store.url} only has binary masks, but the recipe has data.masks=soft, and "
                 f"{shorten_location(file)} is soft. Pack the store again with --force."
             )
@@ -157,15 +188,15 @@ def _warn_of_small_frames(store: Store, data: Data, reporter: Reporter) -> None:
         )
 
 
-def _open_with_features(wanted: StageStore, encoder: nn.Module) -> Store:
+def _open_with_features(stage_store: StageStore, encoder: nn.Module) -> Store:
     """Return the store with cached features; packs and computes what is missing."""
-    job = wanted.job
+    job = stage_store.job
     # On a disk, the other ranks wait at locks, which unlike a barrier have no time limit.
-    takes_turns = "://" in wanted.stem
+    takes_turns = "://" in stage_store.stem
     if takes_turns and not job.ranks.is_main:
         job.ranks.barrier()
-    store = wanted.provide(wanted.find().store)
-    add_features(store, encoder, wanted.data, job.compute, wanted.reporter)
+    store = stage_store.provide(stage_store.find().store)
+    add_features(store, encoder, stage_store.data, job.compute, stage_store.reporter)
     if takes_turns and job.ranks.is_main:
         job.ranks.barrier()
     return store

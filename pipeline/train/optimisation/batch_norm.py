@@ -1,4 +1,9 @@
-"""Batch norm in frozen modules: its running statistics change unless the recipe freezes them."""
+"""Freeze the running statistics of batch norm, or tell the user that they still change.
+
+Freezing the weights of a module does not stop its batch norm from updating mean and variance. The
+recipe key `optim.groups.MODULE.frozen_batch_norm` does; a *group* is such a module with its
+settings.
+"""
 
 from torch import nn
 

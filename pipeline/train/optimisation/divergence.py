@@ -17,11 +17,16 @@ def check_loss(job: Job, state: TrainState, batch: Sample, position: Position, l
     if math.isfinite(loss):
         return
     stage = state.stage
-    keys = ["/".join(key) for part in job.ranks.gather(batch["key"]) for key in part]
+    keys = ["/".join(key) for rank_keys in job.ranks.gather(batch["key"]) for key in rank_keys]
     file = job.run / "bad_batch.json"
-    note = {"stage": stage.name, "epoch": position.epoch, "step": position.step, "loss": str(loss)}
+    details = {
+        "stage": stage.name,
+        "epoch": position.epoch,
+        "step": position.step,
+        "loss": str(loss),
+    }
     if job.ranks.is_main:
-        write_bytes(file, json.dumps({**note, "keys": keys}, indent=1).encode() + b"\n")
+        write_bytes(file, json.dumps({**details, "keys": keys}, indent=1).encode() + b"\n")
     remedy = _propose_remedy(job, state, has_stepped=position.epoch + position.step > 0)
     raise VsodpipeError(
         f"stage {stage.name}: the loss is {loss} for {keys[0]} (all samples: {file}). {remedy}"
@@ -42,9 +47,9 @@ def _propose_remedy(job: Job, state: TrainState, *, has_stepped: bool) -> str:
     """Return the remedy for a NaN loss, which resuming would not fix."""
     if not state.is_mixed_precision and not has_stepped:  # so the learning rate is not the cause
         return "This was the first step: check these frames and the initial weights."
-    lower = f"--set optim.lr={state.stage.optim.lr / 3:.1g}"
+    lr_option = f"--set optim.lr={state.stage.optim.lr / 3:.1g}"
     in_fp32 = ", or with --set precision=fp32" if state.is_mixed_precision else ""
     return (
-        f"Start again with a lower learning rate, such as {lower}{in_fp32}; to keep its weights, "
-        f"add --stage {state.stage.name} --init {shell(job.run)}."
+        f"Start again with a lower learning rate, such as {lr_option}{in_fp32}; to keep its "
+        f"weights, add --stage {state.stage.name} --init {shell(job.run)}."
     )

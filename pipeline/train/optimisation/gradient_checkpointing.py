@@ -28,13 +28,13 @@ class CheckpointedBlocks:
     @contextmanager
     def enable(self) -> Iterator[None]:
         """Checkpoint the blocks in a forward and backward pass; afterwards they are as before."""
-        own_methods = [vars(block).get(name) for block, name, _ in self._wrappers]
+        instance_methods = [vars(block).get(name) for block, name, _ in self._wrappers]
         for block, name, wrapper in self._wrappers:
             setattr(block, name, wrapper)
         try:
             yield
         finally:
-            for (block, name, _), method in zip(self._wrappers, own_methods, strict=True):
+            for (block, name, _), method in zip(self._wrappers, instance_methods, strict=True):
                 if method is None:
                     delattr(block, name)
                 else:

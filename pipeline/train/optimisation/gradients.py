@@ -15,22 +15,24 @@ class GradientWatch:
     """
 
     def __init__(self, network: nn.Module) -> None:
-        self._idle = {
+        self._without_gradient = {
             name: parameter
             for name, parameter in network.named_parameters()
             if parameter.requires_grad
         }
-        self._total = len(self._idle)
+        self._total = len(self._without_gradient)
         self._steps = 0
 
     def check_step(self, is_last: bool) -> str | None:
         """Look at the gradients of a step; return a warning once, if parameters have had none."""
         self._steps += 1
-        self._idle = {name: weight for name, weight in self._idle.items() if weight.grad is None}
-        if not self._idle or (self._steps < WATCHED_STEPS and not is_last):
+        self._without_gradient = {
+            name: weight for name, weight in self._without_gradient.items() if weight.grad is None
+        }
+        if not self._without_gradient or (self._steps < WATCHED_STEPS and not is_last):
             return None
-        names = list(self._idle)
-        self._idle = {}
+        names = list(self._without_gradient)
+        self._without_gradient = {}
         return (
             f"{len(names)} of {counted(self._total, 'trainable parameter')} got no gradient in "
             f"{counted(self._steps, 'step')}, and will not learn: {few(names, 3)}. Check that the "

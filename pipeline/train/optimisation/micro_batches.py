@@ -1,6 +1,7 @@
-"""Fitting a step into memory: first with gradient checkpointing, then in smaller micro-batches.
+"""Fit a training step into memory: first by gradient checkpointing, then by smaller micro-batches.
 
-The batch size and the loss stay the same.
+`step.py` wraps the forward and backward pass in `retry_until_it_fits`. `accumulate` is the number
+of micro-batches whose gradients are accumulated, so the batch size and the loss stay the same.
 """
 
 import math
@@ -27,7 +28,7 @@ _SINGLE_VALUE_ERROR = "more than 1 value per channel"
 
 def _compute_micro_batch_size(samples: int, accumulate: int) -> int:
     """Return the size of a micro-batch if `samples` are split into `accumulate` parts."""
-    return -(-samples // accumulate)
+    return math.ceil(samples / accumulate)
 
 
 def split_batch(batch: Sample, count: int) -> list[Sample]:
@@ -41,7 +42,7 @@ def split_batch(batch: Sample, count: int) -> list[Sample]:
 
 
 def count_loss_terms(model: str, stage: Stage, batch: Sample) -> int:
-    """Return how many annotated frames, or else samples, the loss of `batch` is the mean of."""
+    """Return the number of terms in the mean loss of `batch`: annotated frames, or samples."""
     module = models.load(model)
     if count := getattr(module, "count_loss_terms", None):
         return int(count(batch))
@@ -53,7 +54,7 @@ def count_loss_terms(model: str, stage: Stage, batch: Sample) -> int:
 def retry_until_it_fits(
     state: TrainState, samples: int, attempt: Callable[[], T], undo: Callable[[], None]
 ) -> T:
-    """Return `attempt()`, and let `state` save more memory as long as that runs out.
+    """Return `attempt()`. If memory runs out, make `state` use less memory, and try again.
 
     `samples` is the batch size of this rank. `undo` is called after each failure. Raises
     VsodpipeError if a single sample does not fit.
@@ -116,18 +117,22 @@ def describe_fallback(state: TrainState, samples: int) -> str:
 
 
 def warn_of_narrow_batch_norm(run: StageRun, network: nn.Module) -> None:
-    """Warn if batch norm sees few videos, because a micro-batch spans few lanes; see `lanes`."""
+    """Warn if batch norm sees few videos, because each micro-batch comes from few shards.
+
+    This happens when shuffling is limited to a window of shards, which the ranks and micro-batches
+    divide among themselves; see `stream.sampling.lanes`.
+    """
     window = run.clips.shard_window
     kinds = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d)
-    has_batch_norm = any(isinstance(part, kinds) and part.training for part in network.modules())
+    has_batch_norm = any(isinstance(layer, kinds) and layer.training for layer in network.modules())
     if window is None or not run.provenance.get("has_lanes") or not has_batch_norm:
         return
-    parts = run.job.ranks.world * run.stage.accumulate
-    shards = max(2, 2 * window.size // parts)
-    enough = min(REMOTE_WINDOW, run.stage.batch // parts)
-    if parts > 1 and shards < enough:
+    micro_batches = run.job.ranks.world * run.stage.accumulate
+    shards = max(2, 2 * window.size // micro_batches)
+    min_shards = min(REMOTE_WINDOW, run.stage.batch // micro_batches)
+    if micro_batches > 1 and shards < min_shards:
         run.reporter.warn(
             f"stage {run.stage.name}: batch norm sees few videos, as each micro-batch comes from "
-            f"{shards} shards. For {enough}, start a run with "
-            f"--set data.window={math.ceil(enough * parts / 2)}."
+            f"{shards} shards. For {min_shards}, start a run with "
+            f"--set data.window={math.ceil(min_shards * micro_batches / 2)}."
         )

@@ -1,4 +1,4 @@
-"""Multi-scale training."""
+"""Multi-scale training: choose the sizes of a step from the recipe's `scales`; resize the batch."""
 
 from typing import Any
 
@@ -47,7 +47,7 @@ def resize_batch(sample: Sample, size: tuple[int, int], stage: Stage) -> Sample:
     """Return the batch with all images (..., C, H, W) resized to `size`; vectors are scaled."""
     mode = "bicubic" if stage.scale_filter == "bicubic" else "bilinear"
     is_aligned = stage.scale_filter == "aligned"
-    changed = {}
+    resized_arrays = {}
     for key in {*stage.data.inputs, *stage.data.aux_inputs, "gt"} & sample.keys():
         shape = sample[key].shape
         if shape[-2:] != size:
@@ -56,8 +56,8 @@ def resize_batch(sample: Sample, size: tuple[int, int], stage: Stage) -> Sample:
                 images = resize_exactly(images, size)
             else:
                 images = F.interpolate(images, size, mode=mode, align_corners=is_aligned)
-            if shape[-3] == 2:
+            if shape[-3] == 2:  # flow vectors, whose unit is pixels
                 u, v = images.unbind(1)
                 images = torch.stack((u * size[1] / shape[-1], v * size[0] / shape[-2]), 1)
-            changed[key] = images.view(*shape[:-2], *size)
-    return {**sample, **changed}
+            resized_arrays[key] = images.view(*shape[:-2], *size)
+    return {**sample, **resized_arrays}

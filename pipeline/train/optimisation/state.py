@@ -112,13 +112,11 @@ class TrainState:
 
     def load_state_dict(self, state: dict[str, Any]) -> None:
         """Load a `state_dict`; the network already has the weights of `eval_network`."""
-        groups = [
-            # decided by the device of this run
-            {**saved, "fused": own.get("fused")}
-            for saved, own in zip(
-                state["optimiser"]["param_groups"], self.optimiser.param_groups, strict=True
-            )
-        ]
+        saved_groups = state["optimiser"]["param_groups"]
+        groups = []
+        for saved_group, group in zip(saved_groups, self.optimiser.param_groups, strict=True):
+            # `fused` depends on the current device, which may differ from the saved run's.
+            groups.append({**saved_group, "fused": group.get("fused")})
         self.optimiser.load_state_dict({**state["optimiser"], "param_groups": groups})
         if state["scaler"]:  # empty unless the run used fp16 so far
             self.scaler.load_state_dict(state["scaler"])
@@ -186,15 +184,15 @@ def create_state(
 @torch.no_grad()
 def _update_ema(average: nn.Module, network: nn.Module, decay: float, buffer_decay: float) -> None:
     """Move `average` towards `network`; batch norm statistics use `buffer_decay`."""
-    trained = dict(network.named_parameters())
+    parameters = dict(network.named_parameters())
     for name, value in average.named_parameters():
-        value.lerp_(trained[name].detach(), 1 - decay)
-    measured = dict(network.named_buffers())
+        value.lerp_(parameters[name].detach(), 1 - decay)
+    buffers = dict(network.named_buffers())
     for name, statistic in average.named_buffers():
         if statistic.is_floating_point():
-            statistic.lerp_(measured[name], 1 - buffer_decay)
+            statistic.lerp_(buffers[name], 1 - buffer_decay)
         else:
-            statistic.copy_(measured[name])
+            statistic.copy_(buffers[name])
 
 
 def _set_up_precision(

@@ -38,8 +38,8 @@ def train_step(job: Job, state: TrainState, batch: Sample, position: Position) -
     """
     _seed_step(job, state.stage, position)
     sizes = multiscale.choose_sizes(state.stage, position.epoch, position.step)
-    own_terms = micro_batches.count_loss_terms(job.model, state.stage, batch)
-    (terms,) = job.ranks.all_reduce_mean([own_terms])  # as DDP takes the mean of the gradients
+    local_terms = micro_batches.count_loss_terms(job.model, state.stage, batch)
+    (terms,) = job.ranks.all_reduce_mean([local_terms])  # as DDP takes the mean of the gradients
     losses = []
     for size in sizes:
         attempt = partial(_compute_gradients, job, state, batch, size, position.epoch, terms)
@@ -92,9 +92,9 @@ def _compute_loss(model: str, state: TrainState, sample: Sample, epoch: int) -> 
         return loss
     if augment_batch := getattr(module, "augment_batch", None):
         sample = augment_batch(sample, stage)
-    cached = frozen.select_features(sample)
+    cached_features = frozen.select_features(sample)
     with state.autocast:
-        output = state.forward(*(sample[key] for key in stage.data.inputs), **cached)
+        output = state.forward(*(sample[key] for key in stage.data.inputs), **cached_features)
     if state.labels is not None and epoch >= state.labels.start:
         logits = outputs.extract_logits(output, len(sample["gt"]), state.probabilities)
         state.labels.collect(sample, logits)
@@ -115,8 +115,8 @@ def _prepare_undo(job: Job, state: TrainState, position: Position) -> Callable[[
 
     def undo() -> None:
         state.optimiser.zero_grad(set_to_none=True)
-        for buffer, before in buffers:
-            buffer.detach().copy_(before)
+        for buffer, saved_buffer in buffers:
+            buffer.detach().copy_(saved_buffer)
         if state.labels is not None:
             state.labels.discard()
         _seed_step(job, state.stage, position)
@@ -134,17 +134,19 @@ def agree_on_micro_batches(job: Job, state: TrainState, batch: Sample, position:
     stage = state.stage
     if not stage.sync_bn:  # with it, no rank can run the network alone
         size = multiscale.scale_size(stage.data.size, max(stage.scales))
-        local = replace(state, forward=state.network)
+        local_state = replace(state, forward=state.network)
         undo = _prepare_undo(job, state, position)
-        # as much as the optimiser will allocate in its first step
+        # Reserve the two tensors per weight that the optimiser allocates in its first step.
         weights = [] if state.optimiser.state else list(state.network.parameters())
         reserved = [torch.empty_like(weight) for weight in 2 * weights if weight.requires_grad]
-        attempt = partial(_compute_gradients, job, local, batch, size, position.epoch, terms=1)
-        micro_batches.retry_until_it_fits(local, len(batch["key"]), attempt, undo)
+        attempt = partial(
+            _compute_gradients, job, local_state, batch, size, position.epoch, terms=1
+        )
+        micro_batches.retry_until_it_fits(local_state, len(batch["key"]), attempt, undo)
         del reserved
         undo()
-        state.accumulate = local.accumulate
-        state.is_checkpointing = local.is_checkpointing
+        state.accumulate = local_state.accumulate
+        state.is_checkpointing = local_state.is_checkpointing
     state.is_checkpointing = any(job.ranks.gather(state.is_checkpointing))
     state.accumulate = max(job.ranks.gather(state.accumulate))
 

@@ -1,4 +1,8 @@
-"""Recognise the run that a command has started before, so that the same command continues it."""
+"""Check whether a `train` command matches an earlier run, which can then be resumed.
+
+`compare_recipes` and `compare_initial_weights` describe any mismatch with a given run folder.
+`find_interrupted` searches `runs/` for an unfinished run that matches.
+"""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -17,35 +21,41 @@ RUNS = Path("runs")
 """The folder of runs that are started without --run."""
 
 
-def compare_recipes(saved: Sequence[recipe.Stage], asked: Sequence[recipe.Stage]) -> str | None:
+def compare_recipes(
+    saved_stages: Sequence[recipe.Stage], new_stages: Sequence[recipe.Stage]
+) -> str | None:
     """Return how the stages of a command differ from those of a run; None if they do not."""
-    old_names = ", ".join(stage.name for stage in saved)
-    new_names = ", ".join(stage.name for stage in asked)
+    old_names = ", ".join(stage.name for stage in saved_stages)
+    new_names = ", ".join(stage.name for stage in new_stages)
     if old_names != new_names:
         return f"stages {old_names}, not {new_names}"
-    for old_stage, new_stage in zip(saved, asked, strict=True):
+    for old_stage, new_stage in zip(saved_stages, new_stages, strict=True):
         old = recipe.to_dict(old_stage)
         new = recipe.to_dict(new_stage)
-        if changed := derived.list_changed_keys(old, new):
-            return few([derived.describe_change(key, old, new) for key in changed])
+        if changed_keys := derived.list_changed_keys(old, new):
+            return few([derived.describe_change(key, old, new) for key in changed_keys])
     return None
 
 
 def compare_initial_weights(job: Job, run: Path) -> str | None:
     """Return how `--init` differs from that of `run`; None if it does not."""
-    noted: Any = read_json(run / "run.json").get("initial_weights")
-    entries = noted if isinstance(noted, list) else [noted]
+    recorded_weights: Any = read_json(run / "run.json").get("initial_weights")
+    entries = recorded_weights if isinstance(recorded_weights, list) else [recorded_weights]
     files = [entry for entry in entries if isinstance(entry, dict) and "file" in entry]
     if not files or not job.init:
-        same = not files and not job.init
+        is_same = not files and not job.init
     elif all(path.exists() for path in job.init):
         digests = [run_folder.hash_file(file) for file in run_folder.locate_initial_weights(job)]
-        same = digests == [entry.get("sha256") for entry in files]
-    else:  # a run that has started no longer needs them
-        same = all(any(Path(e["file"]).is_relative_to(path) for path in job.init) for e in files)
-    if same:
+        is_same = digests == [entry.get("sha256") for entry in files]
+    else:  # a started run no longer needs the files, so they may be gone: compare the paths
+        is_same = all(_is_below_any(Path(entry["file"]), job.init) for entry in files)
+    if is_same:
         return None
     return f"other initial weights: {few([entry['file'] for entry in files]) or 'no --init'}"
+
+
+def _is_below_any(file: Path, paths: Sequence[Path]) -> bool:
+    return any(file.is_relative_to(path) for path in paths)
 
 
 def find_interrupted(job: Job) -> Path | None:
@@ -60,13 +70,13 @@ def find_interrupted(job: Job) -> Path | None:
     return None
 
 
-def list_idle_runs(record: str) -> Iterator[Path]:
-    """Yield the folders in RUNS that have the file `record` and are not in use, latest first."""
-    started = []
-    for file in RUNS.glob(f"*/{record}"):
+def list_idle_runs(file_name: str) -> Iterator[Path]:
+    """Yield the folders in RUNS that have the file `file_name` and are not in use, latest first."""
+    runs_with_time = []
+    for file in RUNS.glob(f"*/{file_name}"):
         with suppress(OSError):
-            started.append((file.stat().st_mtime_ns, file.parent))
-    for _, run in sorted(started, reverse=True):
+            runs_with_time.append((file.stat().st_mtime_ns, file.parent))
+    for _, run in sorted(runs_with_time, reverse=True):
         try:
             with locks.hold_lock_or_raise(run, BlockingIOError):
                 pass

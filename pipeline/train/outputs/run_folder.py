@@ -1,4 +1,8 @@
-"""The run folder of a training.
+"""The settings of a training run (`Job`), and the files in its run folder.
+
+`train.loop` uses this module to lock the folder, to record the *provenance* (what the run was
+trained on), and to check on resuming that data and recipe are unchanged. The arguments
+`selections` and `clips` have an item per stage: its datasets, and its training samples.
 
 recipe.toml      the effective recipe of every stage
 run.json         model, stages, videos, samples, fingerprints of manifest, flow and initial weights
@@ -25,7 +29,7 @@ from vsodpipe.io import derived, sync
 from vsodpipe.io.files import is_leftover, read_json, remove, write_bytes
 from vsodpipe.io.text import read_toml
 from vsodpipe.manifest import current
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import checkpoint, recipe, trained
 from vsodpipe.pack.features.add_features import Compute
 from vsodpipe.predict.flow import settings as flow_settings
@@ -78,7 +82,7 @@ class Job:
     compute: Compute = Compute()
     """Where stores are packed and features computed."""
     claims: ExitStack = field(default_factory=ExitStack, compare=False, repr=False)
-    """Its claims on stores, which `loop.train` gives up when it ends."""
+    """Keeps other trainings from repacking this run's stores; closed when `loop.train` ends."""
 
     @property
     def result(self) -> Path:
@@ -119,15 +123,18 @@ _FIRST_FILES = ("checkpoints", "checkpoints/last.pt", "recipe.toml")
 
 def _has_contents(run: Path) -> bool:
     """Return whether a folder has more than leftovers of a killed run."""
-    below = [path for path in run.rglob("*") if not is_leftover(path.name)]
-    names = {path.relative_to(run).as_posix() for path in below}
-    return bool(names) and ("checkpoints" not in names or not names.issubset(_FIRST_FILES))
+    paths = [path for path in run.rglob("*") if not is_leftover(path.name)]
+    names = {path.relative_to(run).as_posix() for path in paths}
+    if not names:
+        return False
+    is_killed_run = "checkpoints" in names and names.issubset(_FIRST_FILES)
+    return not is_killed_run
 
 
 def locate_initial_weights(job: Job) -> list[Path]:
     """Return the checkpoints of `--init` for the first stage.
 
-    A stage with `init_from` needs one for each, in that order, or a single one of the stage itself.
+    A stage with `init_from` needs a checkpoint per named stage, in order, or one of itself.
     Raises UsageError for any other number, and WeightsError for a missing file.
     """
     init_stages = job.stages[0].init_from
@@ -139,90 +146,114 @@ def locate_initial_weights(job: Job) -> list[Path]:
         raise UsageError(f"--init: got {len(paths)}, but stage {job.stages[0].name} {needs}.")
     if len(paths) == 1:
         return [checkpoint.locate(paths[0])]
-    named = zip(paths, init_stages, strict=True)
-    files = [p / "checkpoints" / f"{name}.pt" if p.is_dir() else p for p, name in named]
-    return [checkpoint.locate(file) for file in files]
+    files = []
+    for path, stage_name in zip(paths, init_stages, strict=True):
+        file = path / "checkpoints" / f"{stage_name}.pt" if path.is_dir() else path
+        files.append(checkpoint.locate(file))
+    return files
 
 
 def build_provenance(
     job: Job, selections: Sequence[StageData], clips: Sequence[Clips]
 ) -> dict[str, Any]:
-    """Return the provenance of a run: manifest, flow, videos, initial weights.
+    """Return what `run.json` and every checkpoint record of the data and the initial weights."""
+    flow_entries = _describe_flow(job, selections, clips)
+    initial_weights = _describe_initial_weights(job)
 
-    The zero flow of still images is left out.
-    """
+    # Each of these maps the name of a stage to facts about its datasets.
+    trained_on = {}
+    training_sets = {}
+    missing_datasets = {}
+    validated_on = {}
+    validation_videos = {}
+    if job.init:
+        init_files = locate_initial_weights(job)
+        trained_on[trained.INITIAL_WEIGHTS] = trained.read_training_videos(init_files)
+    stages_from_files = []
+    for stage, data, stage_clips in zip(job.stages, selections, clips, strict=True):
+        training_splits = [data.training.split(name) for name in data.datasets]
+        trained_on[stage.name] = _fingerprint_videos(job.source, training_splits)
+        training_sets[stage.name] = accounting.account_for_datasets(stage, data, stage_clips)
+        missing_datasets[stage.name] = list(data.lacking)
+        validated_on[stage.name] = _fingerprint_videos(job.source, data.validation)
+        validation_videos[stage.name] = {
+            split.dataset: [video.name for video in split.videos] for split in data.validation
+        }
+        if not any(reader.packing for reader in stage_clips.readers):
+            stages_from_files.append(stage.name)
+
+    network_code = models.code(job.model)  # empty for a built-in network
+    return {
+        **({"network": network_code} if network_code else {}),
+        "manifest": redact(use_slashes(str(job.source.file))),
+        **data_hashes.record_hashes(job.source, job.stages),
+        **flow_entries,
+        "initial_weights": initial_weights,
+        "trained_on": trained_on,
+        "training_sets": training_sets,
+        "frames_and_masks": _hash_frames_and_masks(job.source, selections),
+        "stores": describe_stores(clips),
+        "has_lanes": True,  # the order of samples; see `stream.sampling.lanes`
+        "stages_from_files": stages_from_files,
+        "features": _describe_features(clips),
+        "recipe_also_names": missing_datasets,
+        "validated_on": validated_on,
+        "best_chosen_on": validation_videos,
+    }
+
+
+def _describe_flow(
+    job: Job, selections: Sequence[StageData], clips: Sequence[Clips]
+) -> dict[str, Any]:
+    """Return the entries of the provenance about flow, without the zero flow of still images."""
     names = dict.fromkeys(name for data in selections for name in data.datasets)
     splits = {name: job.source.split(name) for name in names}
     flows = {name: split.flow for name, split in splits.items() if not split.is_still}
-    at_cuts = []
-    for stage, part in zip(job.stages, clips, strict=True):
-        for reader in part.readers:
+    flows_at_cuts = []
+    for stage, stage_clips in zip(job.stages, clips, strict=True):
+        for reader in stage_clips.readers:
             if reader.dataset in flows:
-                at_cuts.append(reader.read_flow_at_cuts())
-                # a manifest only knows of flow images
-                if stage.data.needs_vectors and (packing := reader.packing):
-                    flows[reader.dataset] = packing.flow_records[stage.data.flow]
-    init: Any = recipe.to_dict(job.stages[0].network).get("backbone_weights") or "random"
-    trained_on = {}
-    if job.init:
-        paths = locate_initial_weights(job)
-        files = [{"file": use_slashes(str(path)), "sha256": hash_file(path)} for path in paths]
-        init = files[0] if len(files) == 1 else files
-        trained_on[trained.INITIAL_WEIGHTS] = trained.read_training_videos(paths)
-    elif (file := checkpoint.locate_pretrained(job.stages[0])) is not None:
-        init = {"pretrained": job.stages[0].pretrained, "sha256": hash_file(file)}
-    for stage, data in zip(job.stages, selections, strict=True):
-        own_splits = [data.training.split(name) for name in data.datasets]
-        trained_on[stage.name] = {
-            s.dataset: current.fingerprint_frames(job.source, s) for s in own_splits
-        }
-    own = models.code(job.model)
+                flows_at_cuts.append(reader.read_flow_at_cuts())
+                # A manifest describes only flow images; the store describes the vectors.
+                if stage.data.needs_vectors and reader.packing:
+                    flows[reader.dataset] = reader.packing.flow_records[stage.data.flow]
     return {
-        **({"network": own} if own else {}),
-        "manifest": redact(use_slashes(str(job.source.file))),
-        **data_hashes.record_hashes(job.source, job.stages),
         "flow": {name: record["fingerprint"] for name, record in flows.items() if record},
         "flow_records": {name: record for name, record in flows.items() if record},
         "frame_rates": {name: flow_settings.name_frame_rate(splits[name]) for name in flows},
-        "flow_stops_at_cuts": bool(at_cuts) and all(flow.stops for flow in at_cuts),
-        "flow_crosses_cuts": any(flow.crossed_videos for flow in at_cuts),
-        "initial_weights": init,
-        "trained_on": trained_on,
-        "training_sets": {
-            stage.name: accounting.account_for_datasets(stage, data, stage_clips)
-            for stage, data, stage_clips in zip(job.stages, selections, clips, strict=True)
-        },
-        "frames_and_masks": _hash_frames_and_masks(job.source, selections),
-        "stores": describe_stores(clips),
-        "has_lanes": True,
-        "stages_from_files": [
-            stage.name
-            for stage, part in zip(job.stages, clips, strict=True)
-            if not any(reader.packing for reader in part.readers)
-        ],
-        "features": {
-            reader.dataset: reader.packing.features
-            for part in clips
-            for reader in part.readers
-            if reader.packing and reader.packing.features is not None
-        },
-        "recipe_also_names": {
-            stage.name: list(data.lacking)
-            for stage, data in zip(job.stages, selections, strict=True)
-        },
-        "validated_on": {
-            stage.name: {
-                s.dataset: current.fingerprint_frames(job.source, s) for s in data.validation
-            }
-            for stage, data in zip(job.stages, selections, strict=True)
-        },
-        "best_chosen_on": {
-            stage.name: {
-                split.dataset: [video.name for video in split.videos] for split in data.validation
-            }
-            for stage, data in zip(job.stages, selections, strict=True)
-        },
+        "flow_stops_at_cuts": bool(flows_at_cuts) and all(flow.stops for flow in flows_at_cuts),
+        "flow_crosses_cuts": any(flow.crossed_videos for flow in flows_at_cuts),
     }
+
+
+def _describe_initial_weights(job: Job) -> object:
+    """Return the initial checkpoints with their hashes, else the backbone weights or "random"."""
+    if job.init:
+        paths = locate_initial_weights(job)
+        files = [{"file": use_slashes(str(path)), "sha256": hash_file(path)} for path in paths]
+        return files[0] if len(files) == 1 else files
+    stage = job.stages[0]
+    pretrained_file = checkpoint.locate_pretrained(stage)
+    if pretrained_file is not None:
+        return {"pretrained": stage.pretrained, "sha256": hash_file(pretrained_file)}
+    return recipe.to_dict(stage.network).get("backbone_weights") or "random"
+
+
+def _describe_features(clips: Sequence[Clips]) -> dict[str, Any]:
+    """Return dataset -> the description of the cached features in its store, if any."""
+    features = {}
+    for stage_clips in clips:
+        for reader in stage_clips.readers:
+            if reader.packing and reader.packing.features is not None:
+                features[reader.dataset] = reader.packing.features
+    return features
+
+
+def _fingerprint_videos(
+    source: Source, splits: Sequence[Split]
+) -> dict[str, dict[str, str | None]]:
+    """Return dataset -> video -> hash of the frames."""
+    return {split.dataset: current.fingerprint_frames(source, split) for split in splits}
 
 
 def identify_data(job: Job, selections: Sequence[StageData]) -> dict[str, Any]:
@@ -250,25 +281,25 @@ def describe_stores(clips: Sequence[Clips]) -> dict[str, str]:
 
 
 def find_changed_data(
-    job: Job, selections: Sequence[StageData], origin: Mapping[str, Any]
+    job: Job, selections: Sequence[StageData], provenance: Mapping[str, Any]
 ) -> list[str]:
     """Return the datasets whose frames or masks have changed since the run started."""
-    old = origin.get("frames_and_masks", {})
+    old = provenance.get("frames_and_masks", {})
     new = _hash_frames_and_masks(job.source, selections)
     return [name for name, digest in new.items() if old.get(name, digest) != digest]
 
 
 def check_unchanged(
-    job: Job, selections: Sequence[StageData], clips: Sequence[Clips], origin: Mapping[str, Any]
+    job: Job, selections: Sequence[StageData], clips: Sequence[Clips], provenance: Mapping[str, Any]
 ) -> None:
     """Raise DataError if frames, masks or stores have changed since the run started."""
-    if changed := find_changed_data(job, selections, origin):
+    if changed := find_changed_data(job, selections, provenance):
         raise DataError(
             f"{job.run}: frames or masks of {few(changed)} have changed since the run started. "
             f"Start a new run; to keep the weights, add --init {shell(job.run)}."
         )
     stores = describe_stores(clips)
-    old = origin.get("stores", stores)
+    old = provenance.get("stores", stores)
     if repacked := derived.list_changed_keys(old, stores):
         changes = few([derived.describe_change(name, old, stores) for name in repacked])
         raise DataError(
@@ -298,28 +329,28 @@ def check_recipe(job: Job, saved: checkpoint.Checkpoint, reporter: Reporter) -> 
         )
 
 
-def write_metadata(job: Job, origin: dict[str, Any]) -> None:
+def write_metadata(job: Job, provenance: dict[str, Any]) -> None:
     """Write `recipe.toml` and `run.json`."""
-    text = {stage.name: recipe.to_dict(stage) for stage in job.stages}
-    write_bytes(job.run / "recipe.toml", recipe.to_toml(text).encode())
-    note = {
+    stage_tables = {stage.name: recipe.to_dict(stage) for stage in job.stages}
+    write_bytes(job.run / "recipe.toml", recipe.to_toml(stage_tables).encode())
+    record = {
         "model": job.model,
         "stages": [stage.name for stage in job.stages],
         "device": job.device,
         "processes": job.ranks.world,
         "vsodpipe": __version__,
         "torch": str(torch.__version__),
-        **origin,
+        **provenance,
     }
-    write_bytes(job.run / "run.json", json.dumps(note, indent=1).encode() + b"\n")
+    write_bytes(job.run / "run.json", json.dumps(record, indent=1).encode() + b"\n")
 
 
 def record_accumulate(job: Job, stage: recipe.Stage, accumulate: int) -> None:
     """Record in `run.json` that a stage ran out of memory and now has more micro-batches."""
     if job.ranks.is_main:
-        note = read_json(job.run / "run.json")
-        note.setdefault("accumulate_after_out_of_memory", {})[stage.name] = accumulate
-        write_bytes(job.run / "run.json", json.dumps(note, indent=1).encode() + b"\n")
+        record = read_json(job.run / "run.json")
+        record.setdefault("accumulate_after_out_of_memory", {})[stage.name] = accumulate
+        write_bytes(job.run / "run.json", json.dumps(record, indent=1).encode() + b"\n")
 
 
 def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Stage, ...]:
@@ -328,22 +359,22 @@ def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Sta
     Raises DataError if `run` is not a valid run folder, or has another model or other
     training data. Test data may change, and validation data once the run has finished.
     """
-    note = run / "run.json"
-    file = run / "recipe.toml"
-    if not note.is_file() or not file.is_file():
+    record_file = run / "run.json"
+    recipe_file = run / "recipe.toml"
+    if not record_file.is_file() or not recipe_file.is_file():
         raise DataError(f"{run} is not a run folder (no run.json). Start one with vsodpipe train.")
-    started = read_json(note)
-    recipes = read_toml(file)
+    record = read_json(record_file)
+    recipes = read_toml(recipe_file)
     try:
-        trained_model = started["model"]
-        chosen = [recipes[name] for name in started["stages"]]
+        trained_model = record["model"]
+        stage_tables = [recipes[name] for name in record["stages"]]
     except (TypeError, KeyError) as error:
         raise DataError(f"{run}: run.json or recipe.toml is corrupt. Start a new run.") from error
     if trained_model != model:
         raise DataError(f"{run} is a run of {trained_model}, not {model}. {_NEW_RUN_REMEDY}")
-    stages = tuple(recipe.stage_from_dict(s, models.load(model).Options) for s in chosen)
+    stages = tuple(recipe.stage_from_dict(s, models.load(model).Options) for s in stage_tables)
     is_finished = bool(stages) and (run / "checkpoints" / f"{stages[-1].name}.pt").is_file()
-    if not data_hashes.has_same_data(started, source, stages, is_finished):
+    if not data_hashes.has_same_data(record, source, stages, is_finished):
         raise OtherDataError(
             f"{source.file} is not the manifest that {run} was started with. {_NEW_RUN_REMEDY}"
         )
@@ -381,10 +412,10 @@ def truncate_events(run: Path, stages: list[str], position: Position) -> None:
     for line in text.splitlines():
         try:
             row = json.loads(line)
-            at = Position(stages.index(row["stage"]), row["epoch"], row["step"])
+            row_position = Position(stages.index(row["stage"]), row["epoch"], row["step"])
         except (ValueError, KeyError, TypeError, RecursionError):  # an incomplete row, after a kill
             continue
-        if at < position:
+        if row_position < position:
             rows.append(line + "\n")
     write_bytes(file, "".join(rows).encode())
 

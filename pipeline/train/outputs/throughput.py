@@ -44,22 +44,22 @@ class Throughput:
 
     def measure_step(self) -> dict[str, float]:
         """Return seconds and memory (GB) of the step that just ended."""
-        took = time.monotonic() - self._began
+        seconds = time.monotonic() - self._began
         if self._first_steps is not None:
-            self._first_steps.append(took)
+            self._first_steps.append(seconds)
         decay = MEAN_DECAY if self._step_mean else 0.0
-        self._step_mean = decay * self._step_mean + (1 - decay) * took
+        self._step_mean = decay * self._step_mean + (1 - decay) * seconds
         self._wait_mean = decay * self._wait_mean + (1 - decay) * self._waited
         return {
-            "seconds": took,
+            "seconds": seconds,
             "data_wait": self._waited,
             "memory_gb": self._measure_peak_memory(),
         }
 
     def forecast(self, steps: int, later_steps: int) -> str | None:
-        """Return device, peak memory and the time of the remaining `steps`, once; else None.
+        """Return a message with device, peak memory and remaining time, once per stage; else None.
 
-        `later_steps` are those of the stages that follow.
+        `steps` remain in this stage, and `later_steps` in the stages that follow.
         """
         seconds = self._first_steps
         if not seconds:

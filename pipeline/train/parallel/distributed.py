@@ -35,7 +35,7 @@ class Distributed:
     rank: int = 0
     world: int = 1
     barrier_group: Any = None
-    """The process group of barriers and of Python objects, which has that time limit."""
+    """The gloo group for barriers and Python objects, with the timeout `MAX_BARRIER_WAIT`."""
 
     @property
     def is_main(self) -> bool:
@@ -69,17 +69,19 @@ class Distributed:
         try:
             result = function()
         except VsodpipeError as error:
-            place = "" if self.is_main else f"rank {self.rank} on {socket.gethostname()}: "
-            self._raise_first_failure((error.exit_code, f"{place}{error}"))
+            prefix = "" if self.is_main else f"rank {self.rank} on {socket.gethostname()}: "
+            self._raise_first_failure((error.exit_code, f"{prefix}{error}"))
             raise
         self._raise_first_failure(None)
         return result
 
-    def _raise_first_failure(self, own: tuple[int, str] | None) -> None:
+    def _raise_first_failure(self, local_failure: tuple[int, str] | None) -> None:
         """Raise the error of the lowest rank that has one, given as exit code and message."""
-        failure = next(filter(None, self.gather(own)), None)
-        if failure is None or (own is not None and self.is_main):  # which keeps its class
+        failure = next(filter(None, self.gather(local_failure)), None)
+        if failure is None:
             return
+        if local_failure is not None and self.is_main:
+            return  # the caller re-raises the original exception, which keeps its class
         exit_code, message = failure
         raise (UsageError if exit_code == UsageError.exit_code else VsodpipeError)(message)
 

@@ -1,7 +1,8 @@
-"""Training on nodes that share no disk: what rank 0 sends, and what all ranks must agree on.
+"""Multi-node training without a shared disk.
 
-Recipes are sent as dicts, because the module of a user's network may have another name on each
-node.
+Only rank 0 has the run folder, so the `share_*` functions broadcast its recipe and checkpoints. The
+`check_same_*` functions stop all ranks if a node has another recipe or other data. Stages are sent
+as dicts, because the module of a user's network may have another name on each node.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -26,10 +27,10 @@ def share_saved_stages(
     ranks: Distributed, run: Path, model: str, source: Source
 ) -> tuple[recipe.Stage, ...]:
     """Return the stages in the run folder of rank 0; see `run_folder.read_saved_stages`."""
-    sent = ranks.run_on_main(
+    payloads = ranks.run_on_main(
         lambda: [recipe.to_dict(s) for s in run_folder.read_saved_stages(run, model, source)]
     )
-    return tuple(_parse_stage(model, values) for values in sent)
+    return tuple(_parse_stage(model, values) for values in payloads)
 
 
 def share_checkpoints(
@@ -38,12 +39,12 @@ def share_checkpoints(
     """Return the checkpoints that `read` returns on rank 0."""
     if ranks.world == 1:
         return list(read())
-    sent = ranks.run_on_main(
+    payloads = ranks.run_on_main(
         lambda: [{**vars(saved), "stage": recipe.to_dict(saved.stage)} for saved in read()]
     )
-    for values in sent:
+    for values in payloads:
         values["stage"] = _parse_stage(values["model"], values["stage"])
-    return [Checkpoint(**values) for values in sent]
+    return [Checkpoint(**values) for values in payloads]
 
 
 def _parse_stage(model: str, values: Mapping[str, Any]) -> recipe.Stage:
@@ -82,17 +83,23 @@ def check_same_position(job: Job, clips: Sequence[Clips], position: Position) ->
     if job.ranks.world == 1:
         return
     values: dict[str, Any] = {**asdict(position), **run_folder.describe_stores(clips)}
-    for stage, part in zip(job.stages, clips, strict=True):
-        values[f"samples of stage {stage.name}"] = part.state(0, 0).order
+    for stage, stage_clips in zip(job.stages, clips, strict=True):
+        values[f"samples of stage {stage.name}"] = stage_clips.state(0, 0).order
     _check_agreement(job.ranks, "position in the data", values, _SAME_DATA)
 
 
 _SAME_DATA = "Give every node the same manifest, files and stores, or name one store by its URL."
 
 
-def _check_agreement(ranks: Distributed, what: str, own: dict[str, Any], remedy: str) -> None:
-    first, *others = ranks.gather(own)
-    for rank, values in enumerate(others, 1):
-        if changed := derived.list_changed_keys(values, first):
-            changes = few([derived.describe_change(key, values, first) for key in changed])
-            raise UsageError(f"rank {rank} differs from rank 0 in the {what}: {changes}. {remedy}")
+def _check_agreement(
+    ranks: Distributed, subject: str, local_values: dict[str, Any], remedy: str
+) -> None:
+    main_values, *other_values = ranks.gather(local_values)
+    for rank, values in enumerate(other_values, 1):
+        if changed_keys := derived.list_changed_keys(values, main_values):
+            changes = few(
+                [derived.describe_change(key, values, main_values) for key in changed_keys]
+            )
+            raise UsageError(
+                f"rank {rank} differs from rank 0 in the {subject}: {changes}. {remedy}"
+            )
