@@ -24,26 +24,26 @@ log = logging.getLogger(__name__)
 
 ADD_NORMALIZE = "Add torchvision.transforms.v2.Normalize to transform, or remove normalize_flow."
 CANNOT_COMPOSE_IMAGES = "compose_flow: flow images cannot be composed. Use flow='vectors'."
-_FORM_OF_WORD: dict[str, FlowForm] = {
+_FLOW_FORMS: dict[str, FlowForm] = {
     "images": "picture",
     "vectors": "vectors",
     "both": "picture",
     "picture": "picture",
     "raw": "vectors",
 }
-"""The words of `pack --flow`, and the form of the key `flow` for each."""
-_SAMPLING = (
+"""Value of the argument `flow` -> what `sample["flow"]` holds; "picture" is a flow image."""
+_SAMPLER_REMEDY = (
     "Use shuffle, clips_per_video or the weights of a manifest; ranks get their share by "
     "themselves. VideoDataset(clip_sampler=...) chooses the frames of a clip. For another order, "
     "use torch's DataLoader."
 )
-_PINNING = "Remove it: images are in pinned memory as soon as the process uses CUDA."
+_PINNING_REMEDY = "Remove it: images are in pinned memory as soon as the process uses CUDA."
 _INSTEAD_OF = {
-    "sampler": _SAMPLING,
-    "batch_sampler": _SAMPLING,
+    "sampler": _SAMPLER_REMEDY,
+    "batch_sampler": _SAMPLER_REMEDY,
     "collate_fn": "Use VideoDataset(as_tuple=...) or its transform, or torch's DataLoader.",
-    "pin_memory": _PINNING,
-    "pin_memory_device": _PINNING,
+    "pin_memory": _PINNING_REMEDY,
+    "pin_memory_device": _PINNING_REMEDY,
     "persistent_workers": "Remove it: workers always last across epochs.",
     "prefetch_factor": "Raise num_workers or threads; each works two batches ahead.",
     "worker_init_fn": "Use seed, which seeds torch, numpy and random for every sample.",
@@ -109,9 +109,9 @@ def check_without_flow(without_flow: object) -> None:
 
 
 def parse_frame_steps(frame_step: Any) -> tuple[int, ...]:
-    """Return the distances between frames from which a clip draws."""
+    """Return `frame_step` as a tuple of distances between frames; each clip picks one."""
     steps = frame_step if isinstance(frame_step, (tuple, list, range)) else [frame_step]
-    for step in steps or [frame_step]:
+    for step in steps or [frame_step]:  # an empty sequence fails the check itself
         check_whole("frame_step", step, 1)
     return tuple(map(int, steps))
 
@@ -133,10 +133,10 @@ def parse_size(size: Any) -> Size | int | None:
 
 
 def parse_flow(flow: object) -> tuple[FlowForm, bool]:
-    """Return the form of the key `flow`, and whether there are vectors beside it."""
-    if not isinstance(flow, str) or flow not in _FORM_OF_WORD:
+    """Return the form of `sample["flow"]`, and whether samples also have `flow_vectors`."""
+    if not isinstance(flow, str) or flow not in _FLOW_FORMS:
         raise UsageError(f"flow: expected 'images', 'vectors' or 'both', got {flow!r}.")
-    return _FORM_OF_WORD[flow], flow == "both"
+    return _FLOW_FORMS[flow], flow == "both"
 
 
 def check_direction(direction: object) -> None:
@@ -153,10 +153,10 @@ def parse_tuple(as_tuple: object, keys: Sequence[str] | None) -> tuple[str, ...]
     names = names_of("as_tuple", as_tuple, example)
     if not names:
         raise UsageError(f"as_tuple: expected at least one name, such as {example}.")
-    known = (*sample_keys.TENSOR_KEYS, *sample_keys.DESCRIBING_KEYS, *sample_keys.FRAME_KEYS)
+    known_keys = (*sample_keys.TENSOR_KEYS, *sample_keys.DESCRIBING_KEYS, *sample_keys.FRAME_KEYS)
     for name in names:
-        if name not in known and not is_sparse_key(name.removeprefix("has_")):
-            raise unknown("name in as_tuple:", name, known)
+        if name not in known_keys and not is_sparse_key(name.removeprefix("has_")):
+            raise unknown("name in as_tuple:", name, known_keys)
         if keys is not None and sample_keys.is_read(name):
             if name not in names_of("keys", keys, example):
                 raise UsageError(f"as_tuple: {name} is not among keys. Add it, or remove keys.")

@@ -4,7 +4,9 @@
     for batch in DataLoader(data, batch_size=8, shuffle=True):
         batch["img"]  # (8, 4, 3, 384, 384) in 0..1, as batch["flow"]; batch["gt"] has one channel
 
-`vsodpipe train` reads through the same class.
+`vsodpipe train` reads through the same class. The class only connects the parts: `DatasetSpec` has
+the open data and the settings, `AnchorTable` lists the samples, `EpochPlanner` orders them,
+`VisitReader` reads them, and `TransformRunner` applies the transform.
 
 Shapes: B samples of a batch, T frames of a clip, H W rows and columns.
 """
@@ -21,6 +23,7 @@ from torch.utils.data import Dataset
 
 from vsodpipe.errors import UsageError, counted, few
 from vsodpipe.models.recipe import Data
+from vsodpipe.resolve.names import NameOrPath
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import arguments
 from vsodpipe.stream.batching import batch_steps
@@ -28,7 +31,6 @@ from vsodpipe.stream.batching.batch_steps import SampleIndex
 from vsodpipe.stream.batching.collate import Batch, Fields, split_batches
 from vsodpipe.stream.reading import whole_video
 from vsodpipe.stream.reading.readers import Allocator, find_sparse_maps
-from vsodpipe.stream.reading.sources import Place
 from vsodpipe.stream.reading.visit_reader import VisitReader
 from vsodpipe.stream.sampling import clip_samplers
 from vsodpipe.stream.sampling.anchor_table import AnchorTable, Visit
@@ -145,7 +147,7 @@ class VideoDataset(Dataset[Any]):
 
     def __init__(
         self,
-        source: Place | Store | Sequence[Any] | DatasetSpec,
+        source: NameOrPath | Store | Sequence[Any] | DatasetSpec,
         split: str | None = None,
         *,
         frames_per_clip: int | None = None,
@@ -231,7 +233,7 @@ class VideoDataset(Dataset[Any]):
     def from_recipe(
         cls,
         model: str,
-        source: Place | Store | Sequence[Any],
+        source: NameOrPath | Store | Sequence[Any],
         split: str | None = None,
         *,
         stage: str | None = None,
@@ -366,12 +368,12 @@ class VideoDataset(Dataset[Any]):
     def _read_samples(self, indices: Sequence[int]) -> list[Batch]:
         """Return the samples at `indices` before the transform; see `VisitReader.read_batches`."""
         epoch = batch_steps.current_epoch.get()
-        visits = [
-            index.visit
-            if isinstance(index, SampleIndex)
-            else self._planner.visit_index(index, epoch)
-            for index in indices
-        ]
+        visits = []
+        for index in indices:
+            if isinstance(index, SampleIndex):  # from a VideoLoader, with a seed
+                visits.append(index.visit)
+            else:
+                visits.append(self._planner.visit_index(index, epoch))
         uint8 = self._has_transform() or self.dtype == torch.uint8
         return self._reader.read_batches(visits, uint8=uint8)
 
@@ -387,7 +389,8 @@ class VideoDataset(Dataset[Any]):
         """Return the user's function that chooses the frames of a clip, if there is one."""
         return self._spec.clip_sampler
 
-    # Released names without work of their own. Loaders call them, as subclasses may override them.
+    # The loaders call the following methods. They mostly delegate, but subclasses written for
+    # earlier releases may override them.
 
     def overrides(self, method: str) -> bool:
         """Return whether a subclass has its own version of `method`."""
@@ -415,7 +418,7 @@ class VideoDataset(Dataset[Any]):
         return split_batches(batches, self._spec.tuple_names)
 
     def begin_batch(self, visits: Sequence[Visit]) -> Callable[[], Any]:
-        """See `batch_steps.begin_batch`."""
+        """Read the samples of `visits`; return a function that transforms and collates them."""
         finish_batch = batch_steps.begin_batch(self, visits)
 
         def finish_with_own_generators() -> Any:
@@ -426,18 +429,19 @@ class VideoDataset(Dataset[Any]):
 
     def write_results_to(self, take: Allocator) -> None:
         """Let the transform write into memory of `take`, which lasts until the next batch."""
-        if not any(map(self.overrides, ("__getitem__", "__getitems__", "finish"))):  # may keep it
+        # A subclass might keep the samples for longer than that.
+        if not any(map(self.overrides, ("__getitem__", "__getitems__", "finish"))):
             self._runner.take = take
 
     def digest(self) -> str:
-        """See `EpochPlanner.hash_order`."""
+        """Return a hash of the samples, and of the settings that affect their order."""
         return self._planner.hash_order()
 
     def count_samples(self, clips_per_video: int = 0) -> int:
-        """Return the samples per epoch with so many clips of each video; 0 takes all."""
-        return (
-            sum(self._planner.count_by_dataset(clips_per_video)) if clips_per_video else len(self)
-        )
+        """Return the samples per epoch; a `clips_per_video` of 0 means all clips."""
+        if not clips_per_video:
+            return len(self)
+        return sum(self._planner.count_by_dataset(clips_per_video))
 
     def plan_epoch(
         self,
@@ -448,7 +452,7 @@ class VideoDataset(Dataset[Any]):
         batch: int = 0,
         clips_per_video: int = 0,
     ) -> EpochPlan:
-        """See `EpochPlanner.plan_epoch`."""
+        """Return the samples of `epoch` in order; see `EpochPlanner.plan_epoch`."""
         return self._planner.plan_epoch(
             seed, epoch, shuffle=shuffle, batch=batch, clips_per_video=clips_per_video
         )

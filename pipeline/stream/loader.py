@@ -1,4 +1,7 @@
-"""The dataset and the sampler of a recipe's stage, in the terms of a training.
+"""The data loader of `vsodpipe train`; users have `VideoLoader` instead.
+
+`Clips` is the `VideoDataset` for one stage of a training recipe, with its sampler. `loader` yields
+the batches of an epoch, and `StreamState` is the position that a checkpoint saves for resuming.
 
 Shapes: B samples of a batch, T frames of a sample, N references, H W rows and columns.
 """
@@ -53,7 +56,7 @@ class Clips(VideoDataset):
         rank: The rank of this process, which gets its share of every batch.
         world: The world size.
         held_out: (dataset, video) of the videos that give no samples.
-        has_lanes: False gives the order of a run that began without lanes; see `lanes`.
+        has_lanes: False keeps the sample order of earlier versions; see `sampling.lanes`.
         may_pin: False keeps batches out of pinned memory, also in a process that uses CUDA.
         hooks: The clip sampler and the transform of the network.
     """
@@ -71,23 +74,9 @@ class Clips(VideoDataset):
         may_pin: bool = True,
         hooks: DataHooks = NO_HOOKS,
     ) -> None:
-        opened = [sources.wrap_store(reader) for reader in readers]
-        with_flow = [reader for reader in opened if not is_zero_flow("flow", reader, stage.data)]
-        for reader in with_flow if stage.data.needs_vectors else ():
-            if reader.is_still and not reader.holds("flow"):
-                raise DataError(
-                    f"{reader.dataset}: still images have no flow. To give them a flow of 0: "
-                    "--set data.without_flow=zero"
-                )
-            if stage.data.takes_backward_flow:
-                require_backward_flow(reader)
-        vectors = stage.data.flow == "vectors" and "flow" in stage.data.inputs
-        if vectors and not all(reader.has_vectors for reader in with_flow):
-            raise UsageError(
-                "recipe key flow: flow vectors need a store that was packed with them. "
-                "Use --set data.source=store, or --set data.flow=picture."
-            )
-        spec = specify_stage(opened, stage, weights, held_out, hooks)
+        dataset_readers = [sources.wrap_store(reader) for reader in readers]
+        _check_flow_vectors(dataset_readers, stage)
+        spec = specify_stage(dataset_readers, stage, weights, held_out, hooks)
         super().__init__(replace(spec, warns_of_unused_videos=False, may_pin=may_pin))
         ranks = Ranks(rank, world, "recipe key batch", "Use --set batch={batch}.")
         ranks.check_batch(stage.batch)
@@ -130,7 +119,11 @@ class Clips(VideoDataset):
     def batches(self, epoch: int, start: int) -> Iterator[list[Item]]:
         """Yield the items of this rank for each step of `epoch`, starting at step `start`."""
         for visits in self.sampler.list_visits(epoch, start):
-            yield [(visit.seed[1], visit.seed[2], visit.anchor) for visit in visits]
+            items = []
+            for visit in visits:
+                _, visit_epoch, position = visit.seed
+                items.append((visit_epoch, position, visit.anchor))
+            yield items
 
     def state(self, epoch: int, step: int) -> StreamState:
         """Return the state before `step` of `epoch`, which is the same on every rank."""
@@ -186,12 +179,33 @@ class Clips(VideoDataset):
         return lambda: _join_names(finish_batch())
 
 
+def _check_flow_vectors(readers: Sequence[Reader], stage: Stage) -> None:
+    """Raise DataError or UsageError if `stage` needs flow vectors that a dataset cannot give."""
+    data = stage.data
+    flow_readers = [reader for reader in readers if not is_zero_flow("flow", reader, data)]
+    if data.needs_vectors:
+        for reader in flow_readers:
+            if reader.is_still and not reader.holds("flow"):
+                raise DataError(
+                    f"{reader.dataset}: still images have no flow. To give them a flow of 0: "
+                    "--set data.without_flow=zero"
+                )
+            if data.takes_backward_flow:
+                require_backward_flow(reader)
+    takes_vectors = data.flow == "vectors" and "flow" in data.inputs
+    if takes_vectors and not all(reader.has_vectors for reader in flow_readers):
+        raise UsageError(
+            "recipe key flow: flow vectors need a store that was packed with them. "
+            "Use --set data.source=store, or --set data.flow=picture."
+        )
+
+
 def _join_names(batch: Sample) -> Sample:
     """Return a batch of a VideoDataset with `key`, (dataset, video, frame), as training has it."""
-    joined = dict(batch)
-    names = zip(joined.pop("video"), joined.pop("frame"), strict=True)
-    joined["key"] = [(*video.split("/", 1), frame) for video, frame in names]
-    return joined
+    result = dict(batch)
+    names = zip(result.pop("video"), result.pop("frame"), strict=True)
+    result["key"] = [(*video.split("/", 1), frame) for video, frame in names]
+    return result
 
 
 def fed(model: str, sample: Sample) -> Sample:
@@ -219,6 +233,6 @@ def needs_flow(stage: Stage, split: Split) -> bool:
 def loader(clips: Clips, epoch: int, start: int, workers: int) -> Iterator[Sample]:
     """Yield the batches of `epoch`, starting at step `start`, prefetched by `workers` threads."""
     items = clips.batches(epoch, start)
-    with closing(buffers.map_in_order(clips.begin_items, items, workers, 2 * workers)) as begun:
-        for finish_batch in begun:
+    with closing(buffers.map_in_order(clips.begin_items, items, workers, 2 * workers)) as finishers:
+        for finish_batch in finishers:
             yield finish_batch()

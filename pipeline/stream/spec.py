@@ -1,4 +1,9 @@
-"""What a VideoDataset reads, worked out from its arguments or from a recipe."""
+"""`DatasetSpec`: the open data and the settings from which every `VideoDataset` is built.
+
+There are three ways to a spec: `specify_arguments` for `VideoDataset(...)`, `specify_recipe` for
+`VideoDataset.from_recipe`, and `specify_stage` for `vsodpipe train`. All three express the settings
+as a `Stage` of a training recipe, so that users and training share the loading code.
+"""
 
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -10,12 +15,12 @@ from vsodpipe.models import own_file
 from vsodpipe.models.data_hooks import NO_HOOKS, DataHooks, get_data_hooks
 from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.models.recipe_toml import list_assignments
+from vsodpipe.resolve.names import NameOrPath
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream import arguments
 from vsodpipe.stream.reading import sample_keys, sources, store_choice
 from vsodpipe.stream.reading.readers import Reader, is_zero_flow
-from vsodpipe.stream.reading.sources import Place
 from vsodpipe.stream.sampling.clip_samplers import ClipSampler
 from vsodpipe.stream.transforms.runner import Transform
 
@@ -38,8 +43,7 @@ class DatasetSpec:
     sizes: Sequence[Sequence[tuple[int, int]]] | None = None
     """The size of the samples of each video of each reader; None if they are as stored."""
     frame_steps: tuple[int, ...] | None = None
-    """Distances between the frames of a clip, which draws one and starts at its anchor. With None,
-    clips are sampled as the recipe says."""
+    """Distances between the frames of a clip; each clip picks one. None follows the recipe."""
     clip_length: int | None
     """The frames of every sample; None if `clip_sampler` is free to choose their number."""
     clip_sampler: ClipSampler | None = None
@@ -53,6 +57,7 @@ class DatasetSpec:
     vector_keys: tuple[str, ...] = ()
     """The keys of the flow vectors that samples have beside their flow images."""
     tuple_names: tuple[str, ...] | None = None
+    """The argument `as_tuple` of `VideoDataset`."""
     warns_of_unused_videos: bool = True
     may_pin: bool = True
     """False if the batches never go to a GPU."""
@@ -94,7 +99,7 @@ def specify_stage(
 
 def specify_recipe(
     model: str,
-    source: Place | Store | Sequence[Any],
+    source: NameOrPath | Store | Sequence[Any],
     split: str | None,
     stage: str | None,
     settings: Sequence[str] | Mapping[str, Any],
@@ -112,14 +117,14 @@ def specify_recipe(
     if data.needs_vectors:
         readers = [store_choice.choose_vectors(reader) for reader in readers]
     for reader in readers:
-        needed = [key for key in sample_keys.KEYS if key in data.inputs or key == "img"]
-        needed = [key for key in needed if not is_zero_flow(key, reader, data)]
-        if "flow" in needed and reader.is_still and not reader.holds("flow"):
+        required_keys = [key for key in sample_keys.KEYS if key in data.inputs or key == "img"]
+        required_keys = [key for key in required_keys if not is_zero_flow(key, reader, data)]
+        if "flow" in required_keys and reader.is_still and not reader.holds("flow"):
             raise DataError(
                 f"{reader.dataset}: has no flow, as it consists of still images. For a flow of 0, "
                 'pass settings={"data.without_flow": "zero"}.'
             )
-        sample_keys.choose_keys([reader], needed, data.flow)
+        sample_keys.choose_keys([reader], required_keys, data.flow)  # raises if a key is missing
         reader.check_current(with_flow=True)
     weights = [reader.weight for reader in readers]
     held_out = sample_keys.exclude_videos(readers, videos)
@@ -127,7 +132,7 @@ def specify_recipe(
 
 
 def specify_arguments(
-    source: Place | Store | Sequence[Any],
+    source: NameOrPath | Store | Sequence[Any],
     split: str | None,
     *,
     frames_per_clip: int | None,
@@ -154,7 +159,7 @@ def specify_arguments(
     arguments.check_flag("weighted", weighted)
     arguments.check_direction(direction)
     resizing = None if size is None else PackSettings(size=arguments.parse_size(size))
-    form, adds_vectors = arguments.parse_flow(flow)
+    flow_form, adds_vectors = arguments.parse_flow(flow)
     tuple_names = arguments.parse_tuple(as_tuple, keys)
     if keys is None and tuple_names is not None:
         keys = sample_keys.list_read_keys(tuple_names)
@@ -162,7 +167,7 @@ def specify_arguments(
         source,
         split,
         keys,
-        "vectors" if adds_vectors else form,
+        "vectors" if adds_vectors else flow_form,
         direction == "both",
         without_flow == "zero",
     )
@@ -173,12 +178,12 @@ def specify_arguments(
         if name in sample_keys.FRAME_KEYS and clip_sampler is None:
             raise UsageError(f"as_tuple: {name} needs a clip_sampler. Add one, or use frame.")
     data = _describe_sampling(readers, chosen_keys, frames_per_clip, step_between_clips)
-    data = replace(data, flow=form, without_flow=without_flow)
+    data = replace(data, flow=flow_form, without_flow=without_flow)
     if clip_sampler is not None:
         data = replace(data, sample="clip")
-        if data.takes_flow and form == "picture" and compose_flow:
+        if data.takes_flow and flow_form == "picture" and compose_flow:
             raise UsageError(arguments.CANNOT_COMPOSE_IMAGES)
-    if data.takes_flow and form == "picture" and (frames_per_clip or 1) > 1:
+    if data.takes_flow and flow_form == "picture" and (frames_per_clip or 1) > 1:
         arguments.check_flow_images(frame_step, compose_flow)
     sizes = None if resizing is None else [_list_sizes(reader, resizing) for reader in readers]
     distinct_sizes = {size for by_video in sizes or () for size in by_video}

@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 HINT_SECONDS = 1.0
 """Time that a transform has to take in an epoch before workers are proposed."""
 HINT_SHARE = 0.25
-"""The same as a share of the time of the caller's loop."""
+"""Share of the loop's time that a transform has to take before workers are proposed."""
 
 
 class VideoLoader(EpochSampler):
@@ -173,30 +173,30 @@ class VideoLoader(EpochSampler):
 
     def _load_in_threads(self, visits: Iterable[list[Visit]]) -> Iterator[Any]:
         """Threads read, but transforms run here, as they share the global random generators."""
-        ahead = buffers.map_in_order(
+        finishers = buffers.map_in_order(
             self.dataset.begin_batch, visits, self.threads, 2 * self.threads
         )
         loop_start = None
-        seconds = 0.0
-        for finish in ahead:
+        transform_seconds = 0.0
+        for finish in finishers:
             start = time.perf_counter()
             batch = finish()
             end = time.perf_counter()
             if loop_start is None:  # the first batch may import libraries
                 loop_start = end
             else:
-                seconds += end - start
-                self._hint_at_workers(seconds, end - loop_start)
+                transform_seconds += end - start
+                self._hint_at_workers(transform_seconds, end - loop_start)
             yield batch
 
-    def _hint_at_workers(self, seconds: float, loop_seconds: float) -> None:
+    def _hint_at_workers(self, transform_seconds: float, loop_seconds: float) -> None:
         """Propose workers once, if the transform has taken many of the loop's seconds."""
-        if self._has_hinted or seconds <= max(HINT_SECONDS, HINT_SHARE * loop_seconds):
+        if self._has_hinted or transform_seconds <= max(HINT_SECONDS, HINT_SHARE * loop_seconds):
             return
         self._has_hinted = True
         if self.rank == 0 and (self.dataset.transform or self.dataset.overrides("__getitem__")):
             log.warning(
-                f"VideoLoader: the transform takes {100 * seconds / loop_seconds:.0f} % of your "
-                "loop's time. Pass num_workers=2 or more to run it in other processes; the batches "
-                "stay the same."
+                f"VideoLoader: the transform takes {100 * transform_seconds / loop_seconds:.0f} % "
+                "of your loop's time. Pass num_workers=2 or more to run it in other processes; "
+                "the batches stay the same."
             )

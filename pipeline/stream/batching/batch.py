@@ -1,4 +1,8 @@
-"""Building batches: read, augment, resize and normalise the chosen frames, reusing memory.
+"""Build a batch from chosen frames: read, augment, resize and normalise, reusing memory.
+
+The entry point is `BatchBuilder.build`, whose `picks` give the frames of each sample. *References*
+are extra frames of the same video that some networks take, under the keys `ref_img` and `ref_flow`.
+A *sparse map* is an optional array, such as `object_ids`, that not every frame has.
 
 Shapes: B samples of a batch, T frames of a sample, C channels, H W rows and columns.
 """
@@ -31,8 +35,11 @@ from vsodpipe.stream.transforms.augmentation import augment
 
 NO_AUGMENTATION = Augment()
 FlowSpan = Literal["stored", "step", "neighbour"]
-"""Where flow vectors lead: as stored, over the step of an evenly spaced clip, or to the neighbour
-in a clip of any frames. See `FlowComposer`."""
+"""The target frame of flow vectors: as stored, one step ahead in an evenly spaced clip, or the
+neighbour in a clip of arbitrary frames.
+
+See `FlowComposer`.
+"""
 
 
 class SampleFrames(NamedTuple):
@@ -58,15 +65,14 @@ class _VideoInfo(NamedTuple):
     number: int
     name: str
     frames: Sequence[str]
-    native: tuple[int, int]
-    stored: tuple[int, int]
+    native_size: tuple[int, int]
+    stored_size: tuple[int, int]
 
 
 class _ClipPlan(NamedTuple):
     """The frames of a sample and their augmentation."""
 
-    place: int
-    """Position in the batch."""
+    batch_index: int
     video: _VideoInfo
     frames: tuple[int, ...]
     changes: list[clip_tensors.Change]
@@ -125,16 +131,18 @@ class BatchBuilder:
         data = self._data
         keys = self._list_keys()
         size = size or (data.size[0], data.size[1])
-        plans = [self._plan_clip(place, pick) for place, pick in enumerate(picks)]
-        raw = self._read_arrays(picks, plans, keys, size)
-        raw |= {name_flag(key): self._flag_map(key, picks) for key in self._maps}
+        plans = [self._plan_clip(batch_index, pick) for batch_index, pick in enumerate(picks)]
+        arrays = self._read_arrays(picks, plans, keys, size)
+        arrays |= {name_flag(key): self._flag_map(key, picks) for key in self._maps}
         if data.references:
             keys = tuple(k for k in keys if k in ("img", "flow"))
-            plans = [self._plan_references(place, pick) for place, pick in enumerate(picks)]
+            plans = [
+                self._plan_references(batch_index, pick) for batch_index, pick in enumerate(picks)
+            ]
             references = self._read_arrays(picks, plans, keys, size)
-            raw |= {f"ref_{key}": value for key, value in references.items()}
-        raw["valid"] = np.array([pick.valid for pick in picks], np.bool_)
-        batch: Sample = {key: self._to_tensor(key, array) for key, array in raw.items()}
+            arrays |= {f"ref_{key}": value for key, value in references.items()}
+        arrays["valid"] = np.array([pick.valid for pick in picks], np.bool_)
+        batch: Sample = {key: self._to_tensor(key, array) for key, array in arrays.items()}
         if any(self._zero_keys):
             self._fill_zeros(batch, picks)
         videos = [self._videos[pick.reader][pick.video] for pick in picks]
@@ -142,7 +150,7 @@ class BatchBuilder:
             (video.dataset, video.name, video.frames[pick.anchor])
             for video, pick in zip(videos, picks, strict=True)
         ]
-        batch["size"] = [video.native for video in videos]
+        batch["size"] = [video.native_size for video in videos]
         return batch
 
     def name_frames(self, pick: SampleFrames) -> list[str]:
@@ -152,9 +160,11 @@ class BatchBuilder:
 
     def count_frame_bytes(self, size: tuple[int, int]) -> int:
         """Return the memory that one frame of `size` takes in a batch, with all its keys."""
-        least_bytes = 1 if self._uint8 else 4
+        min_item_bytes = 1 if self._uint8 else 4
         layouts = (describe_array(k, self._data.flow, size, self._maps) for k in self._list_keys())
-        return sum(math.prod(shape) * max(dtype.itemsize, least_bytes) for shape, dtype in layouts)
+        return sum(
+            math.prod(shape) * max(dtype.itemsize, min_item_bytes) for shape, dtype in layouts
+        )
 
     def _list_keys(self) -> tuple[str, ...]:
         """Return the keys to read; always img, as it gives the size of empty masks."""
@@ -173,10 +183,10 @@ class BatchBuilder:
 
     def _fill_zeros(self, batch: Sample, picks: list[SampleFrames]) -> None:
         """Set the inputs to 0 that a sample's dataset does not have."""
-        for place, pick in enumerate(picks):
+        for batch_index, pick in enumerate(picks):
             for key in batch:
                 if key.removeprefix("ref_") in self._zero_keys[pick.reader]:
-                    batch[key][place] = 0
+                    batch[key][batch_index] = 0
 
     def _read_arrays(
         self,
@@ -192,15 +202,18 @@ class BatchBuilder:
         clip_length = len(plans[0].frames)
         arrays = {key: self._allocate_array(key, (len(picks), clip_length, *size)) for key in keys}
         # clips of one dataset and stored size are read together
-        parts: dict[tuple[int, tuple[int, int]], list[_ClipPlan]] = {}
+        groups: dict[tuple[int, tuple[int, int]], list[_ClipPlan]] = {}
         for pick, plan in zip(picks, plans, strict=True):
-            parts.setdefault((pick.reader, plan.video.stored), []).append(plan)
-        for (number, stored), part in parts.items():
-            reader = self._readers[number]
-            zero_keys = self._zero_keys[number]
+            groups.setdefault((pick.reader, plan.video.stored_size), []).append(plan)
+        for (reader_index, stored_size), group in groups.items():
+            reader = self._readers[reader_index]
+            zero_keys = self._zero_keys[reader_index]
             out = {key: array for key, array in arrays.items() if key not in zero_keys}
-            for group in [part] if reader.reads_in_bulk else [[plan] for plan in part]:
-                self._read_clips(reader, stored == size, group, out)
+            if reader.reads_in_bulk:
+                self._read_clips(reader, stored_size == size, group, out)
+            else:
+                for plan in group:
+                    self._read_clips(reader, stored_size == size, [plan], out)
         if self._data.features:
             arrays["features"] = self._read_features(picks, plans)
         if "gt" in keys and self._record_flips:
@@ -221,16 +234,18 @@ class BatchBuilder:
             clips.append(features)
         return np.stack(clips)
 
-    def _plan_clip(self, place: int, pick: SampleFrames) -> _ClipPlan:
+    def _plan_clip(self, batch_index: int, pick: SampleFrames) -> _ClipPlan:
         """Plan the clip of a sample, with one augmentation for all frames."""
         video = self._videos[pick.reader][pick.video]
-        return _ClipPlan(place, video, pick.frames, self._sample_changes(pick, 1), self._flow_span)
+        return _ClipPlan(
+            batch_index, video, pick.frames, self._sample_changes(pick, 1), self._flow_span
+        )
 
-    def _plan_references(self, place: int, pick: SampleFrames) -> _ClipPlan:
+    def _plan_references(self, batch_index: int, pick: SampleFrames) -> _ClipPlan:
         """Plan the reference frames of a sample, with an augmentation for each."""
         changes = self._sample_changes(pick, len(pick.references))
         video = self._videos[pick.reader][pick.video]
-        return _ClipPlan(place, video, pick.references, changes, "stored")
+        return _ClipPlan(batch_index, video, pick.references, changes, "stored")
 
     def _sample_changes(self, pick: SampleFrames, count: int) -> list[clip_tensors.Change]:
         if not self._is_augmented:
@@ -253,7 +268,7 @@ class BatchBuilder:
         take: Allocator = self._buffers.take
         if not has_output_size or len(plans) < len(out["img"]):
             # shapes vary, so buffers are not reused
-            shape = (len(plans), len(plans[0].frames), *plans[0].video.stored)
+            shape = (len(plans), len(plans[0].frames), *plans[0].video.stored_size)
             take = np.empty
             arrays = {
                 key: np.empty(*describe_array(key, data.flow, shape, self._maps)) for key in out
@@ -275,7 +290,7 @@ class BatchBuilder:
             _flip_frames(clip, plan.changes)
             if arrays is not out:
                 for key, array in out.items():
-                    array[plan.place] = clip[key]
+                    array[plan.batch_index] = clip[key]
 
     def _augment_into_batch(
         self, plan: _ClipPlan, clip: clip_tensors.ClipTensors, out: dict[str, NDArray[Any]]
@@ -286,7 +301,9 @@ class BatchBuilder:
         size = out["img"].shape[2:4]
         parts = [clip]
         if len(plan.changes) > 1:  # each frame has its own augmentation
-            parts = [{k: v[t : t + 1] for k, v in clip.items()} for t in range(len(plan.frames))]
+            parts = []
+            for frame in range(len(plan.frames)):
+                parts.append({key: value[frame : frame + 1] for key, value in clip.items()})
         if rule == "bicubic":  # before flipping, as that shifts resized masks by a pixel
             parts = [clip_tensors.resize(c, size, rule, soft=soft) for c in parts]
         if any(change != clip_tensors.NO_CHANGE for change in plan.changes):
@@ -294,14 +311,14 @@ class BatchBuilder:
             exact = rule != "bilinear" or all(change.only_flips for change in plan.changes)
             enlarge_to = None if exact else (size[0], size[1])
             parts = [
-                augment(part, change, plan.video.native, soft=soft, enlarge_to=enlarge_to)
+                augment(part, change, plan.video.native_size, soft=soft, enlarge_to=enlarge_to)
                 for part, change in zip(parts, plan.changes, strict=True)
             ]
         parts = [clip_tensors.resize(c, size, rule, soft=soft) for c in parts]
         for key, array in out.items():
             value = torch.cat([part[key] for part in parts]) if len(parts) > 1 else parts[0][key]
             is_image = value.dtype == torch.uint8
-            array[plan.place] = (value.permute(0, 2, 3, 1) if is_image else value).numpy()
+            array[plan.batch_index] = (value.permute(0, 2, 3, 1) if is_image else value).numpy()
 
     def _to_tensor(self, key: str, array: NDArray[Any]) -> torch.Tensor:
         """Return (B, T, C, H, W), without T for single frames, and without C, H and W for flags.
@@ -328,7 +345,8 @@ class BatchBuilder:
         shape, dtype = describe_array(key, data.flow, frames, self._maps)
         # uint8 images that will be converted to float are not output
         is_output = self._uint8 or dtype != np.uint8
-        return (self._buffers.take_output if is_output else self._buffers.take)(shape, dtype)
+        allocate = self._buffers.take_output if is_output else self._buffers.take
+        return allocate(shape, dtype)
 
 
 def _compose_flow(reader: Reader, plan: _ClipPlan, key: str, flow: NDArray[Any]) -> None:
@@ -350,7 +368,9 @@ def _flip_frames(clip: dict[str, NDArray[Any]], changes: list[clip_tensors.Chang
 
 
 def find_zero_keys(reader: Reader, data: Data) -> set[str]:
-    """Return the inputs that are not read but 0: flow of still images, and missing auxiliaries."""
+    """Return the keys to fill with 0: flow of still images, and loss inputs that a dataset
+    lacks.
+    """
     return {
         key
         for key in (*data.aux_inputs, *FLOW_KEYS)
@@ -365,8 +385,8 @@ def _describe_videos(reader: Reader) -> list[_VideoInfo]:
             number=number,
             name=name,
             frames=reader.frames(number),
-            native=reader.size(number),
-            stored=reader.stored_size(number),
+            native_size=reader.size(number),
+            stored_size=reader.stored_size(number),
         )
         for number, name in enumerate(reader.videos)
     ]

@@ -1,4 +1,9 @@
-"""A loader's batch in two steps, reading and finishing, through the methods of any subclass."""
+"""Make a batch for `VideoLoader` in two steps: read it in any thread, then transform it.
+
+`begin_batch` reads, and returns a function for the second step. If the user has subclassed
+`VideoDataset`, the samples still go through the overridden `__getitem__` or `__getitems__`. A
+`Visit` is one use of a sample in an epoch: which sample, and the seed of its random numbers.
+"""
 
 from collections.abc import Callable, Iterable, Sequence
 from contextvars import ContextVar
@@ -12,11 +17,11 @@ from vsodpipe.stream.sampling.anchor_table import Visit
 from vsodpipe.stream.transforms.random_state import keep_random_state, seed_generators
 
 current_epoch: ContextVar[int] = ContextVar("loader_epoch", default=0)
-"""The epoch of the batch that a subclass is making, which may ask for samples by plain indices."""
+"""The epoch of the batch in progress, for samples that a subclass requests by a plain int."""
 
 
 class SampleIndex(int):
-    """An index from a VideoLoader. Being an int, it passes through a subclass's `__getitem__`."""
+    """A dataset index that carries its visit through the `__getitem__` of a subclass."""
 
     visit: Visit
     read_ahead: list[Batch] | None = None

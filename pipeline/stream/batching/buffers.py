@@ -110,7 +110,7 @@ def _allocate(shape: tuple[int, ...], dtype: np.dtype[Any], pinned: bool) -> NDA
     # too, and some processors (AMD Zen 4) copy at half the speed to an address 16 bytes further.
     size = max(1, math.prod(shape) * dtype.itemsize)
     if size > _HUGE_PAGE_BYTES:
-        size = -(-size // _HUGE_PAGE_BYTES) * _HUGE_PAGE_BYTES
+        size = math.ceil(size / _HUGE_PAGE_BYTES) * _HUGE_PAGE_BYTES
     if hasattr(mmap, "MAP_PRIVATE"):  # not shared with forked workers
         pages = mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
     else:  # Windows
@@ -121,8 +121,8 @@ def _allocate(shape: tuple[int, ...], dtype: np.dtype[Any], pinned: bool) -> NDA
     return np.ndarray(shape, dtype, pages)
 
 
-def _count_references(held: list[NDArray[Any]], number: int) -> int:
-    return sys.getrefcount(held[number])
+def _count_references(arrays: list[NDArray[Any]], number: int) -> int:
+    return sys.getrefcount(arrays[number])
 
 
 _UNUSED_REFCOUNT = _count_references([np.empty(0)], 0)

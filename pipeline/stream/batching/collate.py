@@ -1,7 +1,9 @@
-"""Collating samples in torch's DataLoader without a copy.
+"""The container types of samples and batches, and their collation without a copy.
 
-VideoDataset reads a whole batch and returns its samples as views. If the DataLoader collates
-exactly these samples, it gets the original batch.
+`VideoDataset` reads a whole batch, and `split_batches` returns its samples as views. If a
+DataLoader then collates exactly these samples, `collate` returns the original batch. `Fields` is
+the dict form; `TupleSample` and `TupleBatch` are for `VideoDataset(as_tuple=...)`. All are
+registered with torch, so that torchvision's v2 transforms change frames, flow and masks together.
 """
 
 import sys
@@ -29,7 +31,7 @@ class MissingKey(DataError, KeyError):
 
 
 class Fields(dict[str, Any]):
-    """A sample or batch: a dict whose keys a v2 transform moves together, unlike a plain one's."""
+    """A sample or batch as a dict. A v2 transform applies the same geometry to all its images."""
 
     def to(self, device: torch.device | str | int, non_blocking: bool = False) -> "Fields":
         """Return a sample or batch with all tensors on `device`; see `Tensor.to`."""
@@ -70,20 +72,20 @@ def _move_tensors(value: Any, device: torch.device | str | int, non_blocking: bo
 class BatchSample(Fields):
     """One sample of a batch: a dict of views."""
 
-    def __init__(self, batch: Batch, place: int) -> None:
-        super().__init__({key: value[place] for key, value in batch.items()})
+    def __init__(self, batch: Batch, index: int) -> None:
+        super().__init__({key: value[index] for key, value in batch.items()})
         self._batch = batch
-        self._place = place
+        self._index = index
         self._views = tuple(self.items())
 
     def __reduce__(self) -> Any:  # copies lose the connection to the batch
         return Fields, (dict(self),)
 
-    def is_part(self, batch: Batch, place: int) -> bool:
-        """Return whether this is the unchanged sample at `place` of `batch`."""
+    def is_part(self, batch: Batch, index: int) -> bool:
+        """Return whether this is the unchanged sample at `index` of `batch`."""
         return (
             self._batch is batch
-            and self._place == place
+            and self._index == index
             and len(self) == len(self._views)
             and all(self.get(key) is value for key, value in self._views)
         )
@@ -154,7 +156,7 @@ def _create_tuple_batch(names: Sequence[str], values: Iterable[Any]) -> tuple[An
 def split_batches(batches: Iterable[Batch], tuple_names: Sequence[str] | None) -> list[Any]:
     """Return the samples of `batches` as views: dicts, or tuples of the keys `tuple_names`."""
     samples = [
-        BatchSample(batch, place) for batch in batches for place in range(len(batch["video"]))
+        BatchSample(batch, index) for batch in batches for index in range(len(batch["video"]))
     ]
     if tuple_names is None:
         return samples
@@ -166,17 +168,17 @@ def collate(samples: Sequence[Fields], *, collate_fn_map: Any = None) -> Batch:
     if isinstance(samples[0], BatchSample):
         batch = samples[0]._batch
         if len(batch["video"]) == len(samples) and all(
-            isinstance(sample, BatchSample) and sample.is_part(batch, place)
-            for place, sample in enumerate(samples)
+            isinstance(sample, BatchSample) and sample.is_part(batch, index)
+            for index, sample in enumerate(samples)
         ):
             return Fields(batch)
     _check_lengths(samples)
     for key, value in samples[0].items():
         if isinstance(value, Tensor) and len({sample[key].shape for sample in samples}) > 1:
             sizes = sorted({tuple(sample[key].shape[-2:]) for sample in samples})
-            listed = ", ".join(f"{width}x{height}" for height, width in sizes)
+            size_list = ", ".join(f"{width}x{height}" for height, width in sizes)
             raise DataError(
-                f"{key}: all samples of a batch need the same size, got {listed}. "
+                f"{key}: all samples of a batch need the same size, got {size_list}. "
                 "Give the dataset a size=(H, W), or use batch_size=1."
             )
     rows = {key: [sample[key] for sample in samples] for key in samples[0]}

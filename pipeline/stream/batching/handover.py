@@ -1,8 +1,10 @@
-"""Handing a batch from a worker process to the main one, through shared memory that is reused.
+"""Send batches from a worker process to the main process, through reused shared memory.
 
 torch would copy every tensor to new shared memory, whose page faults take longer than reading and
-transforming a frame. Here a worker writes a batch into a block, and sets its first byte. The main
-process clears that byte when nothing refers to the batch any more.
+transforming a frame. Here, the worker's `Packer` writes a batch into a *block* of shared memory and
+sends a `Parcel`, from which the `Unpacker` of the main process restores the batch. The first byte
+of a block means "in use": the worker sets it, and the main process clears it when nothing refers to
+the batch any more.
 """
 
 import errno
@@ -23,9 +25,9 @@ from torch import Tensor
 from vsodpipe.stream.batching.buffers import Buffers, view_as_tensor
 
 MAX_LENT = 4
-"""Batches that stay in shared memory. If the caller keeps more, it gets copies."""
+"""Batches that the caller may hold as views of shared memory; further batches are copied."""
 PAGE_BYTES = 4096
-"""Tensors begin at multiples of this. Smaller ones are copied, so that they hold no block."""
+"""Alignment of tensors in a block. Smaller tensors are copied out, to keep no block in use."""
 SHARED_FOLDER = "/dev/shm"
 """Where Linux keeps shared memory."""
 
@@ -52,7 +54,7 @@ class Parcel:
     """A batch on its way between processes.
 
     Args:
-        outline: The pickled batch, with the place and layout of each tensor instead of its values.
+        outline: The pickled batch, with the offset and layout of each tensor instead of its values.
         block: The bytes of the tensors, in shared memory.
     """
 
@@ -121,8 +123,8 @@ class Packer:
     def pack(self, batch: Any) -> Parcel:
         """Return `batch`, which may be any object that can be pickled, as a parcel."""
         outline = io.BytesIO()
-        _Pickler(outline, self._place_tensor).dump(batch)
-        if self._end > len(self._block):
+        _Pickler(outline, self._write_tensor).dump(batch)
+        if self._end > len(self._block):  # too small: start again with a block that fits
             self._block_bytes = self._end
             self.begin()
             return self.pack(batch)
@@ -131,10 +133,10 @@ class Packer:
 
     def _reserve(self, size: int) -> int:
         start = self._end
-        self._end += -(-size // PAGE_BYTES) * PAGE_BYTES
+        self._end += math.ceil(size / PAGE_BYTES) * PAGE_BYTES
         return start
 
-    def _place_tensor(self, tensor: Tensor) -> _Layout:
+    def _write_tensor(self, tensor: Tensor) -> _Layout:
         """Copy a tensor into the block, unless it is there or the block is too small."""
         axes = sorted(range(tensor.ndim), key=tensor.stride, reverse=True)
         dense = tensor if tensor.permute(axes).is_contiguous() else tensor.contiguous()
@@ -148,17 +150,17 @@ class Packer:
 
 
 class _Pickler(pickle.Pickler):
-    """Pickles plain tensors as what `place` returns for them."""
+    """Pickles a plain tensor as the layout that `write_tensor` returns, without its values."""
 
-    def __init__(self, file: io.BytesIO, place: Callable[[Tensor], _Layout]) -> None:
+    def __init__(self, file: io.BytesIO, write_tensor: Callable[[Tensor], _Layout]) -> None:
         super().__init__(file, pickle.HIGHEST_PROTOCOL)
-        self._place = place
+        self._write_tensor = write_tensor
 
     def persistent_id(self, value: Any) -> _Layout | None:
         is_plain = type(value) is Tensor and value.layout == torch.strided and value.is_cpu
-        return (
-            self._place(value) if is_plain and value.numel() and not value.requires_grad else None
-        )
+        if is_plain and value.numel() and not value.requires_grad:
+            return self._write_tensor(value)
+        return None
 
 
 class _Unpickler(pickle.Unpickler):
@@ -183,7 +185,7 @@ class _Unpickler(pickle.Unpickler):
 
 
 class Unpacker:
-    """Unpacks the parcels of all workers, which have about so many `blocks` together."""
+    """Restores batches in the main process. `blocks` estimates the blocks of all workers."""
 
     def __init__(self, blocks: int) -> None:
         self._buffers = Buffers()
@@ -195,6 +197,7 @@ class Unpacker:
     def unpack(self, parcel: Parcel) -> Any:
         """Return the batch of a parcel. For a GPU, it is copied to pinned memory."""
         address = parcel.block.data_ptr()
+        # Move the block to the end, so that the least recently used block is dropped.
         self._mapped[address] = self._mapped.pop(address, parcel.block)
         if len(self._mapped) > self._max_mapped:
             del self._mapped[next(iter(self._mapped))]

@@ -1,4 +1,9 @@
-"""Turning visits into batches in the worker processes of torch's DataLoader."""
+"""The worker processes of `VideoLoader(num_workers=N)`, built on torch's DataLoader.
+
+`Workers.load_batches` sends each worker the visits of a batch (which samples, with which seeds).
+The batch comes back as a `Parcel` in shared memory; see `handover.py`. A dead worker or full shared
+memory becomes an error with a remedy.
+"""
 
 import math
 import multiprocessing
@@ -45,7 +50,7 @@ _all_processes: WeakSet[BaseProcess] = WeakSet()
 
 
 _Result = Parcel | VsodpipeError | SharedMemoryFull
-"""What a worker sends. If it raised an error, torch would put a traceback into the message."""
+"""What a worker sends. Errors are returned, since torch adds a traceback to raised errors."""
 
 
 class _Batches(Dataset[_Result]):
@@ -135,7 +140,7 @@ class Workers:
                         pending.popleft()
                         yield batch
                         self._check_alive(0)
-                        if self._steps.visits is not steps:
+                        if self._steps.visits is not steps:  # another loop has used the workers
                             break
                     else:
                         return
@@ -147,7 +152,7 @@ class Workers:
             raise
 
     def _start_processes(self) -> None:
-        earlier = multiprocessing.active_children()
+        existing_children = multiprocessing.active_children()
         try:
             with warnings.catch_warnings():
                 warnings.filterwarnings("ignore", "Got pickle error")
@@ -159,7 +164,9 @@ class Workers:
             ) from error
         except BrokenPipeError:
             raise _explain_exit(1) from None
-        self._processes = [p for p in multiprocessing.active_children() if p not in earlier]
+        self._processes = [
+            p for p in multiprocessing.active_children() if p not in existing_children
+        ]
         _all_processes.update(self._processes)
         if hasattr(signal, "SIGCHLD") and threading.current_thread() is threading.main_thread():
             _defer_deaths()
@@ -173,18 +180,20 @@ class Workers:
 
     def _check_alive(self, seconds: float) -> None:
         """Raise VsodpipeError if a worker has ended, or does within `seconds`."""
-        ended = connection.wait([process.sentinel for process in self._processes], seconds)
+        ended_sentinels = connection.wait(
+            [process.sentinel for process in self._processes], seconds
+        )
         for process in self._processes:
-            if process.sentinel in ended:
+            if process.sentinel in ended_sentinels:
                 process.join()
                 raise _explain_exit(process.exitcode or 0) from None
 
 
 @cache
 def _defer_deaths() -> None:
-    """Leave the death of our workers to the next batch, which explains it.
+    """Silence torch's SIGCHLD handler for our workers; the next batch reports a dead worker.
 
-    torch's signal handler would raise its own error anywhere, as while a checkpoint is written.
+    That handler would raise its error anywhere, for example while a checkpoint is written.
     """
     handler = signal.getsignal(signal.SIGCHLD)
     if not callable(handler):
@@ -203,11 +212,11 @@ def _defer_deaths() -> None:
 def _explain_full_memory(batch_bytes: int, workers: int) -> VsodpipeError:
     """Return the error for shared memory without room for the batches of so many workers."""
     # a worker keeps its blocks, and the batches that the caller holds may all come from one
-    needed = math.ceil(workers * (BATCHES_AHEAD + 2 + MAX_LENT) * batch_bytes / 2**20)
+    needed_mb = math.ceil(workers * (BATCHES_AHEAD + 2 + MAX_LENT) * batch_bytes / 2**20)
     return VsodpipeError(
         f"VideoLoader: {SHARED_FOLDER} is full. With num_workers={workers}, batches of "
-        f"{batch_bytes / 2**20:.1f} MB need up to {needed} MB of it. Enlarge it, as with docker "
-        f"run --shm-size={needed}m for this loader alone, or use num_workers=0."
+        f"{batch_bytes / 2**20:.1f} MB need up to {needed_mb} MB of it. Enlarge it, as with docker "
+        f"run --shm-size={needed_mb}m for this loader alone, or use num_workers=0."
     )
 
 

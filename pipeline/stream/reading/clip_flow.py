@@ -1,8 +1,12 @@
-"""Composing stored flow vectors, so that they lead from each frame of a clip to its neighbour.
+"""Chain stored flow vectors, so that they fit a clip that skips or reorders frames.
+
+A store has the flow from frame t to t + gap, usually with a gap of 1. For the clip (0, 3, 6), the
+flow 0 -> 3 is composed of 0 -> 1, 1 -> 2 and 2 -> 3. Flow stays within a shot, between two cuts.
 
 Shapes: T frames of a clip, H W rows and columns.
 """
 
+import math
 from collections.abc import Sequence
 
 import numpy as np
@@ -43,7 +47,8 @@ class FlowComposer:
         stride = self._strides[key]
         shot = self._find_shot(frames[0])
         for frame, field in zip(frames, flow, strict=True):
-            later_frames = [frame + stride * number for number in range(1, -(-step // self._gap))]
+            field_count = math.ceil(step / self._gap)
+            later_frames = [frame + stride * number for number in range(1, field_count)]
             later_frames = [later for later in later_frames if later + stride in shot]
             fields = np.concatenate([field[None], self._read_fields(key, later_frames)])
             field[...] = compose_vectors(fields) * np.float32(step / (len(fields) * self._gap))

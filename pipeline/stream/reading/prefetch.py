@@ -1,4 +1,9 @@
-"""Reading remote stores shard by shard: which shard a sample needs, and downloading it ahead."""
+"""Stream a remote store: know the shard of each sample, and download shards ahead of time.
+
+A shard is a file with many frames. A full shuffle would need all shards at once, so samples are
+shuffled only within a *window* of a few shards. `ShardWindow.blocks` is the input for that shuffle,
+and `ShardWindow.download_ahead` fills the cache while batches are read.
+"""
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
@@ -22,9 +27,9 @@ DOWNLOAD_THREADS = 2
 
 def _find_first_uses(shards: NDArray[np.integer[Any]]) -> NDArray[np.intp]:
     """Return the position at which each of the numbers in `shards` first occurs."""
-    firsts = np.full(shards.max(initial=0) + 1, len(shards))
-    np.minimum.at(firsts, shards, np.arange(len(shards)))
-    return firsts[firsts < len(shards)]
+    first_uses = np.full(shards.max(initial=0) + 1, len(shards))
+    np.minimum.at(first_uses, shards, np.arange(len(shards)))
+    return first_uses[first_uses < len(shards)]
 
 
 class ShardWindow:
@@ -44,17 +49,17 @@ class ShardWindow:
         """The number of each sample's shard, or of its video if files are read."""
 
     def _number_shards(self) -> NDArray[np.int32]:
-        """Return the shard of each sample. Shards are numbered in the order of their first one."""
+        """Return the shard of each sample, numbered across datasets in the order of first use."""
         blocks = np.empty(len(self._anchors), np.int32)
         edges = np.searchsorted(self._anchors[:, 0], np.arange(len(self._readers) + 1))
         count = 0
         for reader, (start, end) in zip(self._readers, pairwise(edges), strict=True):
             shards = reader.number_shards(self._anchors[start:end, 1], self._anchors[start:end, 2])
-            used = shards[np.sort(_find_first_uses(shards))]
+            used_shards = shards[np.sort(_find_first_uses(shards))]
             numbers = np.zeros(shards.max(initial=0) + 1, np.int32)
-            numbers[used] = count + np.arange(len(used))
+            numbers[used_shards] = count + np.arange(len(used_shards))
             blocks[start:end] = numbers[shards]
-            count += len(used)
+            count += len(used_shards)
         return blocks
 
     def download_ahead(
@@ -72,18 +77,20 @@ class ShardWindow:
             yield from batches
             return
         # the position at which each shard is first needed, the earliest last
-        firsts = np.sort(_find_first_uses(self.blocks[anchors]))[::-1]
-        waiting = list(zip(firsts.tolist(), anchors[firsts].tolist(), strict=True))
+        first_uses = np.sort(_find_first_uses(self.blocks[anchors]))[::-1]
+        pending_shards = list(zip(first_uses.tolist(), anchors[first_uses].tolist(), strict=True))
         shards_ahead = math.ceil(count_lanes(self.size, batch) / world) if batch else self.size
-        horizon = shards_ahead * len(anchors) // max(1, len(waiting))
-        place = 0
+        # how many samples before its first use a shard is requested
+        horizon = shards_ahead * len(anchors) // max(1, len(pending_shards))
+        position = 0
         with ThreadPoolExecutor(DOWNLOAD_THREADS, "shards-ahead") as pool:
             try:
                 for samples in batches:
-                    while waiting and waiting[-1][0] <= place + horizon:
-                        pool.submit(self._download, waiting.pop()[1])
+                    while pending_shards and pending_shards[-1][0] <= position + horizon:
+                        _, anchor = pending_shards.pop()
+                        pool.submit(self._download, anchor)
                     yield samples
-                    place += len(samples)
+                    position += len(samples)
             finally:
                 pool.shutdown(cancel_futures=True)
 
@@ -91,8 +98,9 @@ class ShardWindow:
         """Download the shards of a sample to the cache; errors are raised when it is read."""
         reader, video, frame = self._anchors[anchor].tolist()
         data = self._data
-        inputs = ("img", *data.inputs, *data.aux_inputs, *(("gt",) if data.labels else ()))
-        keys = {key.removeprefix("ref_") for key in inputs}
+        keys = {key.removeprefix("ref_") for key in ("img", *data.inputs, *data.aux_inputs)}
+        if data.labels:
+            keys.add("gt")
         self._readers[reader].download(video, frame, keys, data.flow)
 
 

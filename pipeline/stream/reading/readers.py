@@ -1,4 +1,8 @@
-"""What loading asks of a dataset, and the reader of image files; `store_reader` has the other.
+"""`Reader`, the interface through which samples are read, and `FileReader` for image files.
+
+`store_reader.py` implements the interface for stores. A *key* names an array of a sample, such as
+`img`, `flow` or `gt`. A *map* is any further per-pixel array, such as depth. A *sparse* map is read
+only on request, and may be missing in some frames.
 
 Shapes: n frames of several clips, T frames of a clip, C channels, H W rows and columns.
 """
@@ -39,11 +43,11 @@ Rows = NDArray[np.int64]
 
 
 class Packing(NamedTuple):
-    """What a run says and records about the store behind a reader."""
+    """The facts about a reader's store that a training run prints and records."""
 
     url: str
     pixels: str
-    """The stored sizes, and a compression as JPEG."""
+    """The stored sizes and any lossy compression, such as "352x352 jpeg"."""
     features: dict[str, Any] | None
     """The provenance of its cached features, if they are in use."""
     flow_records: dict[str, dict[str, Any] | None]
@@ -90,7 +94,7 @@ class Reader(ClipReader, Protocol):
     reads_in_bulk: bool = False
     """Whether it is faster to read many clips at once."""
     has_vectors: bool = False
-    """Whether it is of a kind that can give flow vectors."""
+    """Whether this class of reader can give flow vectors; only stores can."""
     is_remote: bool = False
     """Whether it has shards at a URL."""
     is_cached: bool = False
@@ -141,7 +145,7 @@ class Reader(ClipReader, Protocol):
         return self.annotated(video)[frame]
 
     def flag_annotated(self) -> tuple[Rows, NDArray[np.bool_]]:
-        """Return where each video starts and the last one ends, and `annotated` of all in a row."""
+        """Return the offsets of the videos (one more than videos), and which frames have a mask."""
         by_video = [self.annotated(video) for video in range(len(self.videos))]
         return np.cumsum([0, *map(len, by_video)]), np.fromiter(chain.from_iterable(by_video), bool)
 
@@ -176,9 +180,9 @@ class Reader(ClipReader, Protocol):
         if flow == "vectors" and "flow" in out:
             remedy = remedies.propose_vectors(*self.describe_source())
             raise DataError(f"{self.dataset}: flow vectors need a store. {remedy}")
-        places = [(video, frame) for video, frames in clips for frame in frames]
+        video_frames = [(video, frame) for video, frames in clips for frame in frames]
         for key, array in out.items():
-            for (video, frame), image in zip(places, array, strict=True):
+            for (video, frame), image in zip(video_frames, array, strict=True):
                 if key == "gt" and not self.has_mask(video, frame):
                     image[...] = 0
                 elif arrays.is_sparse_key(key):
@@ -282,8 +286,9 @@ class FileReader(Reader):
 
     def flag_map(self, clip: Clip, key: str) -> list[bool]:
         array = self.get_map(key)
-        frames = self.split.videos[clip[0]].frames
-        return [maps.find_source(frames[frame], array) is not None for frame in clip[1]]
+        video, indices = clip
+        frames = self.split.videos[video].frames
+        return [maps.find_source(frames[index], array) is not None for index in indices]
 
     def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
         entry = self.split.videos[video].frames[frame]
@@ -314,8 +319,8 @@ class FileReader(Reader):
         entry = self.split.videos[video].frames[frame]
         relative = entry.get_file(key)
         if relative is None:
-            place = f"{self.dataset}/{self.videos[video]}/{entry.name}"
-            raise DataError(f"{self.source.file}: {place} has no {key}.")
+            frame_name = f"{self.dataset}/{self.videos[video]}/{entry.name}"
+            raise DataError(f"{self.source.file}: {frame_name} has no {key}.")
         path = self.source.path(relative)
         if key != "gt":
             array = images.read_image(path)
@@ -380,25 +385,27 @@ def require_backward_flow(reader: Reader) -> None:
 def find_sparse_maps(
     readers: Sequence[Reader], keys: Iterable[str], optional: Collection[str] = ()
 ) -> dict[str, Array]:
-    """Return the sparse maps among `keys`.
+    """Return key -> description for the sparse maps among `keys`.
 
-    Raises DataError if a dataset lacks one, or all lack an `optional` one, and if roles differ.
+    Every dataset must have each map; for the keys in `optional`, one dataset is enough. Raises
+    DataError otherwise, and if datasets give a map different roles, such as mask and labels.
     """
-    found: dict[str, Array] = {}
+    sparse_maps: dict[str, Array] = {}
     for key in filter(arrays.is_sparse_key, keys):
-        holders = [reader for reader in readers if reader.provides(key)]
-        if not holders or (len(holders) < len(readers) and key not in optional):
-            lacking = next(reader for reader in readers if reader not in holders)
-            raise DataError(f"{lacking.dataset}: has no {key}. {maps.propose_map(key)}")
-        found[key] = holders[0].get_map(key)
-        for other in (reader for reader in holders if reader.get_map(key) != found[key]):
-            role = found[key].role.name
-            raise DataError(
-                f"{key}: has the role {role} in {holders[0].dataset}, but "
-                f"{other.maps[key].role.name} in {other.dataset}. Add it to both with the same, as "
-                f"in --map {key}:{role}=FOLDER."
-            )
-    return found
+        providers = [reader for reader in readers if reader.provides(key)]
+        if not providers or (len(providers) < len(readers) and key not in optional):
+            reader_without_map = next(reader for reader in readers if reader not in providers)
+            raise DataError(f"{reader_without_map.dataset}: has no {key}. {maps.propose_map(key)}")
+        sparse_maps[key] = providers[0].get_map(key)
+        for reader in providers:
+            if reader.get_map(key) != sparse_maps[key]:
+                role = sparse_maps[key].role.name
+                raise DataError(
+                    f"{key}: has the role {role} in {providers[0].dataset}, but "
+                    f"{reader.maps[key].role.name} in {reader.dataset}. Add it to both with the "
+                    f"same, as in --map {key}:{role}=FOLDER."
+                )
+    return sparse_maps
 
 
 def name_flag(key: str) -> str:

@@ -1,4 +1,9 @@
-"""Choosing the keys and videos of a VideoDataset from what its datasets have."""
+"""Resolve the arguments `keys` and `videos` of `VideoDataset` against what the data has.
+
+A *key* names an entry of a sample, such as `img`, `flow` or `gt`; `choose_keys` is the entry point.
+There is one `Reader` per dataset. A *sparse map* is an optional array, such as `object_ids`, that
+is read only on request.
+"""
 
 import logging
 from collections.abc import Sequence
@@ -45,14 +50,7 @@ def choose_keys(
     """
     if keys is not None:
         keys = names_of("keys", keys, '("img", "gt")')
-    if keys is not None and not keys:
-        raise UsageError('keys: expected at least one, such as keys=("img", "gt").')
-    for key in (key for key in keys or () if key not in (*KEYS, *arrays.MAP_KINDS)):
-        own = [name for reader in readers for name in reader.maps]
-        if key not in own:
-            error = unknown("key", key, dict.fromkeys((*KEYS, *arrays.MAP_KINDS, *own)))
-            is_map = arrays.is_own_key(key)
-            raise UsageError(f"{error} Is it a map? {propose_map(key)}") if is_map else error
+        _check_key_names(keys, readers)
     sparse = find_sparse_maps(readers, keys or ())
     flow_readers = [reader for reader in readers if not (zero_flow and reader.is_still)]
     if with_backward or "flow_backward" in (keys or ()):
@@ -61,35 +59,55 @@ def choose_keys(
                 raise _explain_stills(reader)
             require_backward_flow(reader)
     keys_by_reader = [{key for key in KEYS if has_key(reader, key)} for reader in readers]
-    for reader, available in zip(readers, keys_by_reader, strict=True):
+    for reader, available_keys in zip(readers, keys_by_reader, strict=True):
         if zero_flow and reader.is_still:
-            available.update(FLOW_KEYS)
+            available_keys.update(FLOW_KEYS)
     if keys is None:
         _warn_of_lost_flow(readers, keys_by_reader)
-    if any("gt" in available for available in keys_by_reader):
-        keys_by_reader = [available | {"gt"} for available in keys_by_reader]
-    for reader, available in zip(readers, keys_by_reader, strict=True):
+    if any("gt" in available_keys for available_keys in keys_by_reader):
+        keys_by_reader = [available_keys | {"gt"} for available_keys in keys_by_reader]
+    for reader, available_keys in zip(readers, keys_by_reader, strict=True):
         for key in keys or ():
-            if key not in available and key not in sparse:
-                raise _missing_key_error(reader, key, available)
-    shared = set.intersection(*keys_by_reader) - {"flow_backward"}
-    common = tuple(dict.fromkeys(keys or (key for key in KEYS if key in shared)))
-    if with_backward and "flow_backward" not in common:
-        common += ("flow_backward",)
-    if "flow" in common:
+            if key not in available_keys and key not in sparse:
+                raise _missing_key_error(reader, key, available_keys)
+    if keys is None:
+        shared_keys = set.intersection(*keys_by_reader) - {"flow_backward"}
+        keys = [key for key in KEYS if key in shared_keys]
+    chosen_keys = tuple(dict.fromkeys(keys))
+    if with_backward and "flow_backward" not in chosen_keys:
+        chosen_keys += ("flow_backward",)
+    if "flow" in chosen_keys:
         for reader in flow_readers:
             reader.check_flow(flow)
-    return common
+    return chosen_keys
+
+
+def _check_key_names(keys: Sequence[str], readers: Sequence[Reader]) -> None:
+    """Raise UsageError if `keys` is empty, or a key is neither built in nor a map of a dataset."""
+    if not keys:
+        raise UsageError('keys: expected at least one, such as keys=("img", "gt").')
+    built_in_keys = (*KEYS, *arrays.MAP_KINDS)
+    for key in keys:
+        if key in built_in_keys:
+            continue
+        map_keys = [name for reader in readers for name in reader.maps]
+        if key not in map_keys:
+            error = unknown("key", key, dict.fromkeys((*built_in_keys, *map_keys)))
+            if arrays.is_own_key(key):
+                raise UsageError(f"{error} Is it a map? {propose_map(key)}")
+            raise error
 
 
 def _warn_of_lost_flow(readers: Sequence[Reader], keys_by_reader: Sequence[set[str]]) -> None:
     """Warn if a mixture has no flow by default, only because of its still images."""
     pairs = zip(readers, keys_by_reader, strict=True)
-    lacking = [reader for reader, available in pairs if "flow" not in available]
-    if 0 < len(lacking) < len(readers) and all(reader.is_still for reader in lacking):
+    flowless_readers = [reader for reader, available_keys in pairs if "flow" not in available_keys]
+    if 0 < len(flowless_readers) < len(readers) and all(
+        reader.is_still for reader in flowless_readers
+    ):
         log.warning(
-            f"{few([reader.dataset for reader in lacking])}: still images have no flow, so no "
-            f"sample of this mixture has any. {_USE_ZERO_FLOW}, or keys without flow."
+            f"{few([reader.dataset for reader in flowless_readers])}: still images have no flow, "
+            f"so no sample of this mixture has any. {_USE_ZERO_FLOW}, or keys without flow."
         )
 
 
@@ -100,7 +118,7 @@ def _explain_stills(reader: Reader) -> DataError:
 
 
 def list_read_keys(names: Sequence[str]) -> list[str]:
-    """Return the keys to read for a tuple of `names`."""
+    """Return the keys that must be read to give the `names` of the argument `as_tuple`."""
     keys = (VECTOR_KEYS.get(name, name).removeprefix("has_") for name in names)
     return list(dict.fromkeys(filter(is_read, keys))) or ["img"]
 
@@ -111,7 +129,7 @@ def is_read(key: str) -> bool:
 
 
 def may_read_vectors(keys: Sequence[str] | None, flow: str) -> bool:
-    """Return whether the argument `keys` allows what is stored as vectors, with this form."""
+    """Return whether the arguments `keys` and `flow` may need a store with flow vectors."""
     names = ["flow"] if keys is None else names_of("keys", keys, '("img", "gt")')
     return "flow_backward" in names or (flow == "vectors" and "flow" in names)
 
@@ -123,7 +141,7 @@ def has_key(reader: Reader, key: str) -> bool:
     return key == "img" or reader.holds(key)
 
 
-def _missing_key_error(reader: Reader, key: str, available: set[str]) -> DataError:
+def _missing_key_error(reader: Reader, key: str, available_keys: set[str]) -> DataError:
     if key == "flow" and reader.is_still:
         return _explain_stills(reader)
     remedy = f"Leave {key} out of keys."
@@ -137,7 +155,7 @@ def _missing_key_error(reader: Reader, key: str, available: set[str]) -> DataErr
             "leave occlusion out of keys."
         )
     return DataError(
-        f"{reader.dataset}: has no {key}, only {', '.join(sorted(available))}. {remedy}"
+        f"{reader.dataset}: has no {key}, only {', '.join(sorted(available_keys))}. {remedy}"
     )
 
 
@@ -145,14 +163,18 @@ def exclude_videos(readers: Sequence[Reader], videos: Sequence[str] | None) -> s
     """Return (dataset, video) of all but `videos`, which are DATASET/VIDEO or omit the dataset."""
     if videos is None:
         return set()
-    places = {f"{r.dataset}/{video}": (r.dataset, video) for r in readers for video in r.videos}
-    example = f"[{next(iter(places))!r}]"
+    all_videos = {f"{r.dataset}/{video}": (r.dataset, video) for r in readers for video in r.videos}
+    example = f"[{next(iter(all_videos))!r}]"
     names = names_of("videos", videos, example)
-    chosen = set(names)
-    if not chosen:
-        raise UsageError(f"videos: expected at least one name. Known: {few(list(places))}.")
-    short_names = dict.fromkeys(video for _, video in places.values())
+    selected_names = set(names)
+    if not selected_names:
+        raise UsageError(f"videos: expected at least one name. Known: {few(list(all_videos))}.")
+    short_names = dict.fromkeys(video for _, video in all_videos.values())
     for name in names:
-        if name not in places and name not in short_names:
+        if name not in all_videos and name not in short_names:
             raise unknown("video", name, short_names)
-    return {place for name, place in places.items() if not {name, place[1]} & chosen}
+    return {
+        (dataset, video)
+        for name, (dataset, video) in all_videos.items()
+        if name not in selected_names and video not in selected_names
+    }

@@ -1,4 +1,7 @@
-"""Opening the source of a VideoDataset: a manifest, store, folder, dataset name, or a list."""
+"""Open the argument `source` of `VideoDataset` as one `Reader` per dataset (`open_readers`).
+
+A source is a manifest, a store, a folder, the name of a dataset, or a list of these.
+"""
 
 import logging
 import os
@@ -10,6 +13,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.provenance import changes
 from vsodpipe.resolve import names, stores
+from vsodpipe.resolve.names import NameOrPath
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.reading import sample_keys, store_choice
 from vsodpipe.stream.reading.readers import FileReader, Reader
@@ -17,10 +21,10 @@ from vsodpipe.stream.reading.store_reader import StoreReader
 
 log = logging.getLogger(__name__)
 
-Place = str | os.PathLike[str]
 
-
-def open_readers(source: Place | Store | Sequence[Any], split: str | None = None) -> list[Reader]:
+def open_readers(
+    source: NameOrPath | Store | Sequence[Any], split: str | None = None
+) -> list[Reader]:
     """Return a reader for each dataset of `source`.
 
     See `VideoDataset` for `source` and `split`. Raises UsageError if the split is missing, or not
@@ -39,19 +43,19 @@ def open_readers(source: Place | Store | Sequence[Any], split: str | None = None
         raise UsageError(f"split: expected a name, such as 'train', got {split!r}.")
     readers = _open_splits(source)
     title = source.url if isinstance(source, Store) else source
-    listed = ", ".join(f"{reader.dataset} (split {name})" for name, reader in readers)
+    contents = ", ".join(f"{reader.dataset} (split {name})" for name, reader in readers)
     if split is None and len({name for name, _ in readers}) > 1:
         splits = [name for name, _ in readers if name]
-        first = "train" if "train" in splits else splits[0]
-        raise UsageError(f"{title}: holds {listed}. Choose one, such as split={first!r}.")
-    chosen = [reader for name, reader in readers if split in (None, name, reader.dataset)]
-    if not chosen:
-        raise UsageError(f"split={split!r}: {title} holds only {listed}.")
-    return chosen
+        example = "train" if "train" in splits else splits[0]
+        raise UsageError(f"{title}: holds {contents}. Choose one, such as split={example!r}.")
+    split_readers = [reader for name, reader in readers if split in (None, name, reader.dataset)]
+    if not split_readers:
+        raise UsageError(f"split={split!r}: {title} holds only {contents}.")
+    return split_readers
 
 
 def open_with_keys(
-    source: Place | Store | Sequence[Any],
+    source: NameOrPath | Store | Sequence[Any],
     split: str | None,
     keys: Sequence[str] | None,
     flow: str,
@@ -73,12 +77,12 @@ def open_with_keys(
     return readers, chosen_keys
 
 
-def _open_splits(source: Place | Store) -> list[tuple[str | None, Reader]]:
-    """Return the split and a reader of each dataset."""
+def _open_splits(source: NameOrPath | Store) -> list[tuple[str | None, Reader]]:
+    """Return (split name, reader) for each dataset, and warn if its files have changed."""
     store = source if isinstance(source, Store) else names.find_store(source)
     if store is not None:
         change = None
-        with suppress(DataError):  # its samples do not depend on the list of its sources
+        with suppress(DataError):  # a store is readable even if its list of sources is not
             change = changes.find_earliest_change(store, log.warning)
         if change is not None:
             if change.is_wrong:
@@ -86,14 +90,15 @@ def _open_splits(source: Place | Store) -> list[tuple[str | None, Reader]]:
             log.warning(str(change))
         return [(stores.find_split_name(store, catalogue.data_root(None)), StoreReader(store))]
     assert not isinstance(source, Store)
-    opened = names.open_source(source)
-    changes.warn_of_changes(opened, None, log.warning)
-    return [
-        (split.split, wrap_store(stores.open_store(opened, split) or FileReader(opened, split)))
-        for split in opened.manifest.datasets
-    ]
+    manifest_source = names.open_source(source)
+    changes.warn_of_changes(manifest_source, None, log.warning)
+    readers = []
+    for split in manifest_source.manifest.datasets:
+        data = stores.open_store(manifest_source, split) or FileReader(manifest_source, split)
+        readers.append((split.split, wrap_store(data)))
+    return readers
 
 
-def wrap_store(opened: Reader | Store) -> Reader:
-    """Return a reader of an open store; a reader as it is."""
-    return StoreReader(opened) if isinstance(opened, Store) else opened
+def wrap_store(data: Reader | Store) -> Reader:
+    """Wrap a `Store` in a `StoreReader`; return a reader unchanged."""
+    return StoreReader(data) if isinstance(data, Store) else data

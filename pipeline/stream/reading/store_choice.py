@@ -1,7 +1,8 @@
-"""Reading a dataset of image files from a store beside them.
+"""Switch a dataset of image files to a store that was packed from these files.
 
-A store takes the place of the files unasked only if every sample stays the same, bit for bit.
-Flow vectors are only in stores, so for them any store of these frames serves.
+`choose_fastest` switches only if every sample stays the same, bit for bit. Flow vectors exist only
+in stores, so `choose_vectors`, `find_vectors` and `open_both_directions` accept any store with the
+right frames. `resolve.choice` does the search, and lists the stores that it has refused.
 """
 
 import logging
@@ -25,42 +26,52 @@ log = logging.getLogger(__name__)
 
 
 def choose_fastest(reader: Reader, keys: Collection[str]) -> Reader:
-    """Return the store of `reader` if it gives the same `keys`; else `reader`, with a hint."""
+    """Return a reader of a store whose `keys` equal the files exactly; else `reader` itself."""
     if not isinstance(reader, FileReader):
         return reader
     source, split = reader.describe_source()
-    arrays = [key for key in keys if key in reader.maps] + ["flow_picture"] * ("flow" in keys)
+    arrays = [key for key in keys if key in reader.maps]
+    if "flow" in keys:
+        arrays.append("flow_picture")
     choice = open_dataset(source, split, Need(arrays, accepts=frozenset()))
     if choice.store is not None:
         rows = view.locate_frames(choice.store, split)
         return StoreReader(view.StoreView(choice.store, split, rows))
-    for refused in choice.refused[:1]:
-        if refused.store is None or refused.kinds & OUTDATED:
-            reason = remedies.explain_refusal(refused, source, split)
-            _say_once(f"{reader.dataset}: reading the image files, not its store. {reason}")
-            continue
-        name = shorten_location(refused.url)
-        use = f"write the manifest again, with {name} in place of {refused.store.dataset}."
-        if split.frames == len(refused.store) and split.weight is None:
-            use = f"name it: VideoDataset({name!r})"
-        difference = min(refused.differences, key=lambda own: own.kind not in INEXACT)
-        _say_once(
-            f"{reader.dataset}: reading the image files. {name} loads faster, but its samples are "
-            f"not exactly the same: {difference}. To read it, {use}"
-        )
+    if choice.refused:
+        _say_once(_explain_unused_store(choice.refused[0], source, split))
     return reader
 
 
+def _explain_unused_store(candidate: Candidate, source: Source, split: Split) -> str:
+    """Return why the files are read instead of a store, and how to use the store."""
+    if candidate.store is None or candidate.kinds & OUTDATED:
+        reason = remedies.explain_refusal(candidate, source, split)
+        return f"{split.dataset}: reading the image files, not its store. {reason}"
+    name = shorten_location(candidate.url)
+    remedy = f"write the manifest again, with {name} in place of {candidate.store.dataset}."
+    if split.frames == len(candidate.store) and split.weight is None:
+        remedy = f"name it: VideoDataset({name!r})"
+    pixel_changes = [change for change in candidate.differences if change.kind in INEXACT]
+    difference = (pixel_changes or candidate.differences)[0]
+    return (
+        f"{split.dataset}: reading the image files. {name} loads faster, but its samples are "
+        f"not exactly the same: {difference}. To read it, {remedy}"
+    )
+
+
 def choose_vectors(reader: Reader) -> Reader:
-    """Return a store of `reader` that has flow vectors; else `reader`. See `_open_with_flow`."""
+    """Return a reader of a store with the dataset's flow vectors; else `reader` itself."""
     if not isinstance(reader, FileReader):
         return reader
     choice = _open_with_flow(*reader.describe_source(), "flow")
     if (store := choice.store) is None:
         return reader
-    for change in [own for own in choice.accepted if own.kind in INEXACT][:1]:
+    pixel_changes = [change for change in choice.accepted if change.kind in INEXACT]
+    if pixel_changes:
         name = shorten_location(store.url)
-        _say_once(f"{reader.dataset}: frames and flow vectors come from {name}; {change}.")
+        _say_once(
+            f"{reader.dataset}: frames and flow vectors come from {name}; {pixel_changes[0]}."
+        )
     return StoreReader(view.select_frames(store, reader.split))
 
 
@@ -72,14 +83,15 @@ def find_vectors(source: Source, split: Split, data: Data) -> Store | None:
     source = source.of(split)
     if data.takes_backward_flow:
         return open_both_directions(source, split)
-    whole = source.split(split.dataset)
-    need = describe_need(whole, replace(data, aux_inputs=(), features=False))
+    full_split = source.split(split.dataset)
+    need = describe_need(full_split, replace(data, aux_inputs=(), features=False))
     # any size will do, so a store that the manifest lists needs no copy
     size = None if source.store else need.size
     need = replace(need, size=size, accepts=INEXACT | {Kind.OTHER_SIZE})
-    store, _, refused = open_dataset(source, whole, need)
-    for damaged in (candidate for candidate in refused if candidate.store is None):
-        raise DataError(str(damaged.differences[0]))
+    store, _, refused = open_dataset(source, full_split, need)
+    for candidate in refused:
+        if candidate.store is None:  # unreadable
+            raise DataError(str(candidate.differences[0]))
     return store if store and "flow" in store.arrays and store.has("flow").all() else None
 
 
@@ -96,12 +108,12 @@ def open_both_directions(
 def _open_with_flow(
     source: Source, split: Split, array: str, open_url: Callable[[str], Store] = Store
 ) -> Choice:
-    """Choose a store with a kind of flow. Raises DataError if that one is damaged or outdated."""
+    """Choose a store that has `array`. Raises DataError if the store is damaged or outdated."""
     choice = open_dataset(source, split, Need([array], accepts=WITH_OWN_FLOW), open_url)
-    for refused in choice.refused:
-        if Kind.LACKS not in refused.kinds:
-            raise DataError(remedies.explain_refusal(refused, source, split))
-    changes = [own for own in choice.accepted if own.kind is Kind.OTHER_VECTORS]
+    for candidate in choice.refused:
+        if Kind.LACKS not in candidate.kinds:
+            raise DataError(remedies.explain_refusal(candidate, source, split))
+    changes = [change for change in choice.accepted if change.kind is Kind.OTHER_VECTORS]
     if choice.store is not None and changes:
         outdated = Candidate(choice.store.url, choice.store, changes)
         _say_once(remedies.explain_refusal(outdated, source, split))

@@ -1,4 +1,8 @@
-"""Reading the frames of a dataset from a store."""
+"""`StoreReader`: the `Reader` interface of `readers.py`, implemented for a store.
+
+It translates the keys of a sample (`img`, `flow`, `gt`, ...) to the arrays of the store, and
+(video, frame) to *rows*, which number the frames of all videos. `read_clips` does the main work.
+"""
 
 import logging
 import math
@@ -147,7 +151,7 @@ class StoreReader(Reader):
             out = dict(out)  # both keys come from one array, which a call reads only once
             self.read_clips(clips, {"object_ids": out.pop("object_ids")}, take=take)
         rows = np.concatenate([store.rows(video, frames) for video, frames in clips])
-        into = {}
+        targets = {}  # array of the store -> its part of `out`, or a buffer if it needs conversion
         for key, array in out.items():
             name = self._name_array(key, flow)
             if key == "gt" and name not in store.arrays:
@@ -160,33 +164,27 @@ class StoreReader(Reader):
             is_as_stored = array.dtype == dtype and array.size == math.prod(shape)
             if key in self.maps and self.maps[key].role.name == "float3":
                 is_as_stored = False  # its channels have to move
-            into[name] = array.reshape(shape) if is_as_stored else take(shape, dtype)
+            targets[name] = array.reshape(shape) if is_as_stored else take(shape, dtype)
         is_soft = store.has(SOFT_MASKS)[rows]
-        if soft and "gt" in into and is_soft.any():
-            into[SOFT_MASKS] = np.empty_like(into["gt"])
-        store.read_arrays(rows, into)
+        if soft and "gt" in targets and is_soft.any():
+            targets[SOFT_MASKS] = np.empty_like(targets["gt"])
+        store.read_arrays(rows, targets)
         for key, array in out.items():
-            stored = into.get(self._name_array(key, flow), array)
+            stored = targets.get(self._name_array(key, flow), array)
             if key == "gt" and soft:
                 np.multiply(array, WHITE, out=array)
-                if SOFT_MASKS in into:
-                    array[is_soft] = into[SOFT_MASKS].reshape(array.shape)[is_soft]
-            elif stored.dtype == np.int16:
-                np.multiply(stored, np.float32(1 / STEPS), out=array)
-            elif stored.dtype == np.float32 and stored.ndim == 4:  # samples have channels first
-                array[...] = np.moveaxis(stored, -1, 1)
-            elif stored.size < array.size:  # one channel in the store
-                array[...] = stored[..., None]
-            elif stored.dtype != array.dtype:
-                array[...] = stored.reshape(array.shape)
+                if SOFT_MASKS in targets:
+                    array[is_soft] = targets[SOFT_MASKS].reshape(array.shape)[is_soft]
+            else:
+                _convert_into(stored, array)
 
     def read_features(self, clip: Clip) -> NDArray[np.float16]:
-        cached = self.store.features
-        if cached is None:
+        feature_cache = self.store.features
+        if feature_cache is None:
             return super().read_features(clip)
         rows = self.store.rows(*clip).tolist()
-        features = np.empty((len(rows), *cached.layout.shape), np.float16)
-        cached.read_into(rows, features)
+        features = np.empty((len(rows), *feature_cache.layout.shape), np.float16)
+        feature_cache.read_into(rows, features)
         return features
 
     def number_shards(self, videos: Rows, frames: Rows) -> NDArray[np.integer[Any]]:
@@ -216,13 +214,13 @@ class StoreReader(Reader):
             return
         count = sum(group.shards for group in store.groups)
         shards = 3 * window  # two windows are in use, and one is downloaded ahead
-        needed = store.nbytes * min(shards, count) // count / 2**30
-        limit = store.cache_bytes / 2**30
-        if limit < needed:
+        needed_gb = store.nbytes * min(shards, count) // count / 2**30
+        limit_gb = store.cache_bytes / 2**30
+        if limit_gb < needed_gb:
             log.warning(
-                f"{redact(store.url)}: the cache of {limit:.1f} GB is smaller than three "
-                f"windows of shards ({needed:.1f} GB), which will be downloaded several times. "
-                f"Use --cache-size {needed + 0.1:.1f} or more."
+                f"{redact(store.url)}: the cache of {limit_gb:.1f} GB is smaller than three "
+                f"windows of shards ({needed_gb:.1f} GB), which will be downloaded several times. "
+                f"Use --cache-size {needed_gb + 0.1:.1f} or more."
             )
 
     def check_flow(self, flow: str) -> None:
@@ -240,13 +238,15 @@ class StoreReader(Reader):
     def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
         store = self.store
         annotated = np.flatnonzero(store.has("gt"))
-        chosen = annotated[images.spaced(range(len(annotated)), mask_survey.SAMPLE_SIZE)]
-        videos = np.searchsorted(store.offsets, chosen, "right") - 1
-        places = zip(videos.tolist(), (chosen - store.offsets[videos]).tolist(), strict=True)
-        shares = [float(np.mean(store.read(*place, "gt"))) for place in places]
+        sampled_rows = annotated[images.spaced(range(len(annotated)), mask_survey.SAMPLE_SIZE)]
+        videos = np.searchsorted(store.offsets, sampled_rows, "right") - 1
+        frames = sampled_rows - store.offsets[videos]
+        shares = []  # of foreground in each mask
+        for video, frame in zip(videos.tolist(), frames.tolist(), strict=True):
+            shares.append(float(np.mean(store.read(video, frame, "gt"))))
         reading = split.stated_encoding
-        exact = len(chosen) == len(annotated)
-        survey = mask_survey.Survey(reading, float(np.mean(shares)), len(chosen), exact)
+        exact = len(sampled_rows) == len(annotated)
+        survey = mask_survey.Survey(reading, float(np.mean(shares)), len(sampled_rows), exact)
         mask_survey.report_surveys(split.dataset, [survey], reporter, is_known=is_known)
 
     def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
@@ -259,3 +259,15 @@ class StoreReader(Reader):
         if self.derives_from_masks(key):
             return "gt"
         return f"{key}_picture" if key in FLOW_KEYS and flow == "picture" else key
+
+
+def _convert_into(stored: NDArray[Any], out: NDArray[Any]) -> None:
+    """Convert frames to the dtype and layout of `out`, unless they were read directly into it."""
+    if stored.dtype == np.int16:  # quantised flow vectors
+        np.multiply(stored, np.float32(1 / STEPS), out=out)
+    elif stored.dtype == np.float32 and stored.ndim == 4:  # samples have channels first
+        out[...] = np.moveaxis(stored, -1, 1)
+    elif stored.size < out.size:  # one channel in the store
+        out[...] = stored[..., None]
+    elif stored.dtype != out.dtype:
+        out[...] = stored.reshape(out.shape)

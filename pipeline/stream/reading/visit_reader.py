@@ -1,4 +1,9 @@
-"""Reading the samples of visits, with the keys and at the size that a dataset asks for."""
+"""Read the samples that the sampler has chosen, as batches before the user's transform.
+
+A `Visit` names a sample and its random seed. `VisitReader.read_batches` asks the `AnchorTable` for
+the frames of each visit (a *pick*), and has a `BatchBuilder` read and resize them. *References* are
+extra frames of the same video that some networks take.
+"""
 
 import math
 from collections.abc import Sequence
@@ -26,7 +31,7 @@ from vsodpipe.stream.spec import DatasetSpec
 from vsodpipe.stream.transforms.training_transform import REFERENCES
 
 _Purpose = Literal["samples", "references", "plain clip"]
-"""What frames are read as. A plain clip has neither augmentation nor reference frames."""
+"""Why frames are read. A plain clip (`VideoDataset.read`) has no augmentation or references."""
 
 
 class VisitReader:
@@ -65,7 +70,9 @@ class VisitReader:
         """Set the inputs that a dataset lacks to 0 again, after a transform or a normalisation."""
         for position, video in enumerate(batch["video"]):
             zero_keys = self._zero_keys.get(video.partition("/")[0], set())
-            for key in batch if zero_keys else ():
+            if not zero_keys:
+                continue
+            for key in batch:
                 if VECTOR_KEYS.get(key, str(key).removeprefix("ref_")) in zero_keys:
                     batch[key][position] = 0
 
@@ -90,7 +97,7 @@ class VisitReader:
         return [part._replace(rng=pick.rng) for part in parts]
 
     def _get_builder(self, purpose: _Purpose, uint8: bool, vectors: bool = False) -> BatchBuilder:
-        """Return the builder for a `purpose`; with `vectors`, that of the keys in VECTOR_KEYS."""
+        """Return a cached builder. With `vectors`, it reads the extra vectors of `flow="both"`."""
         if (purpose, uint8, vectors) not in self._builders:
             self._builders[purpose, uint8, vectors] = self._create_builder(purpose, uint8, vectors)
         return self._builders[purpose, uint8, vectors]
@@ -145,6 +152,7 @@ class VisitReader:
         return batch
 
     def _read_batch(self, picks: list[SampleFrames], purpose: _Purpose, uint8: bool) -> Batch:
+        """Return a batch with the keys that `VideoDataset` documents, in their order."""
         if get_worker_info() is not None:
             cv2.setNumThreads(0)  # with 1, it would wait for threads that a fork has left behind
         batch = self._build(picks, purpose, uint8)

@@ -77,11 +77,11 @@ def _check_memory(name: str, frame_count: int, frame_bytes: int) -> None:
     free_bytes = measure_free_memory()
     if needed_bytes > free_bytes:
         # a third, as a loop still holds one part while it reads the next
-        fitting = max(1, free_bytes // frame_bytes // 3)
+        frames_per_part = max(1, free_bytes // frame_bytes // 3)
         raise UsageError(
             f"{name}: {counted(frame_count, 'frame')} would take {needed_bytes / 2**30:.1f} GB of "
             f"memory, but {free_bytes / 2**30:.1f} GB are free. Give the dataset a smaller size, "
-            f"or read the video in parts: read({name!r}, slice(0, {fitting}))"
+            f"or read the video in parts: read({name!r}, slice(0, {frames_per_part}))"
         )
 
 

@@ -1,4 +1,10 @@
-"""Which samples a dataset has, and which frames each of them takes."""
+"""List the samples of a `VideoDataset`, and choose the frames of each.
+
+A sample is identified by one frame, its *anchor*; usually every frame with a mask is an anchor.
+`AnchorTable.anchors` has a row (dataset, video, frame) per sample, and `AnchorTable.pick_frames`
+expands an anchor to a clip. Built-in clips stay within a *shot*, the frames between two cuts.
+`frame_steps` is None if the samples follow a training recipe, and not the arguments of a user.
+"""
 
 import hashlib
 import logging
@@ -39,12 +45,12 @@ class Visit(NamedTuple):
 
 
 class DistinctClips(NamedTuple):
-    """The samples without those that repeat the last clip of a shot, by video."""
+    """The samples, by video, without the duplicates of the last clip of each shot."""
 
     anchors: NDArray[np.int64]
     """Rows of `AnchorTable.anchors`."""
     lengths: NDArray[np.int64]
-    """Their number in each video that has any."""
+    """The number of distinct samples in each video that has any."""
     readers: NDArray[np.int64]
     """The dataset of each of these videos."""
 
@@ -101,12 +107,12 @@ class AnchorTable:
             if (reader.dataset, video) not in held_out
         ]
         """Names of the videos, as DATASET/VIDEO."""
-        starts = [self._find_anchors(number) for number in range(len(readers))]
-        self.counts = [sum(map(len, by_video.values())) for by_video in starts]
+        anchor_frames = [self._find_anchors(dataset) for dataset in range(len(readers))]
+        self.counts = [sum(map(len, by_video.values())) for by_video in anchor_frames]
         """Number of samples of each dataset."""
-        self.anchors = _join_anchors(starts, sum(self.counts))
+        self.anchors = _join_anchors(anchor_frames, sum(self.counts))
         """(reader, video, frame) of each sample."""
-        counts = (len(frames) for by_video in starts for frames in by_video.values())
+        counts = (len(frames) for by_video in anchor_frames for frames in by_video.values())
         self._unused = [video for video, n in zip(self.videos, counts, strict=True) if not n]
         if not len(self.anchors):
             raise self._explain_no_samples()
@@ -129,10 +135,10 @@ class AnchorTable:
 
     def describe_anchor(self, row: int, epoch: int) -> Anchor:
         """Return a `row` of `anchors` as a clip sampler gets it."""
-        number, video, frame = self.anchors[row].tolist()
-        shot = self._find_shot(number, video, frame)
-        name = f"{self._readers[number].dataset}/{self._video_names[number][video]}"
-        return Anchor(name, frame, shot, self._masks[number].list_annotated(video, shot), epoch)
+        dataset, video, frame = self.anchors[row].tolist()
+        shot = self._find_shot(dataset, video, frame)
+        name = f"{self._readers[dataset].dataset}/{self._video_names[dataset][video]}"
+        return Anchor(name, frame, shot, self._masks[dataset].list_annotated(video, shot), epoch)
 
     def find_central_anchor(self) -> int:
         """Return the row of an anchor in the middle of a long video, where clips can vary most."""
@@ -146,24 +152,24 @@ class AnchorTable:
         Raises UsageError if the clip sampler returns invalid frames.
         """
         rng = clip_frames.LazyGenerator(*visit.seed)
-        number, video, frame = self.anchors[visit.anchor].tolist()
+        dataset, video, frame = self.anchors[visit.anchor].tolist()
         frames: tuple[int, ...] = (frame,)
-        if (sampler := self._samplers[number]) is not None:
+        if (sampler := self._samplers[dataset]) is not None:
             anchor = self.describe_anchor(visit.anchor, visit.epoch)
-            frames = self._parse_clip(sampler(anchor, rng()), anchor, number, video)
-        valid = self._flag_valid(number, video, frames)
+            frames = self._parse_clip(sampler(anchor, rng()), anchor, dataset, video)
+        valid = self._flag_valid(dataset, video, frames)
         if not self._has_own_sampler:  # built-in samplers repeat a frame only to pad a short shot
             distinct = len(set(frames))
             valid = valid[:distinct] + (False,) * (len(frames) - distinct)
         references: tuple[int, ...] = ()
         if self._data.references:
-            shot = self._find_shot(number, video, frame)
+            shot = self._find_shot(dataset, video, frame)
             # a separate generator, so that references do not affect the augmentation
             generator = np.random.default_rng([*visit.seed, 1])
             positions = clip_frames.sample_references(len(shot), self._data.references, generator)
             references = tuple(shot[position] for position in positions)
         return SampleFrames(
-            reader=number,
+            reader=dataset,
             video=video,
             anchor=frame if self.frame_steps is None else frames[0],
             frames=frames,
@@ -172,14 +178,16 @@ class AnchorTable:
             rng=rng,
         )
 
-    def pick_chosen_frames(self, number: int, video: int, frames: tuple[int, ...]) -> SampleFrames:
-        """Return a sample of exactly these `frames`, in a `video` of the dataset `number`."""
-        valid = self._flag_valid(number, video, frames)
+    def pick_chosen_frames(self, dataset: int, video: int, frames: tuple[int, ...]) -> SampleFrames:
+        """Return a sample of exactly these `frames` of a video."""
+        valid = self._flag_valid(dataset, video, frames)
         rng = clip_frames.LazyGenerator(0)
-        return SampleFrames(number, video, frames[0], frames, valid, references=(), rng=rng)
+        return SampleFrames(dataset, video, frames[0], frames, valid, references=(), rng=rng)
 
-    def _parse_clip(self, clip: object, anchor: Anchor, number: int, video: int) -> tuple[int, ...]:
-        frame_count = self.count_frames(number, video)
+    def _parse_clip(
+        self, clip: object, anchor: Anchor, dataset: int, video: int
+    ) -> tuple[int, ...]:
+        frame_count = self.count_frames(dataset, video)
         frames = clip_samplers.parse_frames(clip, anchor.video, frame_count, "clip_sampler")
         if self._clip_length not in (None, len(frames)):
             raise UsageError(
@@ -189,18 +197,18 @@ class AnchorTable:
             )
         return frames
 
-    def _flag_valid(self, number: int, video: int, frames: Sequence[int]) -> tuple[bool, ...]:
+    def _flag_valid(self, dataset: int, video: int, frames: Sequence[int]) -> tuple[bool, ...]:
         """Return which `frames` have a mask; if no ground truth is read, all are valid."""
-        has_mask = self._masks[number].select(video)
+        has_mask = self._masks[dataset].select(video)
         return tuple(has_mask[frame] or not self._data.labels for frame in frames)
 
-    def _find_shot(self, number: int, video: int, frame: int) -> range:
-        cuts = self._cuts[number][video]
-        return clip_frames.find_shot(cuts, frame, self.count_frames(number, video))
+    def _find_shot(self, dataset: int, video: int, frame: int) -> range:
+        cuts = self._cuts[dataset][video]
+        return clip_frames.find_shot(cuts, frame, self.count_frames(dataset, video))
 
-    def count_frames(self, number: int, video: int) -> int:
-        """Return the length of a `video` of the dataset `number`."""
-        return len(self._masks[number].select(video))
+    def count_frames(self, dataset: int, video: int) -> int:
+        """Return the length of a video, given the indices of the dataset and the video."""
+        return len(self._masks[dataset].select(video))
 
     def find_video(self, name: str) -> tuple[int, int]:
         """Return the numbers of the dataset and the video for DATASET/VIDEO, or for VIDEO alone.
@@ -212,7 +220,7 @@ class AnchorTable:
             suggestion = similar(name, list(self._videos_by_name))
             raise UsageError(f"unknown video {name!r}.{suggestion} Known: {few(self.videos)}.")
         if len(matches) > 1:
-            datasets = [self._readers[number].dataset for number, _ in matches]
+            datasets = [self._readers[dataset].dataset for dataset, _ in matches]
             remedy = f"Name one, such as '{datasets[0]}/{name}'."
             if len(set(datasets)) == 1:
                 remedy = "Read it from a VideoDataset with only one of these sources."
@@ -223,11 +231,11 @@ class AnchorTable:
     def _videos_by_name(self) -> dict[str, list[tuple[int, int]]]:
         """The numbers of the dataset and the video, under the full and the short name."""
         by_name: dict[str, list[tuple[int, int]]] = {}
-        for number, reader in enumerate(self._readers):
-            for video, name in enumerate(self._video_names[number]):
+        for dataset, reader in enumerate(self._readers):
+            for video, name in enumerate(self._video_names[dataset]):
                 if (reader.dataset, name) not in self._held_out:
-                    by_name.setdefault(f"{reader.dataset}/{name}", []).append((number, video))
-                    by_name.setdefault(name, []).append((number, video))
+                    by_name.setdefault(f"{reader.dataset}/{name}", []).append((dataset, video))
+                    by_name.setdefault(name, []).append((dataset, video))
         return by_name
 
     def hash_anchors(self, description: object) -> str:
@@ -242,21 +250,21 @@ class AnchorTable:
         starts = np.flatnonzero(np.diff(self.anchors[:, :2], axis=0, prepend=-1).any(1))
         is_distinct = np.ones(len(self.anchors), bool)
         for start, end in pairwise([*starts, len(self.anchors)]):
-            number, video, _ = self.anchors[start].tolist()
-            for frames in self._list_last_anchors(number, video):
+            dataset, video, _ = self.anchors[start].tolist()
+            for frames in self._list_last_anchors(dataset, video):
                 first, stop = np.searchsorted(self.anchors[start:end, 2], frames)
                 is_distinct[start + first + 1 : start + stop] = False
         lengths = np.add.reduceat(is_distinct, starts, dtype=np.int64)
         return DistinctClips(np.flatnonzero(is_distinct), lengths, self.anchors[starts, 0])
 
-    def _list_last_anchors(self, number: int, video: int) -> Iterator[tuple[int, int]]:
-        """Yield start and end of the frames that all give the last clip of a shot."""
+    def _list_last_anchors(self, dataset: int, video: int) -> Iterator[tuple[int, int]]:
+        """Yield, for each shot, (start, stop) of the anchors that all give the shot's last clip."""
         data = self._data
         if data.sample != "clip" or self._has_own_sampler:
             return
-        has_mask = self._masks[number].select(video)
-        step = min(self._list_steps(self._readers[number]))
-        for start, end in pairwise((0, *self._cuts[number][video], len(has_mask))):
+        has_mask = self._masks[dataset].select(video)
+        step = min(self._list_steps(self._readers[dataset]))
+        for start, end in pairwise((0, *self._cuts[dataset][video], len(has_mask))):
             # in a recipe, clips lie at random around sparse masks
             if self.frame_steps or not data.labels or all(has_mask[start:end]):
                 yield clip_frames.select_clip(range(start, end), end, data.clip, step)[0], end
@@ -273,11 +281,11 @@ class AnchorTable:
             videos = f"{counted(len(unused), 'video')} without masks"
             log.warning(f"no samples from {videos}: {few(unused)}.{remedy}")
 
-    def _find_anchors(self, number: int) -> dict[int, NDArray[np.int32]]:
+    def _find_anchors(self, dataset: int) -> dict[int, NDArray[np.int32]]:
         """Return the anchors in each video of a dataset that is not held out."""
         data = self._data
-        reader = self._readers[number]
-        masks = self._masks[number]
+        reader = self._readers[dataset]
+        masks = self._masks[dataset]
         needs_mask = data.labels or (self._has_own_sampler and "object_ids" in data.inputs)
         if self.frame_steps is not None and not masks.flags.any():  # unlabelled data
             needs_mask = False
@@ -289,7 +297,7 @@ class AnchorTable:
             has_mask = masks.select(video)
             frames = has_mask if needs_mask else [True] * len(has_mask)
             if data.sample == "group":
-                cuts = self._cuts[number][video]
+                cuts = self._cuts[dataset][video]
                 starts = np.array(clip_frames.find_group_starts(frames, data.clip, cuts))
             else:
                 starts = np.flatnonzero(frames)
@@ -303,15 +311,17 @@ class AnchorTable:
         return DataError(f"{few(self.videos)}: no frame has a mask. {_READ_WITHOUT_MASKS}")
 
 
-def _join_anchors(starts: Sequence[dict[int, NDArray[np.int32]]], count: int) -> NDArray[np.int64]:
+def _join_anchors(
+    anchor_frames: Sequence[dict[int, NDArray[np.int32]]], count: int
+) -> NDArray[np.int64]:
     """Return (reader, video, frame) of the `count` anchors in the videos of all readers."""
     anchors = np.empty((count, 3), np.int64)
     row = 0
-    for number, by_video in enumerate(starts):
+    for dataset, by_video in enumerate(anchor_frames):
         for video, frames in by_video.items():
-            part = anchors[row : row + len(frames)]
-            part[:, 0] = number
-            part[:, 1] = video
-            part[:, 2] = frames
+            rows = anchors[row : row + len(frames)]
+            rows[:, 0] = dataset
+            rows[:, 1] = video
+            rows[:, 2] = frames
             row += len(frames)
     return anchors

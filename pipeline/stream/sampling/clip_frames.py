@@ -1,5 +1,11 @@
-"""Choosing the frames of a sample, as indices in one video. A still image is a one-frame video."""
+"""Index arithmetic that chooses the frames of a sample within one video.
 
+A *shot* is the frames between two cuts, and `cuts` are the first frames of new shots. *References*
+are extra frames that a network such as DPA takes beside the current frame, its query. A still image
+is a video of one frame.
+"""
+
+import math
 from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import pairwise
@@ -20,10 +26,12 @@ class LazyGenerator:
         return self._rng
 
 
-def find_shot(cuts: Sequence[int], frame: int, count: int) -> range:
-    """Return the frames of the shot that `frame` is in, in a video of `count` frames."""
-    after = bisect_right(cuts, frame)
-    return range(cuts[after - 1] if after else 0, cuts[after] if after < len(cuts) else count)
+def find_shot(cuts: Sequence[int], frame: int, frame_count: int) -> range:
+    """Return the frames of the shot that `frame` is in, in a video of `frame_count` frames."""
+    next_cut = bisect_right(cuts, frame)
+    start = cuts[next_cut - 1] if next_cut else 0
+    stop = cuts[next_cut] if next_cut < len(cuts) else frame_count
+    return range(start, stop)
 
 
 def select_clip(shot: range, start: int, length: int, step: int) -> tuple[int, ...]:
@@ -42,38 +50,38 @@ def find_group_starts(
     annotated: Sequence[bool], length: int, cuts: Sequence[int] = ()
 ) -> list[int]:
     """Return the first frames of the windows of each shot that have any ground truth."""
-    return [
-        first + window.start
-        for first, end in pairwise((0, *cuts, len(annotated)))
-        for window in split_into_windows(end - first, length)
-        if any(annotated[first + frame] for frame in window)
-    ]
+    starts = []
+    for shot_start, shot_end in pairwise((0, *cuts, len(annotated))):
+        for window in split_into_windows(shot_end - shot_start, length):
+            if any(annotated[shot_start + frame] for frame in window):
+                starts.append(shot_start + window.start)
+    return starts
 
 
-def sample_references(count: int, number: int, rng: np.random.Generator) -> tuple[int, ...]:
-    """Return `number` random frames of a video of `count`, for training.
+def sample_references(frame_count: int, number: int, rng: np.random.Generator) -> tuple[int, ...]:
+    """Return `number` random frames of a video of `frame_count`, for training.
 
     As in DPA, the query may be among them. Frames only repeat in videos shorter than `number`.
     """
-    rounds = [rng.permutation(count) for _ in range(-(-number // count))]
+    rounds = [rng.permutation(frame_count) for _ in range(math.ceil(number / frame_count))]
     return tuple(int(f) for f in np.concatenate(rounds)[:number]) if rounds else ()
 
 
-def select_even_references(count: int, number: int) -> tuple[int, ...]:
-    """Return `number` evenly spaced frames of a video of `count`, for testing.
+def select_even_references(frame_count: int, number: int) -> tuple[int, ...]:
+    """Return `number` evenly spaced frames of a video of `frame_count`, for testing.
 
     As in DPA's release, they are multiples of count // number, so a video shorter than `number`
     repeats its first frame.
     """
-    return tuple(i * (count // number) for i in range(number))
+    return tuple(i * (frame_count // number) for i in range(number))
 
 
-def split_into_windows(count: int, length: int, step: int = 1) -> list[range]:
-    """Return windows of `length` frames, `step` apart, that cover `count` frames.
+def split_into_windows(frame_count: int, length: int, step: int = 1) -> list[range]:
+    """Return windows of `length` frames, `step` apart, that cover `frame_count` frames.
 
     The last ones are shifted back to be full. In a short video, all windows are shorter.
     """
-    length = min(length, count // step)
+    length = min(length, frame_count // step)
     span = length * step
-    starts = [*range(0, count - span, span), count - span]
+    starts = [*range(0, frame_count - span, span), frame_count - span]
     return [range(start + n, start + span, step) for start in starts for n in range(step)]

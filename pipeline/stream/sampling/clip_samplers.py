@@ -20,7 +20,7 @@ from vsodpipe.stream.transforms.random_state import seed_generators
 log = logging.getLogger(__name__)
 
 TRIALS = 8
-"""Calls of a user's sampler that show whether it has other random numbers than those of `rng`."""
+"""Trial calls that test whether a user's sampler takes random numbers from outside `rng`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,10 @@
-"""The length and the order of a dataset's epochs, from its samples and their weights."""
+"""Compute the length of an epoch and the order of its samples, for `VideoDataset`.
+
+`EpochPlanner.plan_epoch` applies the dataset's settings to the functions in `order.py`. A *sample*
+is a row of the `AnchorTable`; an *index* is what `dataset[index]` takes. The two differ if datasets
+have weights: with weight 3, each sample has three indices. The *shard window* limits shuffling to a
+few shards of a remote store at a time.
+"""
 
 import operator
 from collections.abc import Sequence
@@ -42,7 +48,7 @@ class EpochPlanner:
         """
         window = self.shard_window
         has_several_frames = self._spec.clip_length != 1 or self._data.references
-        plan = partial(
+        plan_order = partial(
             order.plan_epoch,
             seed=seed,
             epoch=epoch,
@@ -53,15 +59,16 @@ class EpochPlanner:
         )
         table = self._table
         if not clips_per_video:
-            return plan(table.counts, self.weights, blocks=window.blocks if window else None)
+            return plan_order(table.counts, self.weights, blocks=window.blocks if window else None)
         clips = table.distinct_clips
-        # a child, whose numbers are independent of those of the order and of the visits
+        # A child generator is independent of the generators of the order and the augmentation.
         rng = np.random.default_rng([seed, epoch]).spawn(1)[0] if shuffle else None
         draws = table.count_draws(clips_per_video)
-        drawn = order.draw_per_video(clips.anchors, clips.lengths, draws, rng)
+        drawn_samples = order.draw_per_video(clips.anchors, clips.lengths, draws, rng)
         counts = self._count_draws(clips_per_video)
-        blocks = window.blocks[drawn] if window else None
-        samples = drawn[plan(counts, self._balance_weights(counts), blocks=blocks).samples]
+        blocks = window.blocks[drawn_samples] if window else None
+        drawn_order = plan_order(counts, self._balance_weights(counts), blocks=blocks).samples
+        samples = drawn_samples[drawn_order]
         indices = order.find_indices(table.counts, self.weights, samples)
         return order.EpochPlan(indices, samples)
 
@@ -92,7 +99,7 @@ class EpochPlanner:
         return self._table.hash_anchors(description)
 
     def _count_draws(self, clips_per_video: int) -> list[int]:
-        """Return the samples of each dataset with so many clips of each video."""
+        """Return the number of samples of each dataset if each video gives `clips_per_video`."""
         draws = self._table.count_draws(clips_per_video)
         counts = np.bincount(self._table.distinct_clips.readers, draws, len(self._spec.readers))
         return [int(count) for count in counts]

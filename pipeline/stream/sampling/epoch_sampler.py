@@ -1,7 +1,9 @@
-"""The sampler of `train` and of `VideoLoader`: from seed, epoch, step and rank to visits.
+"""The sampler of `train` and `VideoLoader`: which samples a rank loads at each step.
 
-A visit names a sample and the seed of its random numbers. So batches are the same whatever makes
-them, and the state is only a position.
+`list_visits` turns seed, epoch, step and rank into *visits*; each names a sample and the seed of
+its random numbers. So batches do not depend on threads or workers, and the state for resuming is
+only a position (epoch, step), which `run_epoch` advances. A *peek*, such as `next(iter(loader))`
+during another loop or right after `load_state_dict`, does not use up a batch.
 """
 
 from collections.abc import Callable, Generator, Iterable, Mapping
@@ -58,7 +60,7 @@ class EpochSampler:
         self.drop_last = drop_last
         self.clips_per_video = clips_per_video
         self.has_lanes = True
-        """False for a run or state that began without lanes, whose order is kept; see `lanes`."""
+        """False if a resumed state has the sample order of earlier versions; see `lanes.py`."""
         self._max_steps = max_steps
         self._repeat_after = repeat_after
         self._epoch = 0
@@ -73,16 +75,19 @@ class EpochSampler:
         self._loop: _Loop | None = None
         """The open loop that the position belongs to."""
         self._looked_at: tuple[int, int] | None = None
-        """The restored epoch and step, if the first loop since then took only that one batch."""
+        """The restored (epoch, step) to return to, if the only loop since then was a peek."""
 
     def __len__(self) -> int:
         """Return the number of batches per epoch, which is the same on every rank."""
-        full, rest = divmod(self.dataset.count_samples(self.clips_per_video), self.batch_size)
-        steps = full if self.drop_last or not rest else full + 1
+        full_batches, rest = divmod(
+            self.dataset.count_samples(self.clips_per_video), self.batch_size
+        )
+        steps = full_batches if self.drop_last or not rest else full_batches + 1
         return min(steps, self._max_steps or steps)
 
     @property
     def _lane_batch(self) -> int:
+        """The batch size to divide into lanes (see `lanes.py`); 0 for an order without lanes."""
         return self.batch_size if self.shuffle and self.has_lanes else 0
 
     def plan_epoch(self, epoch: int) -> order.EpochPlan:
@@ -92,9 +97,9 @@ class EpochSampler:
                 [len(self.dataset)], [1], self.seed, epoch, shuffle=self.shuffle
             )
         # a subclass may override it with the arguments of earlier versions
-        draw = {"clips_per_video": self.clips_per_video} if self.clips_per_video else {}
+        extra_arguments = {"clips_per_video": self.clips_per_video} if self.clips_per_video else {}
         return self.dataset.plan_epoch(
-            self.seed, epoch, shuffle=self.shuffle, batch=self._lane_batch, **draw
+            self.seed, epoch, shuffle=self.shuffle, batch=self._lane_batch, **extra_arguments
         )
 
     def list_visits(self, epoch: int, start: int) -> Generator[list[Visit], None, None]:
@@ -148,7 +153,7 @@ class EpochSampler:
             3
         """
         check_whole("epoch", epoch, 0)
-        self._undo_look()
+        self._undo_peek()
         if not (self._is_restored and epoch == self._epoch):
             self._epoch = int(epoch)
             self._step = 0
@@ -158,10 +163,10 @@ class EpochSampler:
         self._loop = None
 
     def run_epoch(self, load: Load) -> Generator[Any, None, None]:
-        """Yield what `load` makes of the next epoch's visits, and advance the position with it.
+        """Yield the batches that `load` makes of the next epoch's visits, and advance the position.
 
-        While another loop is open, the first batch is only a look, and leaves the position alone.
-        So is a single batch after `load_state_dict`: the next loop begins with that batch again.
+        While another loop is open, the first batch counts as a peek, and leaves the position alone.
+        So does a single batch after `load_state_dict`: the next loop begins with that batch again.
         """
         self.ranks.check_batch(self.batch_size)
         self.ranks.warn_of_assumptions(self.batch_size)
@@ -189,16 +194,17 @@ class EpochSampler:
 
     def _start_loop(self) -> _Loop:
         """Return the next loop, which gets the position unless another one is open."""
-        if outer := self._loop:
-            outer.inner_loops += 1
-            return _Loop(outer.epoch + outer.inner_loops, 0)
-        self._undo_look()
-        is_over = self._has_started or (self._step >= len(self) > 0 and not self._is_epoch_set)
+        if outer_loop := self._loop:
+            outer_loop.inner_loops += 1
+            return _Loop(outer_loop.epoch + outer_loop.inner_loops, 0)
+        self._undo_peek()
+        is_exhausted = self._step >= len(self) > 0
+        is_over = self._has_started or (is_exhausted and not self._is_epoch_set)
         loop = _Loop(self._epoch + 1, 0) if is_over else _Loop(self._epoch, self._step)
         self._move_to(loop)
         return loop
 
-    def _undo_look(self) -> None:
+    def _undo_peek(self) -> None:
         """Go back to the restored position if only one batch was taken from there."""
         if self._looked_at is not None:
             self._epoch, self._step = self._looked_at
@@ -232,7 +238,10 @@ class EpochSampler:
             (0, 2)
         """
         at_end = self._step >= len(self) > 0
-        position = {"epoch": self._epoch + at_end, "step": 0 if at_end else self._step}
+        if at_end:
+            position = {"epoch": self._epoch + 1, "step": 0}
+        else:
+            position = {"epoch": self._epoch, "step": self._step}
         details = {"at_last_batch": at_end, "has_lanes": self.has_lanes}
         return {**self.describe_order(), **position, **details}
 
@@ -254,13 +263,12 @@ class EpochSampler:
         """
         if not isinstance(state, Mapping):
             raise UsageError(f"state: expected what state_dict() returned, got {state!r}.")
-        own = self.describe_order()
-        if changed := [name for name, value in own.items() if state.get(name) != value]:
-            name = changed[0]
-            raise DataError(
-                f"state: {name} is {state.get(name)!r} in the state, but {own[name]!r} here. "
-                "Create the dataset and the loader with the same arguments."
-            )
+        for name, value in self.describe_order().items():
+            if state.get(name) != value:
+                raise DataError(
+                    f"state: {name} is {state.get(name)!r} in the state, but {value!r} here. "
+                    "Create the dataset and the loader with the same arguments."
+                )
         for name in ("epoch", "step"):
             check_whole(f"state[{name!r}]", state.get(name), 0)
         self.has_lanes = bool(state.get("has_lanes"))

@@ -43,13 +43,13 @@ def shuffle_in_lanes(
     lanes = count_lanes(window, batch)
     shards = int(np.count_nonzero(np.bincount(blocks)))
     span = shards if shards < 2 * window else math.ceil(2 * window / lanes)
-    line = _line_up(blocks, run, rng)
+    samples_by_shard = _line_up(blocks, run, rng)
     lane_at = _assign_positions(len(blocks), batch, lanes)
-    order = np.empty_like(line)
+    order = np.empty_like(samples_by_shard)
     start = 0
     for lane in range(lanes):
         positions = np.flatnonzero(lane_at == lane)
-        samples = line[start : start + len(positions)]
+        samples = samples_by_shard[start : start + len(positions)]
         order[positions] = samples[_mix_neighbours(blocks[samples], span, rng)]
         start += len(positions)
     return order
@@ -58,13 +58,14 @@ def shuffle_in_lanes(
 def _line_up(blocks: Blocks, run: int, rng: np.random.Generator) -> NDArray[np.int64]:
     """Return the samples shard by shard. The runs of shards, and each shard, are shuffled."""
     shards = np.arange(blocks.max() + 1)
-    places = rng.permutation(shards[-1] // run + 1)[shards // run] * run + shards % run
+    run_order = rng.permutation(shards[-1] // run + 1)
+    shard_positions = run_order[shards // run] * run + shards % run
     keys = rng.random(len(blocks))
-    keys += places[blocks]
-    line = np.argsort(keys, kind="stable")  # other sorts break ties by the kind of CPU
+    keys += shard_positions[blocks]
+    samples_by_shard = np.argsort(keys, kind="stable")  # other sorts break ties by the kind of CPU
     del keys
     # so that every sample is as likely to come early, in case the epoch is cut short
-    return np.roll(line, rng.integers(len(line)))
+    return np.roll(samples_by_shard, rng.integers(len(samples_by_shard)))
 
 
 def _assign_positions(count: int, batch: int, lanes: int) -> NDArray[np.uint8]:
@@ -83,7 +84,9 @@ def _mix_neighbours(blocks: Blocks, span: int, rng: np.random.Generator) -> NDAr
     In period p, the shards p to p + span - 1 are in use. Each sample gets a random time within the
     periods of its shard.
     """
-    places = np.cumsum(np.diff(blocks, prepend=blocks[:1]) != 0)
-    periods = max(1, places.max(initial=0) + 2 - span)
-    times = rng.uniform(np.maximum(0, places + 1 - span), np.minimum(places + 1, periods))
+    shard_positions = np.cumsum(np.diff(blocks, prepend=blocks[:1]) != 0)
+    periods = max(1, shard_positions.max(initial=0) + 2 - span)
+    times = rng.uniform(
+        np.maximum(0, shard_positions + 1 - span), np.minimum(shard_positions + 1, periods)
+    )
     return np.argsort(times, kind="stable")

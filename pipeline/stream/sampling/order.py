@@ -2,6 +2,10 @@
 
 Each step takes the next `batch` samples, which the ranks share. So steps are the same with any
 number of ranks, threads or workers, and a position in the epoch is a single number.
+
+The entry point is `plan_epoch`. `counts` has the number of samples of each dataset, and `weights`
+how often they appear per epoch. *Samples* are numbered across all datasets. *Indices* number the
+weighted datasets, in which a sample of weight 3 has three indices.
 """
 
 import math
@@ -36,7 +40,9 @@ def _count_fraction(count: int, weight: float) -> int:
 def balance_weights(
     names: Sequence[str], counts: Sequence[int], weights: Sequence[float], to: Mapping[str, str]
 ) -> list[float]:
-    """Lower the weights so that no dataset gives more samples than the one named in `to`."""
+    """Lower the weights so that no dataset `name` gives more samples than the dataset
+    `to[name]`.
+    """
     samples = {name: n * w for name, n, w in zip(names, counts, weights, strict=True)}
     bounds = [samples.get(to.get(name, ""), math.inf) for name in names]
     return [
@@ -89,28 +95,36 @@ def plan_epoch(
 ) -> EpochPlan:
     """Return the samples of an epoch in order.
 
-    A dataset of weight w gives each sample floor(w) times, and a random fraction w - floor(w) of
-    them once more. Without a `window`, all samples are shuffled together. With one, a reader needs
-    only `window` to twice as many blocks at a time; `blocks` gives the block of each sample, its
-    shard. `lanes` explains `batch` and `run`. Without a `batch`, every rank needs every block: that
-    is the order of runs and loader states that were saved without lanes.
+    Args:
+        counts: The number of samples of each dataset.
+        weights: A dataset of weight w gives each sample floor(w) times, and a random fraction w -
+            floor(w) of its samples once more.
+        seed: Seeds the order, together with `epoch`.
+        epoch: The number of the epoch.
+        shuffle: False keeps the order of the indices.
+        blocks: The shard of each sample; only used with a `window`.
+        window: Shuffle so that a reader needs only `window` to twice as many shards at a time. 0
+            shuffles all samples together.
+        batch: The batch size over all ranks, which `lanes.py` divides so that ranks need different
+            shards. With 0, every rank needs every shard, as in states saved without lanes.
+        run: The number of consecutive shards that stay in one lane.
     """
     rng = np.random.default_rng([seed, epoch])
-    numbers = None
+    sample_by_index = None
     if any(weight != 1 for weight in weights):
-        numbers = _repeat_samples(counts, weights, rng)
-    total = sum(counts) if numbers is None else len(numbers)
+        sample_by_index = _repeat_samples(counts, weights, rng)
+    total = sum(counts) if sample_by_index is None else len(sample_by_index)
     if not shuffle:
         indices = np.arange(total)
     elif window == 0 or blocks is None or total == 0:
         indices = rng.permutation(total)
     else:
-        used = blocks if numbers is None else blocks[numbers]
+        block_by_index = blocks if sample_by_index is None else blocks[sample_by_index]
         if batch:
-            indices = lanes.shuffle_in_lanes(used, window, batch, run, rng)
+            indices = lanes.shuffle_in_lanes(block_by_index, window, batch, run, rng)
         else:
-            indices = _shuffle_in_windows(used, window, rng)
-    return EpochPlan(indices, indices if numbers is None else numbers[indices])
+            indices = _shuffle_in_windows(block_by_index, window, rng)
+    return EpochPlan(indices, indices if sample_by_index is None else sample_by_index[indices])
 
 
 def _repeat_samples(
@@ -127,12 +141,12 @@ def _repeat_samples(
 
 def _shuffle_in_windows(blocks: Blocks, window: int, rng: np.random.Generator) -> Indices:
     """Return an order of the samples in which all of a batch come from the same `window` blocks."""
-    present, block = np.unique(blocks, return_inverse=True)
-    place = rng.permutation(len(present))  # of each block
+    used_blocks, block = np.unique(blocks, return_inverse=True)
+    block_positions = rng.permutation(len(used_blocks))
     # windows of equal size: samples of a small last one would be mixed less
-    windows = max(1, len(present) // window)
-    number = place * windows // len(present)
-    return np.lexsort((rng.random(len(blocks)), number[block]))
+    windows = max(1, len(used_blocks) // window)
+    window_of_block = block_positions * windows // len(used_blocks)
+    return np.lexsort((rng.random(len(blocks)), window_of_block[block]))
 
 
 def draw_per_video(
@@ -146,8 +160,8 @@ def draw_per_video(
     phases = lengths // 2 if rng is None else rng.integers(lengths)
     video = np.repeat(np.arange(len(lengths)), draws)
     turn = np.arange(len(video)) - (np.cumsum(draws) - draws)[video]
-    places = (turn * lengths[video] + phases[video]) // draws[video]
-    return np.asarray(clips[(np.cumsum(lengths) - lengths)[video] + places])
+    offsets = (turn * lengths[video] + phases[video]) // draws[video]
+    return np.asarray(clips[(np.cumsum(lengths) - lengths)[video] + offsets])
 
 
 def find_indices(counts: Sequence[int], weights: Sequence[float], samples: Indices) -> Indices:
@@ -155,9 +169,9 @@ def find_indices(counts: Sequence[int], weights: Sequence[float], samples: Indic
     sizes = np.array(counts)
     lengths = np.array([count_samples([n], [w]) for n, w in zip(counts, weights, strict=True)])
     dataset = np.searchsorted(np.cumsum(sizes), samples, "right")
-    places = samples - (np.cumsum(sizes) - sizes)[dataset]
-    places = places * np.minimum(lengths, sizes)[dataset] // sizes[dataset]
-    return np.asarray((np.cumsum(lengths) - lengths)[dataset] + places)
+    offsets = samples - (np.cumsum(sizes) - sizes)[dataset]
+    offsets = offsets * np.minimum(lengths, sizes)[dataset] // sizes[dataset]
+    return np.asarray((np.cumsum(lengths) - lengths)[dataset] + offsets)
 
 
 def select_share(order: Indices, batch: int, rank: int, world: int) -> Indices:

@@ -1,6 +1,7 @@
 """Which part of each batch a process takes in multi-GPU training (DDP)."""
 
 import logging
+import math
 import os
 from dataclasses import dataclass
 
@@ -18,14 +19,14 @@ def is_distributed() -> bool:
 
 @dataclass
 class Ranks:
-    """Rank and world size. What is not named comes from `torch.distributed`, when it is needed."""
+    """Rank and world size: as the user has named them, or else from `torch.distributed`."""
 
     named_rank: int | None = None
     named_world_size: int | None = None
     batch_name: str = "batch_size"
-    """What the user calls the batch size."""
+    """The name of the batch size in error messages."""
     remedy: str = "Use a multiple of {ranks}, or world_size=1 to get all samples in this process."
-    """For a batch that `ranks` cannot share; `batch` is the next size that they can."""
+    """Advice for an indivisible batch; may use `{ranks}` and `{batch}`, the next valid size."""
     has_warned: bool = False
 
     @property
@@ -43,12 +44,13 @@ class Ranks:
         return torch.distributed.get_rank() if self.world_size > 1 and is_distributed() else 0
 
     def check_batch(self, batch: int) -> None:
-        """Raise UsageError unless this is one of ranks that can share a batch equally."""
+        """Raise UsageError if the ranks cannot share `batch` equally, or the rank is invalid."""
         ranks = self.world_size
         if batch % ranks:
+            next_valid_batch = math.ceil(batch / ranks) * ranks
             raise UsageError(
                 f"{self.batch_name}: {batch} samples per step cannot be divided among {ranks} "
-                f"ranks. {self.remedy.format(ranks=ranks, batch=-(-batch // ranks) * ranks)}"
+                f"ranks. {self.remedy.format(ranks=ranks, batch=next_valid_batch)}"
             )
         if not 0 <= self.rank < ranks:
             raise UsageError(f"rank: expected 0 to {ranks - 1}, got {self.rank}.")
@@ -56,7 +58,7 @@ class Ranks:
     def find_positions(self, step: int, batch: int, samples: int) -> range:
         """Return this rank's positions in an epoch of `samples`; those past its end are padding."""
         start = step * batch
-        share = -(-min(batch, samples - start) // self.world_size)
+        share = math.ceil(min(batch, samples - start) / self.world_size)
         return range(start + self.rank * share, start + (self.rank + 1) * share)
 
     def warn_of_assumptions(self, batch: int) -> None:

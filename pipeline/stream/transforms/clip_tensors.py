@@ -1,4 +1,4 @@
-"""Clips as tensors of the size and range that a network takes.
+"""Resize clips (`resize`), and convert them to the normalised floats of a network (`to_float`).
 
 The random parameters of the augmentation are sampled here; `augmentation` applies them.
 
@@ -46,7 +46,7 @@ def is_binary(key: str, soft: bool) -> bool:
 def has_augmentation(options: Augment) -> bool:
     """Return whether these options change anything."""
     rotates = options.rotate and options.rotate_probability
-    jitters = any(r != (1.0, 1.0) for r in _list_jitter_ranges(options))
+    jitters = any(bounds != (1.0, 1.0) for bounds in _list_jitter_ranges(options))
     return bool(options.crop or options.flip or rotates) or jitters
 
 
@@ -84,7 +84,8 @@ def sample_change(options: Augment, rng: np.random.Generator) -> Change:
     is_rotated = options.rotate and rng.random() < options.rotate_probability
     angle = float(rng.uniform(-options.rotate, options.rotate)) if is_rotated else 0.0
     factors = (
-        float(rng.uniform(*r)) if r != (1.0, 1.0) else 1.0 for r in _list_jitter_ranges(options)
+        float(rng.uniform(*bounds)) if bounds != (1.0, 1.0) else 1.0
+        for bounds in _list_jitter_ranges(options)
     )
     turn_flow = options.turn_flow and (flip or bool(angle))
     return Change((cut[0], cut[1]), flip, angle, tuple(factors), turn_flow)
@@ -99,7 +100,8 @@ def flip_in_place(frames: NDArray[Any]) -> None:
         frames[...] = frames[..., ::-1]
         return
     vectors = frames.dtype == np.float32
-    for plane in frames.reshape(-1, *frames.shape[2:]) if vectors else frames:
+    planes = frames.reshape(-1, *frames.shape[2:]) if vectors else frames
+    for plane in planes:
         cv2.flip(plane, 1, plane)
     if vectors:
         np.negative(frames[:, 0], out=frames[:, 0])

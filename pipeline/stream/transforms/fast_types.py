@@ -1,6 +1,8 @@
-"""Versions of torchvision's Image, Video and Mask on which v2 transforms run `kernels`.
+"""Speed up torchvision's v2 transforms by running common operations in OpenCV.
 
-Other functionals, and inputs or arguments that a kernel does not cover, go to torchvision.
+Samples are wrapped in the subclasses `Image`, `Video` and `Mask`, for which this module registers
+kernels with torchvision. For each call, a `_choose_*` function returns the matching function of
+`kernels.py`, or None if the input or arguments are not covered; then torchvision does the work.
 
 Shapes: C channels, H W rows and columns.
 """

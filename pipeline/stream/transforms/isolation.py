@@ -1,4 +1,11 @@
-"""Running a transform on trial: with chosen random numbers, and without leaving a trace."""
+"""Copy a user's transform, so that trial calls do not change its state or its random numbers.
+
+The checks of a transform call it many times, on the copy that `isolate` yields. `copy.deepcopy` is
+not enough: it shares functions, whose closures and globals may hold counters or random generators.
+So the copy is made by a pickler that rebuilds the user's functions, and shares library code and
+large arrays. `find_generators` searches the same object graph for generators, so they can be
+seeded.
+"""
 
 import gc
 import io
@@ -24,7 +31,8 @@ MAX_OBJECTS = 500_000
 """Objects that a transform may refer to; with more, it takes too long to copy."""
 MAX_COPIED_BYTES = 2**20
 """Size of the largest array that is copied. Larger ones are data or weights, and are shared."""
-_WITHOUT_PARTS = (str, bytes, int, float, np.ndarray, torch.Tensor, ModuleType, logging.Logger)
+_LEAF_TYPES = (str, bytes, int, float, np.ndarray, torch.Tensor, ModuleType, logging.Logger)
+"""Types that the search for generators does not look into."""
 
 
 @contextmanager
@@ -45,33 +53,38 @@ def isolate(transform: T) -> Iterator[T]:
 
 
 def find_generators(owners: Iterable[object]) -> list[AnyGenerator]:
-    """Return the random generators among the nearest MAX_OBJECTS that `owners` refer to."""
+    """Return the random generators reachable from `owners`, breadth-first up to `MAX_OBJECTS`."""
     seen: dict[int, object] = {}
-    waiting = deque(owners)
-    while waiting and len(seen) < MAX_OBJECTS:
-        item = waiting.popleft()
-        if id(item) not in seen and not issubclass(type(item), _WITHOUT_PARTS):
+    queue = deque(owners)
+    while queue and len(seen) < MAX_OBJECTS:
+        item = queue.popleft()
+        if id(item) not in seen and not issubclass(type(item), _LEAF_TYPES):
             seen[id(item)] = item
             with suppress(ValueError, ReferenceError):  # an unset variable, or a dead weak proxy
-                waiting += _list_parts(item)
+                queue += _list_references(item)
     generators: list[Any] = [item for item in seen.values() if issubclass(type(item), AnyGenerator)]
     return [generator for generator in generators if not isinstance(generator, random.SystemRandom)]
 
 
-def _list_parts(item: object) -> list[object]:
+def _list_references(item: object) -> list[object]:
     """Return what an object refers to, without the globals and classes of libraries."""
     if isinstance(item, FunctionType):
         state = _FunctionState.read(item)
-        modules = [vars(m) for m in state.variables.values() if isinstance(m, ModuleType)]
         names = _list_names(item.__code__)
-        own = (module.get(name) for module in modules if _is_users(module) for name in names)
-        return [*state, *own]
+        references: list[object] = [*state]
+        # The function may use `helpers.rng`, where `helpers` is another module of the user.
+        for value in state.variables.values():
+            if isinstance(value, ModuleType) and _is_user_module(vars(value)):
+                references += [vars(value).get(name) for name in names]
+        return references
     if isinstance(item, type):
         module = sys.modules.get(item.__module__)
-        is_users = module is None or _is_users(vars(module))
-        return [*vars(item).values(), *item.__bases__] if is_users else []
-    is_ours = str(type(item).__module__).startswith("vsodpipe.")  # such as a large manifest
-    if is_ours or isinstance(item, AnyGenerator):
+        is_user_class = module is None or _is_user_module(vars(module))
+        return [*vars(item).values(), *item.__bases__] if is_user_class else []
+    is_vsodpipe_object = str(type(item).__module__).startswith(
+        "vsodpipe."
+    )  # such as a large manifest
+    if is_vsodpipe_object or isinstance(item, AnyGenerator):
         return []
     # Python lists attributes directly or as a dict, depending on the history of the object. The
     # order of the generators decides their seeds, and must be the same in every process.
@@ -79,19 +92,21 @@ def _list_parts(item: object) -> list[object]:
     return [*attributes, *gc.get_referents(item)]
 
 
-def _is_users(module: Mapping[str, Any]) -> bool:
+def _is_user_module(module: Mapping[str, Any]) -> bool:
     """Return whether these globals are those of the user's own code, and not of a library."""
     package = str(module.get("__name__")).partition(".")[0]
-    is_installed = any(
-        f"{kind}-packages" in str(module.get("__file__")) for kind in ("site", "dist")
-    )
+    file = str(module.get("__file__"))
+    is_installed = "site-packages" in file or "dist-packages" in file
     return not (is_installed or package == "vsodpipe" or package in sys.stdlib_module_names)
 
 
 def _list_names(code: CodeType) -> list[str]:
     """Return the globals and attributes that a function or its inner functions name."""
-    inner = (constant for constant in code.co_consts if isinstance(constant, CodeType))
-    return [*code.co_names, *(name for part in inner for name in _list_names(part))]
+    names = list(code.co_names)
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            names += _list_names(constant)
+    return names
 
 
 def _check_count(count: int) -> None:
@@ -112,7 +127,7 @@ class _FunctionState(NamedTuple):
     @classmethod
     def read(cls, function: FunctionType) -> "_FunctionState":
         module = function.__globals__
-        names = _list_names(function.__code__) if _is_users(module) else []
+        names = _list_names(function.__code__) if _is_user_module(module) else []
         return cls(
             {name: module[name] for name in names if name in module},
             [cell.cell_contents for cell in function.__closure__ or ()],
@@ -123,7 +138,7 @@ class _FunctionState(NamedTuple):
 
 
 class _Original(NamedTuple):
-    """A function that reaches the copy as it is."""
+    """Wraps a function so that the pickler passes it by reference instead of copying it."""
 
     function: FunctionType
 
@@ -164,13 +179,14 @@ class _Pickler(pickle.Pickler):
         if not isinstance(item, FunctionType):
             return NotImplemented
         state = _FunctionState.read(item)
+        # Create first and fill later, since a function's state may refer to the function.
         return _create_function, (_Original(item),), state, None, None, _fill_function
 
 
 def _is_shared(item: object) -> bool:
     """Return whether the copy of a transform uses the same object as the original."""
     if isinstance(item, FunctionType):
-        return not (item.__closure__ or _is_users(item.__globals__))
+        return not (item.__closure__ or _is_user_module(item.__globals__))
     if isinstance(item, BuiltinFunctionType):  # but not a method, such as `calls.append`
         return item.__self__ is None or isinstance(item.__self__, (type, ModuleType))
     if isinstance(item, (np.ndarray, torch.Tensor)):

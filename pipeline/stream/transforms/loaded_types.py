@@ -1,6 +1,9 @@
-"""Giving the tensors of a loaded sample or batch their types, for a v2 transform of it.
+"""Support torchvision's v2 transforms on a sample or batch after loading: `transform(batch)`.
 
-Of plain tensors, torchvision changes only the first one, so masks would not move with their frames.
+Of several plain tensors, torchvision changes only the first, so masks would not move with their
+frames. When torchvision flattens a batch, `collate.py` therefore calls `add_types`, which wraps
+each tensor as an image, a mask or flow. Operations that cannot be right after loading warn or
+raise.
 """
 
 import logging
@@ -43,7 +46,8 @@ def add_types(fields: Mapping[str, Any]) -> list[Any]:
             return Description
         if key == main_key:  # the frame, which a transform has renamed
             return fast_types.Image
-        return {2: LoadedFlow, 3: AuxiliaryImage}.get(images[key].shape[-3], fast_types.Mask)
+        type_by_channels = {2: LoadedFlow, 3: AuxiliaryImage}
+        return type_by_channels.get(images[key].shape[-3], fast_types.Mask)
 
     return [v.as_subclass(choose_type(k)) if type(v) is Tensor else v for k, v in fields.items()]
 
@@ -57,7 +61,7 @@ def _warn_once(change: str, argument: str) -> None:
 
 
 def _register_warning(name: str) -> None:
-    """Make a functional say what it does not do to flow images."""
+    """Register a kernel for the functional `name` that warns if flow images are not adapted."""
 
     def kernel(value: LoadedFlow, *args: Any, **options: Any) -> Any:
         with use_state(TransformState(turn_colours=False)) as state:

@@ -1,6 +1,8 @@
-"""The random generators that a user's code owns, as each pipeline of albumentations does.
+"""Seed the random generators inside a user's transform or dataset subclass.
 
-Worker processes get equal copies of such generators, and would all draw the same numbers.
+An albumentations pipeline, for example, has a private generator. Worker processes get equal copies
+of it, and would all draw the same numbers. So `VideoDataset` runs user code within
+`OwnGenerators.include`, where `random_state.py` seeds these generators along with the global ones.
 """
 
 import os

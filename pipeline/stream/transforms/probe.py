@@ -1,8 +1,10 @@
-"""Finding out whether a transform moves all keys together, by what it does to synthetic samples.
+"""Check that a user's transform moves frames, masks and flow together (`probe_transform`).
 
-The transform runs on a scene without patches and with them, with the same random numbers. The
-pixels that differ show where each key went. Shifted patches show what became of a motion, which is
-what flow has to say afterwards. So any library and any function can be checked.
+The transform is a black box. It runs twice with the same random numbers: on a synthetic background,
+and on that background with small square *patches* drawn into every key (`img`, `gt`, `flow`, ...).
+The difference of the two results, a `Change`, shows where the patches of each key went. A key is
+*misaligned* if its patches are not where the frame's are. Further runs with shifted patches show
+how the transform turns a motion; flow that does not match is *unadapted*.
 
 Shapes: n patches, H W rows and columns.
 """
@@ -24,25 +26,25 @@ from vsodpipe.stream.transforms.state import TransformState
 SEEDS = 12
 """Sets of random numbers that are tried. They all miss a flip once in 4,096 transforms."""
 MIN_SEEDS = 6
-"""The same for a slow transform."""
+"""Seeds that are tried even if the transform is slow."""
 MAX_SECONDS = 2.0
 """CPU time after which a transform counts as slow."""
 _MIN_PATCH_SIDE = 6
-"""In pixels."""
+"""The smallest side of a patch, in pixels."""
 _SIDES_PER_FRAME = 48
 """The short side of a large frame, in sides of the smallest patches."""
 _ENLARGEMENTS = (1, 2, 5)
 """Factors of that side, which are tried in turn until the patches survive the transform."""
 _LARGE_FIRST = (2, 5, 1)
-"""The same to confirm wrong flow, as the artefacts of JPEG distort the shift of small patches."""
+"""The order of the factors for confirming wrong flow; JPEG artefacts distort small patches."""
 _MAX_ASPECT_ERROR = 0.05
 """By how much the aspect ratio of a new key may differ from a frame's, to count as an image."""
 _MAX_VECTOR_ERROR = 0.15
 """Median error of flow vectors, as a share of their length: a rotation by 9 degrees."""
 _MAX_COLOUR_ERROR = 0.25
-"""The same for the directions of flow images, which ignore a change of the aspect ratio."""
+"""Median error of the directions in flow images, which ignore a change of the aspect ratio."""
 _MAX_DISTORTED_ERROR = 0.8
-"""The same after a shear or a warp, which colours cannot follow. A flip gives at least 0.89."""
+"""The limit after a shear or a warp, which colours cannot follow. A flip gives at least 0.89."""
 _GROSS_ERROR = 0.6
 """Error of a single patch that no noise explains, and no normalisation by width and height."""
 _MAX_GROSS_SHARE = 0.25
@@ -57,9 +59,9 @@ class Findings:
 
     reference: str = "img"
     """The key of the frames."""
-    parted: set[str] = field(default_factory=set)
+    misaligned: set[str] = field(default_factory=set)
     """Keys whose pixels went elsewhere."""
-    unturned: set[str] = field(default_factory=set)
+    unadapted: set[str] = field(default_factory=set)
     """Keys of flow that no longer shows the motion of the frames."""
     is_complete: bool = True
     """False if the patches of a trial were too small or hidden to show the directions of flow."""
@@ -71,17 +73,17 @@ class Findings:
     def describe(self, *, has_frame_index: bool) -> str:
         """Return what the transform does wrong, with remedies; empty if all is well."""
         parts = []
-        if self.parted:
+        if self.misaligned:
             parts.append(
-                f"does not move {', '.join(sorted(self.parted))} together with {self.reference}. "
-                "Apply each geometric change to all keys at once, and return a new key as "
-                "tv_tensors.Mask or tv_tensors.Image. RandAugment and its relatives move only "
-                "the frame."
+                f"does not move {', '.join(sorted(self.misaligned))} together with "
+                f"{self.reference}. Apply each geometric change to all keys at once, and return a "
+                "new key as tv_tensors.Mask or tv_tensors.Image. RandAugment and its relatives "
+                "move only the frame."
             )
-        if unturned := self.unturned - self.parted:
+        if unadapted := self.unadapted - self.misaligned:
             parts.append(
                 f"flips, rotates, resizes or reverses {self.reference}, but does not adapt "
-                f"{', '.join(sorted(unturned))} to the new motion. Move flow with "
+                f"{', '.join(sorted(unadapted))} to the new motion. Move flow with "
                 "torchvision.transforms.v2, and pass turn_flow=True for its colours; or adapt it "
                 "yourself, and pass turn_flow=False, which also accepts unchanged colours."
             )
@@ -117,9 +119,9 @@ def probe_transform(
 
             def run(seed: int, probe: dict[str, Tensor]) -> _Result:
                 seed_generators([seed])
-                own_state = replace(state)
-                tensors = typed_call.call_with_types(duplicate, probe, types, own_state)
-                return _Result(tensors, own_state)
+                state_copy = replace(state)
+                tensors = typed_call.call_with_types(duplicate, probe, types, state_copy)
+                return _Result(tensors, state_copy)
 
             _Probe(run, Scene(sample, types), checks_colours).try_seeds(findings)
     except Exception as error:  # of the user's code; real samples will show whether it matters
@@ -159,36 +161,38 @@ class _Probe:
         self._checks_colours = checks_colours
 
     def try_seeds(self, findings: Findings) -> None:
-        """Add to `findings` what the same seed shows with two different sets of patches."""
+        """Add to `findings` each problem that two different layouts of patches confirm."""
         deadline = time.thread_time() + MAX_SECONDS
         is_conclusive = False
         for seed in range(SEEDS):
             if seed >= MIN_SEEDS and time.thread_time() > deadline:
                 break
             first = self._try_seed(seed, 2 * seed, _ENLARGEMENTS)
-            is_conclusive |= first is not None and first.is_complete
-            findings.reorders_frames |= first is not None and first.reorders_frames
-            if not first or (
-                first.parted <= findings.parted and first.unturned <= findings.unturned
-            ):
+            if first is None:
                 continue
-            enlargements = _LARGE_FIRST if first.unturned else _ENLARGEMENTS
+            is_conclusive |= first.is_complete
+            findings.reorders_frames |= first.reorders_frames
+            if first.misaligned <= findings.misaligned and first.unadapted <= findings.unadapted:
+                continue  # nothing new to confirm
+            enlargements = _LARGE_FIRST if first.unadapted else _ENLARGEMENTS
             if second := self._try_seed(seed, 2 * seed + 1, enlargements):
                 findings.reference = first.reference
-                findings.parted |= first.parted & second.parted
-                findings.unturned |= first.unturned & second.unturned
+                findings.misaligned |= first.misaligned & second.misaligned
+                findings.unadapted |= first.unadapted & second.unadapted
         if not is_conclusive:
             findings.obstacle = "its results do not show where pixels went"
 
     def _try_seed(self, seed: int, layout: int, enlargements: Sequence[int]) -> Findings | None:
-        """Return what the first patches show that survive the transform; None if none do."""
+        """Try patch sizes until patches survive the transform; return the findings, or None."""
         scene = self._scene
-        ground = self._run(seed, scene.render_ground())
+        background = self._run(seed, scene.render_background())
         smallest = max(_MIN_PATCH_SIDE, min(scene.size) // _SIDES_PER_FRAME)
         findings: Findings | None = None
         for side in (factor * smallest for factor in enlargements):
             if 3 * side <= min(scene.size) and not (findings and findings.is_complete):
-                trial = _Trial(self._run, scene, seed, ground, Patches(scene.size, side, layout))
+                trial = _Trial(
+                    self._run, scene, seed, background, Patches(scene.size, side, layout)
+                )
                 findings = trial.examine_keys(self._checks_colours) or findings
         return findings
 
@@ -197,12 +201,12 @@ class _Trial:
     """The runs of a transform with one seed and one set of patches."""
 
     def __init__(
-        self, run: _Run, scene: Scene, seed: int, ground: _Result, patches: Patches
+        self, run: _Run, scene: Scene, seed: int, background: _Result, patches: Patches
     ) -> None:
         self._run = run
         self._scene = scene
         self._seed = seed
-        self._ground = ground
+        self._background = background
         self._patches = patches
         self._frame = seed % max(1, scene.frames - 1)
 
@@ -212,15 +216,16 @@ class _Trial:
         """Return what the patches change, if they are shifted by so many pixels and frames."""
         pixels = self._patches.render(right, down)
         sample = self._scene.render_patches(pixels, self._frame + later, with_flow=with_flow)
-        return self._ground.find_changes(self._run(self._seed, sample))
+        return self._background.find_changes(self._run(self._seed, sample))
 
     def examine_keys(self, checks_colours: bool) -> Findings | None:
         """Return the keys that do not fit the frames; None if the patches cannot be located."""
         changes = self._find_changes(with_flow=True)
         side = self._patches.side
-        # under any name, flow is what only the patches in flow change
+        # A transform may rename keys. Flow is what changes only if patches are drawn into flow.
         shifted = self._find_changes(right=side) if self._scene.flow_channels else changes
         flow_keys = changes.keys() - shifted.keys()
+        # The frames are `img`, or else preferably a key with three channels.
         reference = max(
             (key for key in changes if key not in flow_keys),
             key=lambda key: (key == "img", changes[key].shape[-3:-2] == (3,)),
@@ -228,84 +233,91 @@ class _Trial:
         )
         if reference is None or not changes[reference].shows_patches():
             return None
-        frames = changes.pop(reference)
-        is_reversed = bool(flow_keys) and self._is_reversed(reference, frames)
+        frame_change = changes.pop(reference)
+        is_reversed = bool(flow_keys) and self._is_reversed(reference, frame_change)
         findings = Findings(reference)
-        if frames.frames and frames.shape[0] == self._scene.frames:
-            findings.reorders_frames = self._frame not in frames.frames
+        if frame_change.frames and frame_change.shape[0] == self._scene.frames:
+            findings.reorders_frames = self._frame not in frame_change.frames
         for key, change in changes.items():
             # the flow of a reversed clip comes from a neighbouring frame
-            is_timed = key in self._scene.keys and not (is_reversed and key in flow_keys)
-            if self._is_parted(key, change, frames) or (is_timed and _is_late(change, frames)):
-                findings.parted.add(key)
-        readable = [
+            checks_timing = key in self._scene.keys and not (is_reversed and key in flow_keys)
+            if self._is_misaligned(key, change, frame_change) or (
+                checks_timing and _is_in_other_frames(change, frame_change)
+            ):
+                findings.misaligned.add(key)
+        direction_keys = [
             key
-            for key in flow_keys - findings.parted
-            if self._has_directions(changes[key], frames, checks_colours)
+            for key in flow_keys - findings.misaligned
+            if self._has_directions(changes[key], frame_change, checks_colours)
         ]
-        geometry = self._measure_geometry(reference, frames, shifted) if readable else None
+        geometry = (
+            self._measure_geometry(reference, frame_change, shifted) if direction_keys else None
+        )
         if geometry is None:
-            findings.is_complete = not readable
+            findings.is_complete = not direction_keys
             return findings
         if is_reversed:
             geometry = geometry._replace(jacobians=-geometry.jacobians)
-        findings.unturned = {k for k in readable if self._is_unturned(k, changes[k], geometry)}
+        findings.unadapted = {
+            k for k in direction_keys if self._is_unadapted(k, changes[k], geometry)
+        }
         return findings
 
-    def _is_parted(self, key: str, change: Change, frames: Change) -> bool:
+    def _is_misaligned(self, key: str, change: Change, frame_change: Change) -> bool:
         """Return whether a key is an image whose patches are not where those of the frames are."""
         aspect = change.shape[-1] / change.shape[-2]
-        errors = (aspect * h / w - 1 for h, w in (frames.shape[-2:], self._scene.size))
+        errors = (aspect * h / w - 1 for h, w in (frame_change.shape[-2:], self._scene.size))
         is_image = key in self._scene.keys or min(map(abs, errors)) <= _MAX_ASPECT_ERROR
-        return is_image and not probe_changes.have_same_places(frames, change)
+        return is_image and not probe_changes.do_patches_overlap(frame_change, change)
 
-    def _is_reversed(self, reference: str, frames: Change) -> bool:
+    def _is_reversed(self, reference: str, frame_change: Change) -> bool:
         """Return whether the frame after the one with the patches now comes right before it."""
-        if self._scene.frames == 1 or len(frames.frames) != 1:
+        if self._scene.frames == 1 or len(frame_change.frames) != 1:
             return False
         later = self._find_changes(later=1).get(reference)
-        return later is not None and later.frames == {min(frames.frames) - 1}
+        return later is not None and later.frames == {min(frame_change.frames) - 1}
 
-    def _has_directions(self, change: Change, frames: Change, checks_colours: bool) -> bool:
+    def _has_directions(self, change: Change, frame_change: Change, checks_colours: bool) -> bool:
         """Return whether a key that comes from flow is still flow whose directions must fit."""
         is_single = len(change.shape) == 3 or len(change.frames) == 1
-        if not is_single or change.shape[-2:] != frames.shape[-2:]:
+        if not is_single or change.shape[-2:] != frame_change.shape[-2:]:
             return False
         # colours that a kernel has kept get a warning of their own
-        checks_colours &= not self._ground.state.kept_colours
+        checks_colours &= not self._background.state.kept_colours
         channels = change.shape[-3]
         return channels in self._scene.flow_channels.values() and (channels == 2 or checks_colours)
 
     def _measure_geometry(
-        self, reference: str, frames: Change, shifted: Mapping[str, Change]
+        self, reference: str, frame_change: Change, shifted: Mapping[str, Change]
     ) -> LocalGeometry | None:
         side = self._patches.side
         right = shifted[reference]
         down = self._find_changes(down=side).get(reference)
         if down is None or not (right.shows_patches() and down.shows_patches()):
             return None
-        geometry = probe_changes.measure_geometry(frames, right, down, side)
+        geometry = probe_changes.measure_geometry(frame_change, right, down, side)
         return geometry if len(geometry.centres) else None
 
-    def _is_unturned(self, key: str, change: Change, geometry: LocalGeometry) -> bool:
+    def _is_unadapted(self, key: str, change: Change, geometry: LocalGeometry) -> bool:
         flow = probe_changes.read_flow(change, geometry.centres)
         is_read = flow.any(1)
         inputs = self._scene.flow_channels
         # a renamed key may be any flow of the sample
-        motions = [
-            -MOTION if is_backward(k) else MOTION for k in ([key] if key in inputs else inputs)
-        ]
-        fit_colours = partial(_do_colours_fit, is_distorted=self._ground.state.is_distorted)
+        input_keys = [key] if key in inputs else list(inputs)
+        motions = [-MOTION if is_backward(name) else MOTION for name in input_keys]
+        fit_colours = partial(_do_colours_fit, is_distorted=self._background.state.is_distorted)
         fits = _do_vectors_fit if change.shape[-3] == 2 else fit_colours
         return bool(is_read.any()) and not any(
             fits(flow[is_read], geometry.jacobians[is_read], motion) for motion in motions
         )
 
 
-def _is_late(change: Change, frames: Change) -> bool:
+def _is_in_other_frames(change: Change, frame_change: Change) -> bool:
     """Return whether the patches of a key are in other frames of a clip than they should be."""
-    is_comparable = bool(change.frames and frames.frames) and change.shape[0] == frames.shape[0]
-    return is_comparable and change.frames.isdisjoint(frames.frames)
+    is_comparable = (
+        bool(change.frames and frame_change.frames) and change.shape[0] == frame_change.shape[0]
+    )
+    return is_comparable and change.frames.isdisjoint(frame_change.frames)
 
 
 def _do_vectors_fit(flow: Floats, jacobians: Floats, motion: Floats) -> bool:
@@ -328,18 +340,18 @@ def _do_colours_fit(
     expected = left @ right @ original[0]
     candidates = (original, directions)  # if the frame has not turned, any colours are accepted
     if is_distorted:
-        errors = (_measure_errors(found, expected) for found in candidates)
+        errors = (_measure_errors(measured, expected) for measured in candidates)
         return any(np.median(error) <= _MAX_DISTORTED_ERROR for error in errors)
-    return any(_are_close(found, expected, _MAX_COLOUR_ERROR) for found in candidates)
+    return any(_are_close(measured, expected, _MAX_COLOUR_ERROR) for measured in candidates)
 
 
-def _are_close(found: Floats, expected: Floats, max_median_error: float) -> bool:
-    errors = _measure_errors(found, expected)
+def _are_close(measured: Floats, expected: Floats, max_median_error: float) -> bool:
+    errors = _measure_errors(measured, expected)
     gross_share = np.mean(errors > _GROSS_ERROR)
     return bool(np.median(errors) <= max_median_error and gross_share <= _MAX_GROSS_SHARE)
 
 
-def _measure_errors(found: Floats, expected: Floats) -> Floats:
+def _measure_errors(measured: Floats, expected: Floats) -> Floats:
     """Return the error of each vector, (n,), as a share of its expected length."""
-    errors: Floats = np.linalg.norm(found - expected, axis=1) / np.linalg.norm(expected, axis=1)
+    errors: Floats = np.linalg.norm(measured - expected, axis=1) / np.linalg.norm(expected, axis=1)
     return errors

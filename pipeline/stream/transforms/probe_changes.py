@@ -1,4 +1,9 @@
-"""Reading from two results of a transform where the patches of a probe went.
+"""Image analysis for `probe.py`, which checks that a transform keeps masks and flow aligned.
+
+The probe transforms a synthetic sample without and with small squares, the *patches*. `find_change`
+subtracts the two results to locate the patches. `do_patches_overlap` compares their positions in
+two keys, such as `img` and `gt`. `measure_geometry` estimates the local rotation and scale, and
+`read_flow` reads the flow at the patches, which must agree with that geometry.
 
 Shapes: n patches, T frames of a clip, C channels, H W rows and columns.
 """
@@ -69,7 +74,7 @@ def find_change(before: Tensor, after: Tensor) -> "Change | None":
     return Change(
         shape=tuple(before.shape),
         frames=frozenset(frames if is_clip else ()),
-        ground=planes[frames[0]][0][0],
+        background=planes[frames[0]][0][0],
         difference=differences[frames[0]],
         strength=reduce(np.maximum, (strengths[frame] for frame in frames)),
     )
@@ -92,7 +97,7 @@ class Change:
     shape: tuple[int, ...]
     frames: frozenset[int]
     """The frames that have changed in a clip (T, C, H, W); empty for any other shape."""
-    ground: Floats
+    background: Floats
     """The first channel of the first of these frames without patches, (H, W)."""
     difference: Floats
     """What the patches add to all channels of that frame, (C, H, W)."""
@@ -116,11 +121,11 @@ class Change:
         return 2 * areas[areas >= MIN_AREA].sum() > areas.sum() and self._has_same_texture()
 
     def _has_same_texture(self) -> bool:
-        slopes = np.diff(self.ground) * np.diff(self.ground + self.difference[0])
+        slopes = np.diff(self.background) * np.diff(self.background + self.difference[0])
         return bool(np.count_nonzero(slopes < 0) <= _MAX_OPPOSITE_SLOPES * np.count_nonzero(slopes))
 
 
-def have_same_places(first: Change, second: Change) -> bool:
+def do_patches_overlap(first: Change, second: Change) -> bool:
     """Return whether the patches of two keys lie on each other, at the coarser of their sizes.
 
     One may cover only a part of the other, as after erasing, or in an edge map.
@@ -174,7 +179,7 @@ def read_flow(change: Change, centres: NDArray[np.intp]) -> Floats:
     if values.shape[1] == 2:
         return values
     directions, inks = _tabulate_colours()
-    matches = normalise_rows(-values) @ inks.T  # the ground is white
+    matches = normalise_rows(-values) @ inks.T  # the background is white
     flow: Floats = directions[matches.argmax(1)] * (
         matches.max(1, keepdims=True) > _MIN_COLOUR_MATCH
     )

@@ -1,4 +1,7 @@
-"""The synthetic samples on which a transform is tried: a still scene, and patches that move in it.
+"""Render the synthetic samples with which `probe.py` checks a user's transform.
+
+A `Scene` is a static background for each key of a sample (`img`, `gt`, `flow`, ...). `Patches` are
+small squares drawn at the same pixels of all keys, to show where the transform moves each key.
 
 Shapes: T frames of a clip, C channels, H W rows and columns.
 """
@@ -18,7 +21,7 @@ from vsodpipe.stream.transforms.tensor_types import Flow
 MOTION = np.array([2.0, 1.0], np.float32)
 """The flow (u, v) of a patch, in pixels. Every flip and every transposition changes it."""
 _CELL_SIDES = 5
-"""Each square of so many sides of a patch holds one patch, so that any crop shows a few."""
+"""Side of a grid cell, in patch sides. Each cell has one patch, so any crop shows a few."""
 _NOISE_LEVELS = (50, 90)
 """Range of the noise in an image, of 255."""
 _BRIGHT_LEVELS = 100
@@ -67,22 +70,22 @@ class Scene:
         self.keys = tuple(sample)
         self.flow_channels = {k: v.shape[-3] for k, v in sample.items() if types[k] is Flow}
         """The keys of flow, with 2 for vectors and 3 for images."""
-        self._ground = {}
+        self._background = {}
         self._patch = {}
         for key, like in sample.items():
-            ground, patch = _render_contents(key, like, types[key])
-            self._ground[key] = torch.empty_like(like).copy_(ground)
+            background, patch = _render_contents(key, like, types[key])
+            self._background[key] = torch.empty_like(like).copy_(background)
             self._patch[key] = patch.to(like.dtype).expand(like.shape[-3:])
 
-    def render_ground(self) -> dict[str, Tensor]:
+    def render_background(self) -> dict[str, Tensor]:
         """Return a new sample without patches."""
-        return {key: value.clone() for key, value in self._ground.items()}
+        return {key: value.clone() for key, value in self._background.items()}
 
     def render_patches(
         self, pixels: NDArray[np.bool_], frame: int, *, with_flow: bool
     ) -> dict[str, Tensor]:
         """Return a new sample with `pixels` changed in one frame: of all keys, or all but flow."""
-        sample = self.render_ground()
+        sample = self.render_background()
         rows, columns = np.nonzero(pixels)
         for key, value in sample.items():
             if with_flow or key not in self.flow_channels:
@@ -107,5 +110,7 @@ def _render_contents(key: str, like: Tensor, kind: type[Tensor]) -> tuple[Tensor
     noise = np.random.default_rng(0).integers(*_NOISE_LEVELS, like.shape[-3:], np.uint8)
     rows, columns = np.indices(like.shape[-2:]) // max(1, min(like.shape[-2:]) // _FIELDS)
     is_bright = (rows + columns) % 2 == 1
-    ground, patch = (noise + np.uint8(_BRIGHT_LEVELS) * field for field in (is_bright, ~is_bright))
-    return torch.from_numpy(ground) * level, torch.from_numpy(patch) * level
+    background, patch = (
+        noise + np.uint8(_BRIGHT_LEVELS) * field for field in (is_bright, ~is_bright)
+    )
+    return torch.from_numpy(background) * level, torch.from_numpy(patch) * level

@@ -1,4 +1,9 @@
-"""The generators that random transforms use: those of torch, numpy and Python, and their own."""
+"""Seed, save and restore all random generators that a transform may use.
+
+These are the global generators of torch, numpy and Python. Within `include_generators`, the private
+generators of a transform are *included* too. The loader calls `seed_generators` before each sample,
+inside `keep_random_state`, so augmentation is reproducible and the caller's state is unchanged.
+"""
 
 import pickle
 import random
@@ -25,17 +30,17 @@ class RandomState:
     torch_state: torch.Tensor
     numpy_state: Any
     python_state: Any
-    own_states: list[tuple[AnyGenerator, Any]]
+    included_states: list[tuple[AnyGenerator, Any]]
 
     @classmethod
     def capture(cls) -> Self:
         generators = (generator for group in _included.get() for generator in group)
-        own_states = [(generator, _get_state(generator)) for generator in generators]
+        included_states = [(generator, _get_state(generator)) for generator in generators]
         numpy_state = np.random.get_state(legacy=False)
-        return cls(torch.get_rng_state(), numpy_state, random.getstate(), own_states)
+        return cls(torch.get_rng_state(), numpy_state, random.getstate(), included_states)
 
     def restore(self) -> None:
-        for generator, state in self.own_states:
+        for generator, state in self.included_states:
             _set_state(generator, state)
         torch.set_rng_state(self.torch_state)
         np.random.set_state(self.numpy_state)

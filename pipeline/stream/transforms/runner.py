@@ -1,4 +1,9 @@
-"""Applying the user's transform to the samples of a batch.
+"""Apply the user's transform to each sample of a batch (`TransformRunner.run_all`).
+
+The transform gets only the image-like keys, such as `img`, `flow` and `gt`. If it drops or reorders
+frames of a clip, the per-frame entries `valid`, `has_KEY` and `frame_index` must follow. To find
+out which frames remain, they are *traced*: the transform runs again with the same random numbers,
+on masks that encode these entries. The first samples are also checked; see `probe.py`.
 
 Shapes: T frames of a clip, H W rows and columns.
 """
@@ -156,30 +161,33 @@ class TransformRunner:
         count = len(batch["video"])
         images = select_images(batch)
         out: Batch = {key: value for key, value in batch.items() if key not in images}
-        for place in range(count):
+        for position in range(count):
             if seeds is not None:
                 seed_generators(next(seeds))
-            sample = {key: value[place] for key, value in images.items()}
-            transformed = self._run_and_follow(transform, sample, batch, place)
-            if place == 0:
+            sample = {key: value[position] for key, value in images.items()}
+            transformed = self._run_and_follow(transform, sample, batch, position)
+            if position == 0:
                 keys = transformed.keys()
             if transformed.keys() != keys:
-                odd = ", ".join(sorted(map(str, transformed.keys() ^ keys)))
+                inconsistent_keys = ", ".join(sorted(map(str, transformed.keys() ^ keys)))
                 raise DataError(
-                    f"transform: returns {odd} for some samples only. Return it always."
+                    f"transform: returns {inconsistent_keys} for some samples only. Return it "
+                    "always."
                 )
             for key, value in transformed.items():
                 tensor = value.as_subclass(Tensor)
-                if place == 0:
+                if position == 0:
                     out[key] = self._allocate(count, tensor, dtype)
                 if out[key].shape[1:] != tensor.shape:
                     raise DataError(
                         f"transform: {key} has shape {tuple(tensor.shape)} in one sample and "
                         f"{tuple(out[key].shape[1:])} in another. Add a Resize or crop to one size."
                     )
-                has_levels = tensor.dtype == torch.uint8 != dtype and tensor.ndim >= 3
-                is_image = has_levels and self._is_image(key, value, sample.get(key))
-                _copy_into(tensor, out[key][place], scale=is_image)
+                may_need_scaling = (
+                    tensor.dtype == torch.uint8 and dtype != torch.uint8 and tensor.ndim >= 3
+                )
+                is_image = may_need_scaling and self._is_image(key, value, sample.get(key))
+                _copy_into(tensor, out[key][position], scale=is_image)
         if "frame_names" in batch:
             out["frame_names"] = _rename_frames(batch, out["frame_index"])
         return out
@@ -187,7 +195,7 @@ class TransformRunner:
     def _run_and_follow(
         self, transform: Transform, sample: dict[str, Tensor], batch: Batch, position: int
     ) -> dict[str, Tensor]:
-        """Return the transformed `sample` at a `position` of `batch`, with its keys by frame."""
+        """Return the transformed `sample` of `batch`, with its per-frame entries updated."""
         flags = {key: batch[name_flag(key)][position] for key in self._maps if self._clips}
         has_mixed_flags = any(flag.any() and not flag.all() for flag in flags.values())
         checked_keys = self._value_check.choose_keys(sample)
@@ -202,8 +210,8 @@ class TransformRunner:
         for key in checked_keys:
             trial = partial(self._run_trial, transform, generators)
             self._value_check.compare(key, before, _remove_types(result), trial)
-        tracing = generators if has_mixed_flags else None
-        result |= self._follow_flags(transform, sample, result, flags, tracing)
+        tracing_state = generators if has_mixed_flags else None
+        result |= self._follow_flags(transform, sample, result, flags, tracing_state)
         if "frame_names" in batch and generators is not None:
             indices = batch["frame_index"][position]
             result["frame_index"] = self._follow_indices(
@@ -258,15 +266,19 @@ class TransformRunner:
         kind = tensor_types.choose_type(key, original, clips=self._clips)
         if key in self._maps:
             kind = tensor_types.choose_array_type(self._maps[key])
+        # Each verdict is True for a mask, False for an image, and None if the type does not tell.
         verdicts = {tensor_types.is_mask_type(kind), tensor_types.is_mask_type(type(value))}
-        if verdicts != {None} or not value.numel():
-            return True not in verdicts
-        is_rgb = value.ndim == 3 + self._clips and value.shape[-3] == 3
-        top = int(value.amax())
-        is_doubtful = top == 1 if is_rgb else top > 1
+        if True in verdicts:
+            return False
+        if False in verdicts or not value.numel():
+            return True
+        image_ndim = 4 if self._clips else 3
+        is_rgb = value.ndim == image_ndim and value.shape[-3] == 3
+        maximum = int(value.amax())
+        is_doubtful = maximum == 1 if is_rgb else maximum > 1
         if is_doubtful:
             self._warn_of_levels(key=key)
-        return is_rgb or top > 1
+        return is_rgb or maximum > 1
 
     def _run_on_sample(
         self, transform: Transform, sample: dict[str, Tensor], valid: Tensor
@@ -276,15 +288,16 @@ class TransformRunner:
             return self._call_transform(transform, sample)
         is_uniform = valid.all() or not valid.any()  # then it does not matter which frames remain
         generators = None if is_uniform else RandomState.capture()
-        has_object = (
-            None if generators is None or "gt" not in sample else _find_objects(sample["gt"])
-        )
+        has_object = None
+        if generators is not None and "gt" in sample:
+            has_object = _find_objects(sample["gt"])
         channels = {key: value.shape[1] for key, value in sample.items()}
         result = self._call_transform(transform, sample)
         frames = _count_frames(result, channels)
         if frames is None:
             return {"valid": valid, **result}
-        if frames != len(valid) and 2 in channels.values():
+        has_flow_vectors = 2 in channels.values()
+        if frames != len(valid) and has_flow_vectors:
             self._warn_of_steps()
         if "valid" in result:
             return result
@@ -314,16 +327,18 @@ class TransformRunner:
             with keep_random_state():
                 generators.restore()
                 traced = self._call_transform(transform, sample | ones)
-        followed = {}
-        for key, own in flags.items():
+        new_flags = {}
+        for key, frame_flags in flags.items():
             value = result.get(key)
             if value is None or value.ndim != 4 or value.shape[1] != sample[key].shape[1]:
-                followed[name_flag(key)] = own  # in another layout, its frames cannot be told
-            elif own.all() or not own.any():
-                followed[name_flag(key)] = own[:1].expand(len(value))
+                new_flags[name_flag(key)] = (
+                    frame_flags  # in another layout, its frames cannot be told
+                )
+            elif frame_flags.all() or not frame_flags.any():
+                new_flags[name_flag(key)] = frame_flags[:1].expand(len(value))
             else:
-                followed[name_flag(key)] = _find_objects(traced[key].as_subclass(Tensor))
-        return followed
+                new_flags[name_flag(key)] = _find_objects(traced[key].as_subclass(Tensor))
+        return new_flags
 
     def _trace_valid(
         self, transform: Transform, sample: dict[str, Tensor], valid: Tensor, frames: int
@@ -417,10 +432,10 @@ def _count_frames(result: dict[str, Tensor], channels: dict[str, int]) -> int | 
     if "gt" in channels and "gt" in result and "gt" not in counts and result["gt"].ndim == 4:
         return None  # a clip of three RGB frames has the same shape in both layouts
     if len(set(counts.values())) > 1:
-        listed = ", ".join(f"{count} of {key}" for key, count in counts.items())
+        count_list = ", ".join(f"{count} of {key}" for key, count in counts.items())
         raise UsageError(
-            f"transform: returns different numbers of frames: {listed}. Pick the same frames of "
-            "every key; to keep a single frame of one, drop its time axis."
+            f"transform: returns different numbers of frames: {count_list}. Pick the same frames "
+            "of every key; to keep a single frame of one, drop its time axis."
         )
     return next(iter(counts.values()), None)
 
@@ -443,8 +458,8 @@ def _copy_into(value: Tensor, out: Tensor, *, scale: bool) -> None:
         out.copy_(value)
         return
     images = value.reshape(-1, *value.shape[-3:])
-    places = out[None] if out.ndim == 3 else out.flatten(0, -4)
-    for image, place in zip(images, places, strict=True):
-        place.copy_(image)  # frame by frame, to stay in the CPU cache
+    targets = out[None] if out.ndim == 3 else out.flatten(0, -4)
+    for image, target in zip(images, targets, strict=True):
+        target.copy_(image)  # frame by frame, to stay in the CPU cache
         if scale:
-            place.div_(255)
+            target.div_(255)

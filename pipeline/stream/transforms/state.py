@@ -1,4 +1,9 @@
-"""What the kernels share during one call of a transform."""
+"""Pass settings to, and observations from, the flow kernels during one call of a transform.
+
+torchvision calls the kernels of `tensor_types.py` without any argument of ours, so they read a
+context variable. `runner.py` provides the settings, and afterwards warns of what the kernels have
+noted.
+"""
 
 from collections.abc import Iterator
 from contextlib import contextmanager

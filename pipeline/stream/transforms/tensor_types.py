@@ -1,6 +1,9 @@
 """Tensor types that let torchvision's v2 transforms handle flow, and maps such as depth.
 
-Geometric and temporal transforms apply to them as to the frame, colour transforms do not.
+Geometric and temporal transforms apply to `Flow` and `AuxiliaryImage` as to the frame; colour
+transforms do not. Importing this module registers a kernel for each functional in `ADAPTERS`, which
+moves the pixels and then corrects the flow: a horizontal flip, for example, negates u.
+`choose_types` assigns a type to each key of a sample.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -66,13 +69,14 @@ class Flow(AuxiliaryImage):
 
 
 def _follow_flips(name: str, args: Sequence[Any], kwargs: Mapping[str, Any], result: Any) -> Any:
-    """Return the `result` of an operation as flow after a copy, a crop or an adapted flip."""
+    """Keep the type `Flow` through a copy, slice or `Tensor.flip`, and adapt flipped directions."""
     source = args[0] if args else kwargs.get("input")
     if not isinstance(source, Flow) or type(result) is not Tensor or result.ndim < 3:
         return result
     options = [*args[1:], *(value for key, value in kwargs.items() if key != "input")]
     if name == "flip":
-        for dim in options[0] if isinstance(options[0], Sequence) else options:
+        dims = options[0] if isinstance(options[0], Sequence) else options
+        for dim in dims:
             if dim % result.ndim == result.ndim - 1:
                 result = _rotate_flow(result, mirrored=True)
             elif dim % result.ndim == result.ndim - 2:
@@ -118,7 +122,7 @@ def choose_types(sample: Mapping[str, Tensor], *, clips: bool) -> dict[str, type
 
 
 def is_mask_type(kind: type) -> bool | None:
-    """Return whether a type is that of masks; None if it is not that of images either."""
+    """Return True for a mask type, False for an image type, and None for any other type."""
     if issubclass(kind, (tv_tensors.Image, tv_tensors.Video, AuxiliaryImage)):
         return False
     return True if issubclass(kind, tv_tensors.Mask) else None
@@ -133,11 +137,11 @@ def _rotate_flow(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) ->
     """Change the directions of vectors or of a flow image; see `flow_changes.rotate_vectors`."""
     if is_vectors(flow):
         return flow_changes.rotate_vectors(flow, mirrored=mirrored, angle=angle)
-    notes = current_state.get()
-    if notes is None or not (mirrored or angle % 360) or not flow.numel():
+    state = current_state.get()
+    if state is None or not (mirrored or angle % 360) or not flow.numel():
         return flow
-    if not notes.turn_colours:
-        notes.kept_colours = True
+    if not state.turn_colours:
+        state.kept_colours = True
         return flow
     if not _has_known_range(flow):
         raise UsageError(
@@ -157,8 +161,10 @@ def _rotate_flow(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) ->
 
 def _get_mean_and_std() -> tuple[Tensor, Tensor]:
     """Return what the float flow images of this transform are normalised with at this point."""
-    notes = current_state.get()
-    return (notes and notes.mean_and_std) or (torch.zeros(3, 1, 1), torch.ones(3, 1, 1))
+    state = current_state.get()
+    if state is not None and state.mean_and_std is not None:
+        return state.mean_and_std
+    return torch.zeros(3, 1, 1), torch.ones(3, 1, 1)
 
 
 def _has_known_range(flow: Tensor) -> bool:
@@ -168,38 +174,34 @@ def _has_known_range(flow: Tensor) -> bool:
     mean, std = _get_mean_and_std()
     lowest = ((-_RANGE_MARGIN - mean) / std).min()
     highest = ((1 + _RANGE_MARGIN - mean) / std).max()
-    return float(lowest) <= float(flow.detach().min()) and float(flow.detach().max()) <= float(
-        highest
-    )
+    values = flow.detach()
+    return float(lowest) <= float(values.min()) and float(values.max()) <= float(highest)
 
 
 def _normalize_flow(
     value: Flow, mean: Sequence[float], std: Sequence[float], inplace: bool = False
 ) -> Flow:
     """Normalise a flow image like a frame in 0..1, if the dataset asks for that."""
-    notes = current_state.get()
+    state = current_state.get()
     flow = value.as_subclass(Tensor)
-    if notes is None or is_vectors(flow):
+    if state is None or is_vectors(flow):
         return value
-    if not notes.normalize:
-        notes.kept_range = True
+    if not state.normalize:
+        state.kept_range = True
         return value
     earlier_mean, earlier_std = _get_mean_and_std()
     shift, scale = (torch.as_tensor(numbers).view(-1, 1, 1) for numbers in (mean, std))
-    notes.mean_and_std = (earlier_mean + earlier_std * shift, earlier_std * scale)
+    state.mean_and_std = (earlier_mean + earlier_std * shift, earlier_std * scale)
     if flow.dtype == torch.uint8:  # ToDtype only converts frames
         flow = fast_types.run_functional("to_dtype", flow, {"dtype": torch.float32, "scale": True})
-    return fast_types.run_functional("normalize", flow, {"mean": mean, "std": std}).as_subclass(
-        Flow
-    )
+    flow = fast_types.run_functional("normalize", flow, {"mean": mean, "std": std})
+    return flow.as_subclass(Flow)
 
 
 def _mirror_vertically(flow: Tensor) -> Tensor:
-    return (
-        _scale_vectors(flow, 1, -1)
-        if is_vectors(flow)
-        else _rotate_flow(flow, mirrored=True, angle=180)
-    )
+    if is_vectors(flow):
+        return _scale_vectors(flow, 1, -1)
+    return _rotate_flow(flow, mirrored=True, angle=180)
 
 
 def _scale_vectors(flow: Tensor, u: float, v: float) -> Tensor:
@@ -216,8 +218,8 @@ def _adapt_to_padding(before: Tensor, after: Tensor, arguments: Arguments) -> Te
     """Mirror the motion where the padding mirrors the image."""
     if arguments.get("padding_mode") not in ("reflect", "symmetric"):
         return after
-    notes = current_state.get()
-    if not is_vectors(after) and not (notes and notes.turn_colours):
+    state = current_state.get()
+    if not is_vectors(after) and not (state and state.turn_colours):
         return after
     padding = arguments["padding"]
     sides = list(padding) if isinstance(padding, Sequence) else [padding]

@@ -1,4 +1,7 @@
-"""The `sample_transform` of a network, between the augmentation and normalisation of its recipe.
+"""Apply the `sample_transform` that a user's network class defines to its training batches.
+
+`TrainingTransform.apply` runs after the recipe's augmentation, and then normalises as the recipe
+says. Reference frames (extra frames that some networks take) are transformed with separate seeds.
 
 Shapes: B samples of a batch, N reference frames, C channels, H W rows and columns.
 """

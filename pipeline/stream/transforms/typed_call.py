@@ -1,6 +1,8 @@
-"""Calling a transform on torchvision's types, which keys get back between the steps of a `Compose`.
+"""Call a transform with each tensor wrapped as an image, a mask or flow (`call_with_types`).
 
-Any ordinary operation makes a plain tensor of a typed one, and v2 transforms skip plain tensors.
+torchvision's v2 transforms dispatch on these types, and skip plain tensors. But any ordinary
+operation, such as `gt * 2` in a user's step, returns a plain tensor. So each step of a `Compose` is
+wrapped to restore the types first.
 """
 
 import copy
@@ -26,7 +28,7 @@ _CONTAINERS = (
     nn.Sequential,
 )
 """The transforms that only call other transforms."""
-_MAY_PART_KEYS = (v2.Lambda, v2.AutoAugment, v2.RandAugment, v2.TrivialAugmentWide, v2.AugMix)
+_MAY_MISALIGN_KEYS = (v2.Lambda, v2.AutoAugment, v2.RandAugment, v2.TrivialAugmentWide, v2.AugMix)
 """The v2 transforms that may move a frame without its flow and its mask."""
 
 
@@ -36,7 +38,7 @@ def follows_types(transform: Any) -> bool:
         steps = transform if isinstance(transform, nn.Sequential) else transform.transforms
         return all(map(follows_types, steps))
     is_v2 = type(transform).__module__.startswith(f"{v2.__name__}.")
-    return is_v2 and not isinstance(transform, _MAY_PART_KEYS)
+    return is_v2 and not isinstance(transform, _MAY_MISALIGN_KEYS)
 
 
 def call_with_types(
@@ -49,9 +51,9 @@ def call_with_types(
 
     The kernels follow `state`, and note in it what they have done.
     """
-    typed = {key: value.as_subclass(types[key]) for key, value in sample.items()}
+    typed_sample = {key: value.as_subclass(types[key]) for key, value in sample.items()}
     with use_state(state):
-        result = _wrap_steps(transform, _KeyTypes(types))(typed)
+        result = _wrap_steps(transform, _KeyTypes(types))(typed_sample)
     if not isinstance(result, dict):
         raise UsageError(
             f"transform: expected it to return a dict, got {type(result).__name__}. "
@@ -65,7 +67,7 @@ class _KeyTypes:
 
     def __init__(self, types: Mapping[str, type[Tensor]]) -> None:
         self._types = dict(types)
-        self._given = dict(types)
+        self._passed_types = dict(types)
         """The types that the last step got. They differ for a key that has another shape now."""
 
     def call_step(self, step: Step, sample: Any) -> Any:
@@ -78,17 +80,17 @@ class _KeyTypes:
             if type(value) is Tensor and key in self._types:
                 if kind := _fit_type(self._types[key], value, sample):
                     restored[key] = value.as_subclass(kind)
-                    self._given[key] = kind
+                    self._passed_types[key] = kind
             elif tensor_types.is_mask_type(type(value)) is not None:  # a mask or an image
-                if type(value) is not self._given.get(key):
-                    self._types[key] = self._given[key] = type(value)
+                if type(value) is not self._passed_types.get(key):
+                    self._types[key] = self._passed_types[key] = type(value)
         return {**sample, **restored} if restored else sample
 
 
 def _fit_type(kind: type[Tensor], value: Tensor, sample: dict[str, Any]) -> type[Tensor] | None:
     """Return the type for what a step has made of a tensor of `kind`; None if it is no image."""
     if value.ndim < 3:  # a map without channels, or else a table such as boxes
-        images = (other for other in sample.values() if isinstance(other, Tensor))
+        images = (item for item in sample.values() if isinstance(item, Tensor))
         is_map = any(image.ndim >= 3 and image.shape[-2:] == value.shape for image in images)
         return fast_types.Mask if is_map else None
     is_flow = value.shape[-3] == 3 or (value.shape[-3] == 2 and value.is_floating_point())

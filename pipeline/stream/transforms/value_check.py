@@ -1,6 +1,8 @@
-"""Comparing the masks and labels of the first real samples before and after a transform.
+"""Warn if a user's transform destroys the values of masks or object IDs.
 
-`probe` checks where pixels go; this module checks what becomes of their values.
+Typical mistakes are dividing a mask of 0 and 1 by 255, normalising it, or interpolating IDs.
+`runner.py` passes the first real samples to `ValueCheck.compare`. In doubt, a *trial* runs the
+transform again on a test mask. (`probe.py` checks the geometry instead.)
 """
 
 from collections.abc import Callable, Mapping, Sequence
