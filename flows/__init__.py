@@ -10,6 +10,8 @@ of the group `vsodpipe.engines`, which point to `create` or its module. Engines 
 when used.
 
 A function of two frames works too: `create(function)`, or `create("my_engine.py")`.
+
+Read `interface.py` first for engines, and `job.py` for the command `vsodpipe flow`.
 """
 
 import ast

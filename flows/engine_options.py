@@ -6,7 +6,8 @@ A new option takes five steps, and tests fail if one of the last four is missing
    but only when it is given: otherwise all stored flow would count as made with other settings.
 2. Add a field here.
 3. Add its flag to `cli/engine.py`.
-4. If it changes the flow, add it with its default to `ENGINE_OPTIONS` in `datasets/hints/flow_hints.py`.
+4. If it changes the flow, add it with its default to `ENGINE_OPTIONS` in
+   `datasets/hints/flow_hints.py`.
 5. Run `python -m vsodpipe.cli.stub`.
 """
 

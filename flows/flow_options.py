@@ -40,13 +40,13 @@ class FlowOptions:
         object.__setattr__(self, "formats", keys)
         names = [name_format(form) for form in keys]
         known_names = [name_format(form) for form in FLOW_FORMATS]
-        for kind, name, known in (
-            ("tail rule", self.tail, get_args(flow_pairs.Tail)),
-            ("flow direction", self.direction, DIRECTIONS),
-            *(("flow format", name, known_names) for name in names),
-        ):
-            if name not in known:
-                raise unknown(kind, name, known)
+        if self.tail not in get_args(flow_pairs.Tail):
+            raise unknown("tail rule", self.tail, get_args(flow_pairs.Tail))
+        if self.direction not in DIRECTIONS:
+            raise unknown("flow direction", self.direction, DIRECTIONS)
+        for name in names:
+            if name not in known_names:
+                raise unknown("flow format", name, known_names)
         self.parse_radius()
         if not self.formats or len(set(self.formats)) < len(self.formats):
             formats = ", ".join(names)
@@ -73,7 +73,7 @@ class FlowOptions:
 
     @property
     def engine_files(self) -> dict[str, str]:
-        """The options that name a file, such as `weights`; flow.json keeps them for hints."""
+        """Engine options that name a file, for flow.json. Empty here; see `EngineOptions`."""
         return {}
 
     @property

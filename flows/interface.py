@@ -78,11 +78,13 @@ def silent(message: str) -> None:
 class Engine(Protocol):
     """Interface of all flow engines.
 
-    An engine whose flow of a pair depends on earlier pairs, as with a warm start, also sets
-    `stateful = True`. An interrupted video then starts again instead of continuing. One that
-    iterates may count that in `tally`, an `IterationTally`, for the summary of a job. One
-    whose `clip` may run in several threads, and costs no more per pair for two frames than for
-    many, sets `parallel_pairs = True`: `flow` and `pack` then compute a pair on each core.
+    Three attributes are optional:
+
+    - `stateful = True` if the flow of a pair depends on earlier pairs, as with a warm start. An
+      interrupted video then starts again instead of continuing.
+    - `tally`, an `IterationTally`, counts iterations for the summary of a job.
+    - `parallel_pairs = True` if `clip` is thread-safe, and costs no more per pair for two frames
+      than for many. `flow` and `pack` then compute a pair on each core.
     """
 
     fingerprint: dict[str, object]
@@ -157,17 +159,19 @@ def pairwise(
     check_clip(direction, gap)
 
     def compute_pairs() -> Iterator[Any]:
-        earlier: deque[Image] = deque(maxlen=gap)
+        recent_frames: deque[Image] = deque(maxlen=gap)
         for frame in checked(frames):
             current, window = padded(frame, least, multiple)
-            if len(earlier) == gap:
-                forward = (earlier[0], current)
-                backward = (current, earlier[0])
+            if len(recent_frames) == gap:
+                forward = (recent_frames[0], current)
+                backward = (current, recent_frames[0])
                 if direction == "both":
                     yield cropped(flow(*forward), window), cropped(flow(*backward), window)
+                elif direction == "forward":
+                    yield cropped(flow(*forward), window)
                 else:
-                    yield cropped(flow(*(forward if direction == "forward" else backward)), window)
-            earlier.append(current)
+                    yield cropped(flow(*backward), window)
+            recent_frames.append(current)
 
     return compute_pairs()
 

@@ -1,6 +1,8 @@
-"""Compute the flow of a dataset, with one folder per video and format.
+"""`vsodpipe flow`: compute the optical flow of a dataset, with one folder per video and format.
 
-Folders appear only when complete, and an interrupted run resumes within a video.
+`run` finds the videos and creates the engine. `compute_dataset_flow` plans a task per video, runs
+the unfinished tasks here or on a cluster, and returns a summary. Folders appear only when complete,
+and an interrupted run resumes within a video.
 """
 
 import time
@@ -103,9 +105,11 @@ def _run_job(options: JobOptions, reporter: Reporter) -> Outcome:
     if options.video:  # after --out, so that output paths do not depend on --video
         dataset = local_videos.keep_videos(dataset, options.video)
     if not options.force and not options.engine_arguments:
-        others = all_videos if options.video else ()
-        existing = continuation.inherit_engine([*dataset.videos, *others], options, reporter)
-        options = replace(options, **existing)
+        other_videos = all_videos if options.video else ()
+        engine_options = continuation.inherit_engine(
+            [*dataset.videos, *other_videos], options, reporter
+        )
+        options = replace(options, **engine_options)
     engine, spec = create_job_engine(options, reporter)
     if options.dry_run:
         plan = estimate.estimate_job(dataset, engine, options, force=options.force)
@@ -131,7 +135,7 @@ def complete_flow(dataset: Dataset, options: JobOptions, reporter: Reporter) -> 
 
 
 def create_job_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, EngineSpec | None]:
-    """Return the engine of this process, and what workers create theirs from."""
+    """Return the engine of this process, and the `EngineSpec` for cluster workers, if any."""
     return create_engine(
         options.engine,
         options.engine_settings,
@@ -143,7 +147,7 @@ def create_job_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, 
 
 
 def _propose_next(options: JobOptions, root: Path) -> str:
-    """Return the command that follows, for lists and for datasets of the data root."""
+    """Return the shell command to suggest after this job; empty if there is no obvious one."""
     if options.out is None and all(map(is_list, options.names)):
         if not options.is_flow_image:
             packs = (shell("vsodpipe", "pack", name, "--flow", "vectors") for name in options.names)
@@ -177,8 +181,8 @@ def compute_dataset_flow(
     tasks = plan_tasks(dataset, engine, options, force=force, say=reporter.say)
     todo = [task for task in tasks if task.todo]
     warn_of_gaps([task.video for task in todo], reporter)
-    total = sum(task.entries for task in tasks)
-    missing = sum(task.entries for task in todo)
+    total_entries = sum(task.entries for task in tasks)
+    missing_entries = sum(task.entries for task in todo)
     write: Callable[..., WrittenFlow] = partial(compute_video_flow, engine, options, reporter.say)
     engine.say = reporter.say
     workers = 1 if where is None else clusters.parse_local_workers(where)
@@ -189,40 +193,39 @@ def compute_dataset_flow(
         assert spec is not None
         write = partial(_compute_on_worker, spec, dict(engine.fingerprint), options)
         todo.sort(key=lambda task: -task.entries)  # longest first, to balance the load
-    with reporter.task(f"flow {dataset.name}", total, "frame", total - missing) as counter:
+    with reporter.task(
+        f"flow {dataset.name}", total_entries, "frame", total_entries - missing_entries
+    ) as counter:
         # without work, no cluster is needed
         results = clusters.map_unordered(
             write, todo, where if todo else None, advance=counter.advance, say=reporter.say
         )
-        written = list(results)
-    for damage in filter(None, (video.damage for video in written)):
+        written_flows = list(results)
+    for damage in filter(None, (video.damage for video in written_flows)):
         reporter.warn(damage)
-    computed_here = [video for video in written if not video.kept]
-    computed = sum(video.entries - video.resumed for video in computed_here)
-    still = sum(video.still for video in computed_here)
-    if (
-        still
-        and options.colour == "frame"
-        and any(FLOW_FORMATS[f].is_flow_image for f in options.formats)
-    ):
+    computed_here = [video for video in written_flows if not video.kept]
+    computed_frames = sum(video.entries - video.resumed for video in computed_here)
+    still_frames = sum(video.still for video in computed_here)
+    has_images = any(FLOW_FORMATS[form].is_flow_image for form in options.formats)
+    if still_frames and options.colour == "frame" and has_images:
         reporter.warn(
-            f"{still} of {computed} frames have less than 1 px of motion, so their images "
-            "mostly show noise. Use --colour video or radius:N."
+            f"{still_frames} of {computed_frames} frames have less than 1 px of motion, so their "
+            "images mostly show noise. Use --colour video or radius:N."
         )
-    cuts = dict(sorted(item for video in written for item in video.cuts.items()))
+    cuts = dict(sorted(item for video in written_flows for item in video.cuts.items()))
     _warn_of_cuts(cuts, reporter)
-    flow_fields = sum(video.iterations[0] for video in written)
-    iterations = sum(video.iterations[1] for video in written)
+    flow_fields = sum(video.iterations[0] for video in written_flows)
+    iterations = sum(video.iterations[1] for video in written_flows)
     return FlowSummary(
         videos=len(tasks),
         # count what was written: a video file's header only estimates its length
-        frames=total - missing + sum(video.entries for video in written),
-        computed=computed,
+        frames=total_entries - missing_entries + sum(video.entries for video in written_flows),
+        computed=computed_frames,
         kept=len(tasks) - len(computed_here),
         folders=tuple(dict.fromkeys(output.folder for task in tasks for output in task.outputs)),
         record=tasks[0].outputs[0].record,
-        largest=max((video.largest for video in written), default=0.0),
-        still=still,
+        largest=max((video.largest for video in written_flows), default=0.0),
+        still=still_frames,
         seconds=time.monotonic() - started,
         iterations=iterations / flow_fields if flow_fields else None,
         cuts=cuts,
@@ -231,24 +234,25 @@ def compute_dataset_flow(
 
 def _warn_of_cuts(cuts: Mapping[str, Sequence[str]], reporter: Reporter) -> None:
     if cuts:
-        places = [f"{video} (at frame {few(frames)})" for video, frames in cuts.items()]
+        descriptions = [f"{video} (at frame {few(frames)})" for video, frames in cuts.items()]
         reporter.warn(
-            f"there seem to be cuts in {few(places)}, and flow across a cut is meaningless. Split "
-            "the videos there, or let vsodpipe pack --engine compute the flow of each shot."
+            f"there seem to be cuts in {few(descriptions)}, and flow across a cut is meaningless. "
+            "Split the videos there, or let vsodpipe pack --engine compute the flow of each shot."
         )
 
 
 def warn_of_gaps(videos: Sequence[VideoFiles], reporter: Reporter) -> None:
     """Warn of missing frame numbers."""
-    places = []
+    descriptions = []
     for video in videos:
         _, gaps = frame_names.find_step_and_gaps([frame.name for frame in video.frames])
-        for first, last in gaps[:1]:
+        if gaps:
+            first, last = gaps[0]
             rest = f" and {len(gaps) - 1} more gaps" if len(gaps) > 1 else ""
-            places.append(f"{video.name} has none between {first} and {last}{rest}")
-    if places:
+            descriptions.append(f"{video.name} has none between {first} and {last}{rest}")
+    if descriptions:
         reporter.warn(
-            f"frames are missing: {few(places)}. Flow across a gap goes to the next existing "
+            f"frames are missing: {few(descriptions)}. Flow across a gap goes to the next existing "
             "frame. Restore the frames, or split the videos."
         )
 

@@ -1,4 +1,4 @@
-"""Show frames next to their flow, as a contact sheet or a video."""
+"""`vsodpipe flow --preview`: show frames next to their flow, as a contact sheet or a video."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
@@ -86,12 +86,12 @@ def write_preview(path: Path, sources: Sequence[VideoWithFlow]) -> None:
 
 def _render_sheet(sources: Sequence[VideoWithFlow]) -> Image:
     entries = [(source, name) for source in sources for name in source.list_flow_images()]
-    chosen = images.spaced(entries, SHEET_COLUMNS * SHEET_BLOCKS)
+    sampled_entries = images.spaced(entries, SHEET_COLUMNS * SHEET_BLOCKS)
     titles = []
     frames = []
     flows = []
-    for source in dict.fromkeys(source for source, _ in chosen):
-        names = [name for owner, name in chosen if owner is source]
+    for source in dict.fromkeys(source for source, _ in sampled_entries):
+        names = [name for owner, name in sampled_entries if owner is source]
         for name, frame, flow in _read_images(source, names):
             words = (
                 contact_sheet.shortened(word, MAX_LABEL_LENGTH)
@@ -101,7 +101,7 @@ def _render_sheet(sources: Sequence[VideoWithFlow]) -> Image:
             frames.append(frame)
             flows.append(flow)
     blocks = []
-    for start in range(0, len(chosen), SHEET_COLUMNS):
+    for start in range(0, len(sampled_entries), SHEET_COLUMNS):
         end = start + SHEET_COLUMNS
         rows: list[tuple[str, list[contact_sheet.Cell]]] = [
             ("frame", [*frames[start:end]]),
@@ -109,10 +109,10 @@ def _render_sheet(sources: Sequence[VideoWithFlow]) -> Image:
         ]
         blocks.append(contact_sheet.contact_sheet(rows, titles[start:end], height=CELL_HEIGHT))
     width = max(block.shape[1] for block in blocks)
-    wide = [
+    padded_blocks = [
         np.pad(b, ((0, 0), (0, width - b.shape[1]), (0, 0)), constant_values=255) for b in blocks
     ]
-    return np.concatenate(wide)
+    return np.concatenate(padded_blocks)
 
 
 def _write_video(path: Path, sources: Sequence[VideoWithFlow]) -> None:
@@ -145,7 +145,7 @@ def _read_images(source: VideoWithFlow, names: Sequence[str]) -> Iterator[tuple[
         for name in names:
             yield name, images.read_image(files[name]), images.read_image(flows[name])
         return
-    selected = set(names)
+    selected_names = set(names)
     for number, frame in enumerate(source.video.images(video_files.ignore)):
-        if (name := f"{number:05d}") in selected:
+        if (name := f"{number:05d}") in selected_names:
             yield name, frame, images.read_image(flows[name])

@@ -1,7 +1,9 @@
-"""Compute the flow of one video and write it to its output folders.
+"""Compute the flow of one video, and write it to its output folders (`compute_video_flow`).
 
-Folders appear only when complete. An interrupted run resumes at the last checkpoint in their
-journals.
+There is an output folder per file format (`form`) and direction (`way`), with an *entry* per frame.
+Each folder is written as a temporary *draft*, and appears only when complete. A journal in the
+draft has checkpoints, at which an interrupted run resumes. The *tail rule* decides the flow of
+frames without a target frame, such as the last frame.
 """
 
 import math
@@ -68,13 +70,13 @@ class WrittenFlow:
     damage: str = ""
     """Description of corrupt parts of the video file."""
     kept: bool = False
-    """Whether another process had already written them."""
+    """Whether another process had already written all folders."""
     resumed: int = 0
     """Entries that an interrupted run had computed."""
     cuts: Mapping[str, list[str]] = field(default_factory=dict)
     """The name of the video -> the names of the frames that begin a new shot, if there are any."""
     iterations: tuple[int, int] = (0, 0)
-    """The flow fields of an iterative engine, and its iterations for them."""
+    """(flow fields, total iterations) that an iterative engine such as RAFT has computed."""
 
 
 @dataclass(frozen=True)
@@ -88,7 +90,7 @@ class _OpenOutput:
     journal: Journal
     writer: FlowWriter
     start: Checkpoint
-    """What the folder had from an interrupted run."""
+    """The checkpoint that an interrupted run has left; empty for a new folder."""
 
     def needs(self, result: flow_pairs.FrameFlow) -> bool:
         """Return whether `result` has to be written to this folder."""
@@ -113,24 +115,35 @@ def compute_video_flow(
     A DataError deletes the unfinished folders; after others, the next call continues.
     """
     with ExitStack() as stack:
-        opened = _open_outputs(task.video, options, task.todo, stack, say)
-        if not opened:
-            return WrittenFlow(task.entries, 0.0, 0, kept=True)
-        if unfinished := [folder for folder in opened if folder.start.entries is None]:
-            written = _fill_outputs(engine, options, task.video, unfinished, say, advance)
-        else:
-            count = opened[0].start.entries or 0
-            cuts = {task.video.name: names} if (names := find_video_cuts(task.video)) else {}
-            written = WrittenFlow(count, 0.0, 0, opened[0].start.damage, resumed=count, cuts=cuts)
+        open_outputs = _open_outputs(task.video, options, task.todo, stack, say)
+        if not open_outputs:
+            return WrittenFlow(task.entries, largest=0.0, still=0, kept=True)
+        unfinished_outputs = [folder for folder in open_outputs if folder.start.entries is None]
+        if unfinished_outputs:
+            written_flow = _fill_outputs(
+                engine, options, task.video, unfinished_outputs, say, advance
+            )
+        else:  # an interrupted run has written all entries, but has not published the folders
+            count = open_outputs[0].start.entries or 0
+            cut_frames = find_video_cuts(task.video)
+            cuts = {task.video.name: cut_frames} if cut_frames else {}
+            written_flow = WrittenFlow(
+                count,
+                largest=0.0,
+                still=0,
+                damage=open_outputs[0].start.damage,
+                resumed=count,
+                cuts=cuts,
+            )
             for _ in range(count):
                 advance()
-        for folder in opened:
-            if written.entries:
-                folder.record.made["entries"] = written.entries
-            folder.record.made[flow_record.CUTS] = written.cuts.get(task.video.name, [])
+        for folder in open_outputs:
+            if written_flow.entries:
+                folder.record.made["entries"] = written_flow.entries
+            folder.record.made[flow_record.CUTS] = written_flow.cuts.get(task.video.name, [])
             files = list_flow_files(task.video, folder.output.form, folder.draft)
             folder.record.made[integrity.CONTENT] = read_fingerprint(files)
-    return written
+    return written_flow
 
 
 def find_video_cuts(video: VideoFiles) -> list[str]:
@@ -145,26 +158,27 @@ def _fill_outputs(
     engine: Engine,
     options: FlowOptions,
     video: VideoFiles,
-    opened: Sequence[_OpenOutput],
+    open_outputs: Sequence[_OpenOutput],
     say: Callable[[str], None],
     advance: Callable[[], None],
 ) -> WrittenFlow:
-    """Compute and write what the `opened` folders lack, with regular checkpoints."""
-    ways = tuple(way for way in options.directions if any(way == o.output.way for o in opened))
+    """Compute and write the missing entries of the folders, with regular checkpoints."""
+    needed_ways = {folder.output.way for folder in open_outputs}
+    ways = tuple(way for way in options.directions if way in needed_ways)
     # the flow of a stateful engine depends on earlier pairs, so a run cannot resume
     has_checkpoints = not getattr(unwrap_engine(engine), "stateful", False)
-    first_pair = min(folder.start.pairs for folder in opened)
+    first_pair = min(folder.start.pairs for folder in open_outputs)
     motions: dict[int, float] = {}
     damage: list[str] = []
     changes: list[Change] = []
     limiter = MotionLimiter(video.name)
-    has_16_bits = any(folder.output.form in SIXTEEN_BIT_FORMATS for folder in opened)
-    length = 0
+    has_16_bits = any(folder.output.form in SIXTEEN_BIT_FORMATS for folder in open_outputs)
+    frame_count = 0
     pixels = 0
 
     def check_frame_count(frames: int) -> None:
-        nonlocal length
-        length = frames
+        nonlocal frame_count
+        frame_count = frames
         check_length(video, frames, options)
 
     def write_entry(result: flow_pairs.FrameFlow) -> None:
@@ -173,19 +187,23 @@ def _fill_outputs(
         motion = longest_motion(result.flow)
         if result.way == ways[0]:
             motions[frame] = motion
-        number = frame - (options.gap if result.way == "backward" and options.tail == "none" else 0)
+        number = frame
+        if result.way == "backward" and options.tail == "none":
+            number -= options.gap  # the first frames have no entry
         where = f"video {video.name}, frame {name}"
         entry = Entry(number, name, result.flow, motion, where, result.reverse)
-        limited = replace(entry, flow=limiter.limit(entry.flow)) if has_16_bits else entry
-        for folder in opened:
+        limited_entry = replace(entry, flow=limiter.limit(entry.flow)) if has_16_bits else entry
+        for folder in open_outputs:
             if folder.needs(result):
-                folder.writer.put(limited if folder.output.form in SIXTEEN_BIT_FORMATS else entry)
+                folder.writer.put(
+                    limited_entry if folder.output.form in SIXTEEN_BIT_FORMATS else entry
+                )
 
     if first_pair:
         say(f"video {video.name}: continuing after {first_pair} frames of an interrupted run")
         for _ in range(first_pair):
             advance()
-    _take_iterations(engine)  # those of earlier work
+    _take_iterations(engine)  # reset the count
     frames = shots.record_changes(video.images(damage.append), changes)
     with read_ahead(frames, PREFETCHED_FRAMES) as images:
         results = flow_pairs.compute_frame_flows(
@@ -195,13 +213,13 @@ def _fill_outputs(
             options.gap,
             options.tail,
             check_frame_count,
-            with_reverse=any(folder.output.form == OCCLUSION for folder in opened),
+            with_reverse=any(folder.output.form == OCCLUSION for folder in open_outputs),
             first_pair=first_pair,
         )
         for pairs_done, section in groupby(results, _find_last_checkpoint):
-            # before a further pair only, as tail `repeat` needs the flow of the last one
+            # No checkpoint after the last pair: a resumed run needs its flow for tail `repeat`.
             if has_checkpoints and pairs_done is not None:
-                _save_checkpoints(opened, pairs_done)
+                _save_checkpoints(open_outputs, pairs_done)
             head = next(section)
             pixels = math.prod(head.flow.shape[:2])
             with _start_writers(pixels) as run:
@@ -209,18 +227,18 @@ def _fill_outputs(
                     run(partial(write_entry, result))
                     if result.way == ways[0]:
                         advance()
-    expected = count_entries(length, options)
-    _finish_outputs(opened, expected, "".join(damage), pixels)
+    entry_count = count_entries(frame_count, options)
+    _finish_outputs(open_outputs, entry_count, "".join(damage), pixels)
     limiter.warn("save it with --format flo")
-    resumed = expected - len(motions)
+    resumed = entry_count - len(motions)
     if options.tail == "zero":  # not a measured motion
-        first, last = flow_pairs.get_frame_range(length, ways[0], options.gap, "none")
+        first, last = flow_pairs.get_frame_range(frame_count, ways[0], options.gap, "none")
         motions = {frame: motion for frame, motion in motions.items() if first <= frame < last}
     still = sum(motion < MIN_MOTION for motion in motions.values())
     largest = max(motions.values(), default=0.0)
     cuts = [_name_frame(video, frame) for frame in shots.find_cuts(changes)]
     return WrittenFlow(
-        expected,
+        entry_count,
         largest,
         still,
         "".join(damage),
@@ -245,31 +263,33 @@ def _find_last_checkpoint(result: flow_pairs.FrameFlow) -> int | None:
     return None if result.pair is None else result.pair - result.pair % CHECKPOINT_PAIRS
 
 
-def _save_checkpoints(opened: Sequence[_OpenOutput], pairs: int) -> None:
-    for folder in opened:
+def _save_checkpoints(open_outputs: Sequence[_OpenOutput], pairs: int) -> None:
+    for folder in open_outputs:
         if pairs > folder.start.pairs:
             folder.journal.commit(Checkpoint(pairs, folder.writer.save_state()))
 
 
 def _start_writers(pixels: int) -> AbstractContextManager[Submit]:
-    """Return the threads that write flow fields of so many `pixels`; 0 if that is unknown."""
+    """Start the writing threads. `pixels` is the size of a flow field, or 0 if unknown."""
     threads = choose_threads(THREAD_BYTES_PER_PIXEL * (pixels or MAX_PIXELS))
     return run_behind(threads, max(MIN_QUEUED_FLOWS, 2 * threads))
 
 
-def _finish_outputs(opened: Sequence[_OpenOutput], expected: int, damage: str, pixels: int) -> None:
+def _finish_outputs(
+    open_outputs: Sequence[_OpenOutput], entry_count: int, damage: str, pixels: int
+) -> None:
     """Write the rest and mark the folders complete. Raises VsodpipeError for missing entries."""
     with _start_writers(pixels) as run:
-        for folder in opened:
+        for folder in open_outputs:
             folder.writer.finish(run)
-    for folder in opened:
-        if (count := folder.writer.count()) != expected:
+    for folder in open_outputs:
+        if (count := folder.writer.count()) != entry_count:
             raise VsodpipeError(
-                f"{folder.output.folder}: expected {expected} entries of flow, got {count}. "
+                f"{folder.output.folder}: expected {entry_count} entries of flow, got {count}. "
                 "Run vsodpipe flow again."
             )
-    for folder in opened:
-        folder.journal.commit(Checkpoint(entries=expected, damage=damage))
+    for folder in open_outputs:
+        folder.journal.commit(Checkpoint(entries=entry_count, damage=damage))
 
 
 def _open_outputs(
@@ -279,12 +299,12 @@ def _open_outputs(
     stack: ExitStack,
     say: Callable[[str], None],
 ) -> list[_OpenOutput]:
-    """Open the folders that are still to be written; `stack` closes and seals them."""
-    made_from = hash_sources(video)
-    opened = []
+    """Open a draft of each folder still to be written. Closing `stack` publishes the drafts."""
+    source_digests = hash_sources(video)
+    open_outputs = []
     # in the same order in all processes, or they could deadlock
     for output in sorted(todo, key=lambda output: output.folder):
-        record = flow_record.make_derived_record({**output.record, "source": made_from})
+        record = flow_record.make_derived_record({**output.record, "source": source_digests})
         if options.engine_files:
             record.made[flow_hints.FILES] = options.engine_files
         inputs = partial(hash_sources, video)
@@ -302,8 +322,11 @@ def _open_outputs(
             continue
         stack.enter_context(_remove_unless_resumable(folder))
         journal = Journal(folder)
-        if damaged := journal.restore():
-            say(f"{output.folder}: starting again, as {damaged} of the interrupted run is damaged.")
+        if damaged_file := journal.restore():
+            say(
+                f"{output.folder}: starting again, as {damaged_file} of the interrupted run is "
+                "damaged."
+            )
         relation = f"t -> t{'+' if output.way == 'forward' else '-'}{options.gap}"
         writer = create_writer(
             output.form,
@@ -316,8 +339,8 @@ def _open_outputs(
         )
         if journal.last.pairs:
             writer.load_state(journal.last.state)
-        opened.append(_OpenOutput(output, folder, record, journal, writer, journal.last))
-    return opened
+        open_outputs.append(_OpenOutput(output, folder, record, journal, writer, journal.last))
+    return open_outputs
 
 
 @contextmanager

@@ -21,7 +21,7 @@ def create_engine(
     dry_run: bool = False,
     say: Callable[[str], None] = flows.silent,
 ) -> tuple[Engine, EngineSpec | None]:
-    """Return the engine of this process, and what the workers of a `cluster` create theirs from.
+    """Return the engine of this process, and the `EngineSpec` for workers; None without a cluster.
 
     Args:
         name: As `flows.create` takes it. Without one, a file of weights selects its RAFT network.
@@ -68,7 +68,7 @@ def create_engine(
 
 
 def _match_engine_to_weights(name: str, weights: object, say: Callable[[str], None]) -> str:
-    """Return `name`, or instead of the default the RAFT network whose `weights` are in a file."""
+    """Return the engine to use: `name`, or for the default, the RAFT that fits a weights file."""
     file = find_weights_file(weights)
     if name != DEFAULT_ENGINE or file is None:
         return name

@@ -1,7 +1,10 @@
 """Flow for every frame of a video, forward and backward, at any gap.
 
 Forward flow leads from frame t to t+gap, backward flow from t to t-gap. The frames that have no
-such target, the last ones forward and the first ones backward, follow the tail rule.
+such target, the last frames forward and the first frames backward, follow the *tail rule*:
+`backward` (the flow in the opposite direction), `repeat` (the nearest flow), `zero` or `none`.
+
+The entry points are `compute_frame_flows` for a video, and `compute_shot_flows` for a part of one.
 """
 
 from collections import deque
@@ -61,18 +64,24 @@ def compute_frame_flows(
     first_pair: int = 0,
     is_live: bool = False,
 ) -> Iterator[FrameFlow]:
-    """Yield the flow of all pairs from `first_pair` on, then of the frames filled by `tail`.
+    """Yield the flow of all frame pairs, then of the frames that the tail rule fills.
 
-    Copies of the first backward flow (tail `repeat`) come with the first pair. `images` are those
-    of the whole video, read as needed; at most 2 * gap at either end are kept. `check` is called
-    with their number before the tail rule is applied, and raises for too few. If `is_live`, pairs
-    are not computed in parallel, which would delay their flow.
+    Args:
+        engine: Computes the flow.
+        images: The frames of the whole video, read lazily; at most 2 * gap at either end are kept.
+        ways: The directions to yield.
+        gap: The distance between the frames of a pair.
+        tail: The tail rule. With `repeat`, copies of the first backward flow come with pair 0.
+        check: Called with the number of frames before the tail rule applies; raises for too few.
+        with_reverse: Whether to compute `FrameFlow.reverse`, too.
+        first_pair: The number of pairs to skip.
+        is_live: True avoids computing pairs in parallel, which would delay their flow.
     """
     ends = _VideoEnds(2 * gap)
     direction = "both" if len(ways) == 2 or with_reverse else ways[0]
     last_forward: _FlowAndReverse | None = None
-    remaining = islice(ends.observe(images), first_pair, None)
-    results = run_engine(engine, remaining, direction, gap, not is_live)
+    remaining_images = islice(ends.observe(images), first_pair, None)
+    results = run_engine(engine, remaining_images, direction, gap, not is_live)
     for pair, (flow, reverse) in enumerate(results, first_pair):
         if "forward" in ways:
             last_forward = flow, reverse
@@ -89,18 +98,18 @@ def compute_frame_flows(
     for way in ways:
         first_frame = ends.count - tail_length if way == "forward" else 0
         frames = range(first_frame, first_frame + tail_length)
-        fills: Iterable[_FlowAndReverse] = ()
+        tail_flows: Iterable[_FlowAndReverse] = ()
         if tail == "backward" and ends.count > 1:
             # backward flow belongs to the later frame of each pair
             last = list(ends.last)
             order = last[gap:] + last[:gap] if way == "forward" else ends.first
-            fills = run_engine(engine, order, "both" if with_reverse else "forward", gap)
+            tail_flows = run_engine(engine, order, "both" if with_reverse else "forward", gap)
         elif tail == "repeat" and way == "forward" and last_forward is not None:
-            fills = [last_forward] * tail_length
+            tail_flows = [last_forward] * tail_length
         elif tail in ("zero", "backward") and ends.last:  # a lone frame has no neighbour
             zero = np.zeros((*ends.last[-1].shape[:2], 2), np.float32)
-            fills = [(zero, zero if with_reverse else None)] * tail_length
-        for frame, (flow, reverse) in zip(frames, fills, strict=False):
+            tail_flows = [(zero, zero if with_reverse else None)] * tail_length
+        for frame, (flow, reverse) in zip(frames, tail_flows, strict=False):
             yield FrameFlow(way, frame, flow, reverse, None)
 
 
@@ -138,12 +147,12 @@ def compute_shot_flows(
         with_reverse: Whether to compute `FrameFlow.reverse`, too.
         with_backward: Whether to compute that and `FrameFlow.backward`.
     """
-    waiting: deque[Image] = deque()
+    pending_images: deque[Image] = deque()
 
     def remember_images() -> Iterator[Image]:
         for number, image in enumerate(images):
             if number or not has_previous:
-                waiting.append(image)
+                pending_images.append(image)
             yield image
 
     results = compute_frame_flows(
@@ -157,7 +166,7 @@ def compute_shot_flows(
     )
     if with_backward:
         results = islice(add_backward_flow(results, 1), int(has_previous), None)
-    return ((waiting.popleft(), result) for result in results)
+    return ((pending_images.popleft(), result) for result in results)
 
 
 class _VideoEnds:
@@ -209,11 +218,11 @@ def _compute_pairs_in_threads(
     )
 
     def pair_frames() -> Iterator[tuple[Image, Image]]:
-        earlier: deque[Image] = deque(maxlen=gap)
+        recent_frames: deque[Image] = deque(maxlen=gap)
         for frame in chain([first], frames):
-            if len(earlier) == gap:
-                yield earlier[0], frame
-            earlier.append(frame)
+            if len(recent_frames) == gap:
+                yield recent_frames[0], frame
+            recent_frames.append(frame)
 
     pool = ThreadPoolExecutor(threads, "flow")
     try:

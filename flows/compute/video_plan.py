@@ -1,4 +1,9 @@
-"""Plan the flow of a video: its output folders, and which of them are already complete."""
+"""Plan `vsodpipe flow`: list the output folders of each video, and find those still to compute.
+
+`plan_tasks` returns a `FlowTask` per video. A folder has one file format (`form`) and direction
+(`way`), and an *entry* per frame. The folder is done if its *record*, `flow.json`, has the
+requested settings and the hashes of the current frames, and if its files are intact.
+"""
 
 import os
 from collections.abc import Callable, Mapping, Sequence
@@ -115,10 +120,12 @@ def check_length(video: VideoFiles, frames: int, options: FlowOptions) -> None:
 
 def hash_all_sources(videos: Sequence[VideoFiles]) -> list[dict[str, str]]:
     """Return, for each video, the digests of its frames, or of its file, by name."""
-    files = [
-        {v.file.name: v.file} if v.file else {frame.name: frame.img for frame in v.frames}
-        for v in videos
-    ]
+    files = []
+    for video in videos:
+        if video.file:
+            files.append({video.file.name: video.file})
+        else:
+            files.append({frame.name: frame.img for frame in video.frames})
     results = iter(compute_digests([file for by_name in files for file in by_name.values()]))
     return [{name: next(results) for name in by_name} for by_name in files]
 
@@ -146,7 +153,9 @@ def plan_tasks(
     ):
         all_outputs = list_outputs(video, engine.fingerprint, options)
         is_complete = partial(is_done, video, force=force, made_from=digests_by_name, say=say)
-        todo = tuple(o for o in all_outputs if not is_complete(o) or _has_leftovers(o))
+        todo = tuple(
+            output for output in all_outputs if not is_complete(output) or _has_leftovers(output)
+        )
         frames = video_files.length(video.file) if video.file else len(video.frames)
         tasks.append(FlowTask(video, all_outputs, todo, count_entries(frames, options)))
     for task in tasks:
@@ -156,7 +165,7 @@ def plan_tasks(
 
 
 def _has_leftovers(output: Output) -> bool:
-    """Return whether a kill has come between sealing an output and cleaning up after it."""
+    """Return whether a killed run has completed an output, but left its temporary files."""
     path = output.record_file if output.shared_as else output.folder
     return is_being_made(path) and os.access(path.parent, os.W_OK)
 
@@ -191,26 +200,26 @@ def is_done(
 def is_intact(
     video: VideoFiles,
     output: Output,
-    found: derived.Record,
+    record: derived.Record,
     *,
     force: bool,
     say: Callable[[str], None] = lambda _: None,
 ) -> bool:
-    """Return whether the files of `output`, whose flow.json is `found`, can stay.
+    """Return whether the flow files of `output` can be kept, given its flow.json `record`.
 
-    Missing and undecodable files cannot. Other changes may be the user's, so they need `force`.
-    That also reads the files whose size and times have not changed.
+    Missing or undecodable files give False. Other changes may be the user's edits, so they give
+    False only with `force`, which also rereads files whose size and times are unchanged.
     """
-    if not _has_all_entries(video, output, found):
+    if not _has_all_entries(video, output, record):
         return False
     files = list_flow_files(video, output.form, output.folder)
-    content = found.made.get(integrity.CONTENT)
-    if content is None:
+    recorded_hash = record.made.get(integrity.CONTENT)
+    if recorded_hash is None:  # the record has no hash of the files
         is_suspect = force or not all(file.stat().st_size for file in files.values())
         return not is_suspect or integrity.is_decodable(output.folder, output.form, files)
     if force:
-        return read_fingerprint(files) == content
-    if compute_fingerprints([files]) != [content]:
+        return read_fingerprint(files) == recorded_hash
+    if compute_fingerprints([files]) != [recorded_hash]:
         if not integrity.is_decodable(output.folder, output.form, files):
             return False
         say(f"note: the flow of {video.name} was edited or damaged; --force computes it again.")
@@ -222,15 +231,15 @@ def list_flow_files(video: VideoFiles, form: str, folder: Path) -> dict[str, Pat
     return integrity.list_files(folder, form, [frame.name for frame in video.frames])
 
 
-def _has_all_entries(video: VideoFiles, output: Output, found: derived.Record) -> bool:
-    """Return whether the folder of `output`, whose flow.json is `found`, has all its entries."""
-    if output.form == "raw" and found.made:
+def _has_all_entries(video: VideoFiles, output: Output, record: derived.Record) -> bool:
+    """Return whether the folder of `output`, whose flow.json is `record`, has all its entries."""
+    if output.form == "raw" and record.made:
         from vsodpipe.flows.output import raw
 
         return raw.is_complete(output.folder)
     stems = {file.stem for file in output.folder.glob(f"*{OUTPUT_FORMATS[output.form].suffix}")}
     if video.file:
-        return len(stems) >= found.made.get("entries", 0)
+        return len(stems) >= record.made.get("entries", 0)
     first, last = flow_pairs.get_frame_range(
         len(video.frames), output.way, output.record["gap"], output.record["tail"]
     )

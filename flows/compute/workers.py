@@ -1,4 +1,9 @@
-"""The engines of cluster workers: each thread creates its own and keeps it for the next video."""
+"""Create and cache flow engines on the workers of a dask cluster.
+
+The client sends an `EngineSpec` instead of an engine. Each worker thread builds an engine from it,
+on its share of the GPUs and memory, and keeps that for the next video. `require_engine` also checks
+that the engine's fingerprint (all settings that affect the flow) equals the client's.
+"""
 
 import socket
 import threading
@@ -62,7 +67,7 @@ def _create_engine(spec: EngineSpec) -> tuple[flows.Engine, str | None]:
 
 
 def _count_sharers(requested: str, device: str, workers: int) -> int:
-    """Return how many of the `workers` of this machine compute on `device`, that of this one."""
+    """Return how many of this machine's `workers` use `device`; GPUs are assigned round-robin."""
     import torch
 
     kind, _, number = device.partition(":")

@@ -1,4 +1,7 @@
-"""Use flow from other programs: flow images as they are, vectors converted to flow images.
+"""Find flow that came with a dataset, and attach it to the frames (`find_existing_flow`).
+
+Flow is *foreign* if it has no flow.json, the *record* that vsodpipe writes. Foreign flow images are
+used as they are, and foreign vectors are converted to flow images:
 
 datasets/Foo_train/bear/FLOW/00000.flo              the original file
 datasets/Foo_train/bear/FLOW_COLOUR/00000.jpg       its flow image, with a flow.json
@@ -51,9 +54,9 @@ def find_existing_flow(dataset: Dataset, reporter: Reporter) -> FoundFlow:
         video.name: flow_record.read_metadata(video.flow_folder, video.name)
         for video in dataset.videos
     }
-    usual = _list_foreign_flow([v for v in dataset.videos if records[v.name] is None])
+    foreign_files = _list_foreign_flow([v for v in dataset.videos if records[v.name] is None])
     other_names = _find_other_names(dataset)
-    if len(other_names) == 1 and not usual and not any(records.values()):
+    if len(other_names) == 1 and not foreign_files and not any(records.values()):
         return _use_other_name(dataset, other_names[0], reporter)
     if other_names:
         used_name = dataset.videos[0].flow_base.name
@@ -61,7 +64,7 @@ def find_existing_flow(dataset: Dataset, reporter: Reporter) -> FoundFlow:
             f"{dataset.name}: the flow in {few(other_names)} is not used. To use "
             f"{'it' if len(other_names) == 1 else 'one'}, rename it to {used_name}."
         )
-    return _attach_flow(dataset, records, usual, reporter)
+    return _attach_flow(dataset, records, foreign_files, reporter)
 
 
 def _find_other_names(dataset: Dataset) -> list[str]:
@@ -79,7 +82,7 @@ def _find_other_names(dataset: Dataset) -> list[str]:
 
 
 def _use_other_name(dataset: Dataset, name: str, reporter: Reporter) -> FoundFlow:
-    """Return `dataset` with the flow in its folders called `name`; without, if it does not fit."""
+    """Attach the flow in the folders called `name`. If it does not fit, warn and attach nothing."""
     videos = [replace(v, flow_base=v.flow_base.with_name(name)) for v in dataset.videos]
     records: dict[str, dict[str, Any] | None] = {video.name: None for video in videos}
     try:
@@ -98,7 +101,7 @@ def _list_foreign_flow(videos: Sequence[VideoFiles]) -> dict[str, list[Path]]:
     def list_shared(folder: Path) -> dict[str, list[Path]]:
         return flat.group_by_video(_list_flow_files(folder))
 
-    foreign = {}
+    foreign_files = {}
     for video in videos:
         if not video.is_flat:
             files = _list_flow_files(video.flow_folder)
@@ -107,48 +110,53 @@ def _list_foreign_flow(videos: Sequence[VideoFiles]) -> dict[str, list[Path]]:
         else:
             files = list_shared(video.flow_folder).get(video.name, [])
         if files:
-            foreign[video.name] = files
-    return foreign
+            foreign_files[video.name] = files
+    return foreign_files
 
 
 def _attach_flow(
     dataset: Dataset,
     records: dict[str, dict[str, Any] | None],
-    foreign: Mapping[str, list[Path]],
+    foreign_files: Mapping[str, list[Path]],
     reporter: Reporter,
 ) -> FoundFlow:
-    """Return `dataset` with the `foreign` flow files of some videos; the others have `records`."""
-    if not foreign:
+    """Match `foreign_files`, by video, to the frames of `dataset`, and complete `records`."""
+    if not foreign_files:
         return FoundFlow(dataset, records, 0)
-    without_flow = [v.name for v in dataset.videos if not (records[v.name] or v.name in foreign)]
+    without_flow = [
+        v.name for v in dataset.videos if not (records[v.name] or v.name in foreign_files)
+    ]
     if without_flow:
-        first = next(iter(foreign.values()))[0].parent
+        first = next(iter(foreign_files.values()))[0].parent
         raise DataError(
             f"{dataset.name}: {len(without_flow)} of {len(records)} videos have no flow (first: "
             f"{without_flow[0]}), but others do, such as {first}. Add the missing flow, "
             "or remove the rest."
         )
-    forward = {name: _drop_backward_files(files) for name, files in foreign.items()}
-    if forward != foreign:
+    forward_files = {name: _drop_backward_files(files) for name, files in foreign_files.items()}
+    if forward_files != foreign_files:
         reporter.say(f"note: {dataset.name}: has flow in both directions; the forward one is used")
     by_number = {
-        v.name: _match_files(v, forward[v.name]) for v in dataset.videos if v.name in forward
+        v.name: _match_files(v, forward_files[v.name])
+        for v in dataset.videos
+        if v.name in forward_files
     }
-    aligned = alignment.align_flow_files(dataset.name, by_number, reporter)
-    changes = set(map(conversion.choose_change, by_number.values())) - {None}
-    conversion.report_changes(dataset.name, changes, reporter)
+    aligned_files = alignment.align_flow_files(dataset.name, by_number, reporter)
+    size_changes = set(map(conversion.choose_change, by_number.values())) - {None}
+    conversion.report_changes(dataset.name, size_changes, reporter)
     repeated = 0
     videos = []
-    total = sum(map(len, forward.values()))
+    total = sum(map(len, forward_files.values()))
     with reporter.task(f"flow of {dataset.name}", total, "frame") as counter:
         for video in dataset.videos:
-            if video.name in foreign:
+            if video.name in foreign_files:
                 names = [frame.name for frame in video.frames]
-                by_frame = aligned[video.name]
+                by_frame = aligned_files[video.name]
                 by_frame, records[video.name] = _convert_to_images(
-                    video, by_frame, bool(changes), counter, reporter.say
+                    video, by_frame, bool(size_changes), counter, reporter.say
                 )
-                repeated += len(by_frame) < len(names)
+                if len(by_frame) < len(names):
+                    repeated += 1
                 flows = fill_end_frame(names, by_frame)
                 frames = (replace(frame, flow=flows[frame.name]) for frame in video.frames)
                 video = replace(video, frames=tuple(frames))
@@ -178,10 +186,12 @@ def _list_flow_files(folder: Path) -> list[Path]:
 
 def _drop_backward_files(files: list[Path]) -> list[Path]:
     """Return the forward flow among `files` if their names tell two directions, else all."""
-    forward = [file for file in files if _FORWARD_NAME.search(file.stem)]
-    backward = [file for file in files if _BACKWARD_NAME.search(file.stem)]
-    is_divided = forward and backward and sorted(forward + backward) == sorted(files)
-    return forward if is_divided else files
+    forward_files = [file for file in files if _FORWARD_NAME.search(file.stem)]
+    backward_files = [file for file in files if _BACKWARD_NAME.search(file.stem)]
+    is_divided = (
+        forward_files and backward_files and sorted(forward_files + backward_files) == sorted(files)
+    )
+    return forward_files if is_divided else files
 
 
 def _match_files(video: VideoFiles, files: Sequence[Path]) -> alignment.VideoFlow:
@@ -226,7 +236,7 @@ def _convert_to_images(
     first = next(iter(flows.values()))
     if not detect_format(first) and not needs_fitting:
         counter.advance(len(flows))
-        # an export links to flow of ours, and a renamed folder keeps its record
+        # Our own flow can have a record elsewhere: behind an export's links, or after a rename.
         return flows, flow_record.read_beside(first) or UNKNOWN_METADATA
     record_file = video.flow_beside("_COLOUR") / folders.FLOW_RECORD
     size = images.image_size(video.frames[0].img)

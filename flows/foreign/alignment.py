@@ -2,7 +2,7 @@
 
 File i describes the motion between frames i and i + 1. Forward flow belongs to the first of them,
 backward flow to the second. The numbers in the file names do not tell which it is: many programs
-number forward flow from 1. The frames do.
+number forward flow from 1. So `align_flow_files` tests which direction fits the frames' content.
 """
 
 from collections import Counter
@@ -71,38 +71,47 @@ def align_flow_files(
 
     A video with too little motion follows the others if they agree, and else its file numbers.
     """
-    named = {name: found for name, video in videos.items() if (found := video.named_direction)}
-    # flow images are weaker evidence than vectors, so they are only examined for unusual numbers
-    measured = {
-        name: detect_direction(videos[name])
-        for name, found in named.items()
-        if found == "backward" or videos[name].read_vectors
+    named_directions: dict[str, Direction] = {}  # what the file numbers suggest
+    measured_directions: dict[str, Direction | None] = {}  # what the frames show
+    for name, video in videos.items():
+        if named_direction := video.named_direction:
+            named_directions[name] = named_direction
+            # Flow images are weak evidence, so they are only examined for unusual numbers.
+            if named_direction == "backward" or video.read_vectors:
+                measured_directions[name] = detect_direction(video)
+    verdicts = {
+        (named_directions[name], verdict)
+        for name, verdict in measured_directions.items()
+        if verdict
     }
-    verdicts = {(named[name], found) for name, found in measured.items() if found}
-    aligned = {name: dict(video.flows) for name, video in videos.items()}
+
+    aligned_files = {name: dict(video.flows) for name, video in videos.items()}
     outcomes: Counter[tuple[Direction, Direction]] = Counter()
-    unclear = []
-    for name, direction in measured.items():
-        votes = [found for by_numbers, found in verdicts if by_numbers == named[name]]
-        direction = direction or (votes[0] if len(votes) == 1 else None)
+    unclear_videos = []
+    for name, direction in measured_directions.items():
+        votes = [
+            verdict for by_numbers, verdict in verdicts if by_numbers == named_directions[name]
+        ]
+        if direction is None and len(votes) == 1:
+            direction = votes[0]
         if direction is None:
-            if named[name] == "backward":
-                unclear.append(name)
+            if named_directions[name] == "backward":
+                unclear_videos.append(name)
             continue
         frames = list(videos[name].frames)
         source_frames = frames[:-1] if direction == "forward" else frames[1:]
-        aligned[name] = dict(zip(source_frames, videos[name].list_flow_files(), strict=True))
-        outcomes[named[name], direction] += 1
+        aligned_files[name] = dict(zip(source_frames, videos[name].list_flow_files(), strict=True))
+        outcomes[named_directions[name], direction] += 1
     for outcome, count in outcomes.items():
         if outcome in _NOTES:
             reporter.say(f"note: {dataset}: in {counted(count, 'video')}, {_NOTES[outcome]}")
-    if unclear:
+    if unclear_videos:
         reporter.warn(
-            f"{dataset}: the first frame of {few(unclear)} has no flow file, and the frames do not "
-            "show why. The files are taken as backward flow. If they are forward flow numbered "
-            "from 1, give each the number of the frame before."
+            f"{dataset}: the first frame of {few(unclear_videos)} has no flow file, and the frames "
+            "do not show why. The files are taken as backward flow. If they are forward flow "
+            "numbered from 1, give each the number of the frame before."
         )
-    return aligned
+    return aligned_files
 
 
 _NOTES: dict[tuple[Direction, Direction], str] = {

@@ -1,4 +1,9 @@
-"""Convert the flow files of other programs to flow images at the size of their frames."""
+"""Convert the flow files of other programs to flow images at the size of their frames.
+
+`convert_flow` converts one video, and reuses the result until a source file changes.
+`fit_flow_images` does so for each video whose flow images have another size than its frames. The
+`Change` that fixes the size is "crop" or "resize".
+"""
 
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
@@ -20,23 +25,20 @@ from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Counter, Reporter
 
 FITTED_FOLDER = ".fitted"
-"""Folder among the flow images of a list or a published layout, with those at the frames' size.
-
-It is hidden, so that no layout takes it for a video.
-"""
+"""Subfolder for the cropped or resized copies; hidden, so that it is not taken for a video."""
 _FITTED_RECORD = "fitted.json"
-"""Not `flow.json`, as the list or the layout says what kind of flow it is."""
+"""The metadata of these copies. A `flow.json` would override what the dataset says of its flow."""
 
 
 def choose_change(video: VideoFlow) -> Change | None:
-    """Return what gives the flow of a video the size of its frames, by its first file."""
+    """Return whether to crop or resize the flow of a video, judged by its first file; or None."""
     name, file = next(iter(video.flows.items()))
     size = video.read_vectors(file).shape[:2] if video.read_vectors else images.image_size(file)
     return foreign_size.choose_change(size, images.image_size(video.frames[name]))
 
 
 def has_other_size(flow_image: Path, frame: Path) -> bool:
-    """Return whether the sizes differ; False for files that cannot be read, as others name them."""
+    """Return whether the sizes differ; False for unreadable files, which later checks report."""
     with suppress(DataError):
         return images.image_size(flow_image) != images.image_size(frame)
     return False
@@ -58,7 +60,7 @@ def fit_flow_images(
     if not changes:
         return {}
     report_changes(dataset, set(changes.values()), reporter)
-    fitted = {}
+    fitted_files = {}
     total = sum(len(videos[name].flows) for name in changes)
     with reporter.task(f"flow of {dataset}", total, "frame") as counter:
         for name in changes:
@@ -69,8 +71,8 @@ def fit_flow_images(
             files = (f"{frame} {file.name}" for frame, file in flows.items())
             key = flow_record.add_fingerprint({"size": size, "files": [*files]})["fingerprint"]
             record_file = file.parent / FITTED_FOLDER / key / _FITTED_RECORD
-            fitted[name], _ = convert_flow(flows, size, record_file, counter, reporter.say)
-    return fitted
+            fitted_files[name], _ = convert_flow(flows, size, record_file, counter, reporter.say)
+    return fitted_files
 
 
 def convert_flow(
@@ -84,13 +86,13 @@ def convert_flow(
 
     Returns these images and their metadata. They are kept until one of the `flows` changes.
     """
-    kind = detect_format(next(iter(flows.values())))
-    suffix = "jpg" if kind else "png"  # images are not compressed a second time
+    vector_format = detect_format(next(iter(flows.values())))
+    suffix = "jpg" if vector_format else "png"  # images are not compressed a second time
     settings = {
         "version": 1,
         "engine": {"engine": "unknown"},
-        "made_from": kind or "images",
-        **({"colour": "frame"} if kind else {}),
+        "made_from": vector_format or "images",
+        **({"colour": "frame"} if vector_format else {}),
         "format": FLOW_FORMATS[suffix].words,
     }
 
@@ -118,7 +120,9 @@ def convert_flow(
             return flow_images, record
 
         def convert_frame(name: str) -> None:
-            (draft / flow_images[name].name).write_bytes(_encode_image(flows[name], kind, size))
+            (draft / flow_images[name].name).write_bytes(
+                _encode_image(flows[name], vector_format, size)
+            )
 
         threads = choose_threads(THREAD_BYTES_PER_PIXEL * size[0] * size[1])
         with map_in_threads(convert_frame, flows, threads) as converted:

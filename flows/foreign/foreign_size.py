@@ -21,7 +21,10 @@ NOTES: dict[Change, str] = {
 
 
 def choose_change(actual: Size, size: Size) -> Change | None:
-    """Return what gives flow of the `actual` (height, width) this `size`; None if nothing does."""
+    """Return how to bring flow from the size `actual` to `size`, both (height, width).
+
+    None means that the sizes are equal, or that neither cropping nor resizing would be right.
+    """
     if actual == size:
         return None
     if actual == tuple(side + -side % PADDING_MULTIPLE for side in size):

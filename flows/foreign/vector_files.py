@@ -27,8 +27,8 @@ def detect_format(file: Path) -> str:
     """Return the format name of a vector file; empty for other files."""
     if file.suffix.lower() != ".png":
         return VECTOR_FORMATS.get(file.suffix.lower(), "")
-    with open(file, "rb") as opened:
-        header = opened.read(26)
+    with open(file, "rb") as stream:
+        header = stream.read(26)
     return KITTI if header[24:] == b"\x10\x02" else ""  # 16 bits, RGB
 
 
@@ -43,21 +43,21 @@ def read_vectors(file: Path) -> Flow:
 
 def read_with_validity(file: Path) -> tuple[Flow, NDArray[np.bool_]]:
     """Return the flow as `read_vectors` does, and where it is known, bool (H, W)."""
-    kind = file.suffix.lower()
-    if kind == ".png":
+    suffix = file.suffix.lower()
+    if suffix == ".png":
         return read_kitti(file)
-    if kind == ".flo":
+    if suffix == ".flo":
         flow = read_flo(file, allow_half=True)
     else:
         values = _load_array(file)
-        if values.ndim == 3 and values.shape[0] == 2 != values.shape[2]:
+        if values.ndim == 3 and values.shape[0] == 2 and values.shape[2] != 2:
             values = values.transpose(1, 2, 0)
         if values.ndim != 3 or values.shape[2] != 2 or values.dtype.kind not in "fi":
             raise DataError(f"{file}: expected flow (H, W, 2), got {values.dtype} {values.shape}.")
         flow = np.ascontiguousarray(values, np.float32)
-    unknown = ~(np.abs(flow) < _UNKNOWN_FLOW)  # NaN too
-    valid = ~(unknown[..., 0] | unknown[..., 1])
-    return (flow if valid.all() else np.where(unknown, np.float32(0), flow)), valid
+    is_unknown = ~(np.abs(flow) < _UNKNOWN_FLOW)  # NaN too
+    valid = ~(is_unknown[..., 0] | is_unknown[..., 1])
+    return (flow if valid.all() else np.where(is_unknown, np.float32(0), flow)), valid
 
 
 def _load_array(file: Path) -> NDArray[Any]:
@@ -69,9 +69,9 @@ def _load_array(file: Path) -> NDArray[Any]:
             return values[..., :0:-1]  # OpenCV's order is B, G, R
         if file.suffix.lower() == ".npy":
             return numpy_files.load_array(file, is_mapped=True)
-        with zipfile.ZipFile(file) as packed:
-            names = packed.namelist()
-            size = sum(info.file_size for info in packed.infolist())
+        with zipfile.ZipFile(file) as archive:
+            names = archive.namelist()
+            size = sum(info.file_size for info in archive.infolist())
         if len(names) != 1 or size > _MAX_NPZ_BYTES:
             raise ValueError(f"expected one array, got {', '.join(names[:5])}")
         (array,) = numpy_files.load_arrays(file).values()

@@ -37,7 +37,7 @@ FLOW_FORMATS = {
 }
 """The formats of flow."""
 SIXTEEN_BIT_FORMATS = ("kitti", "raw")
-"""Those that hold motion up to 512 px only."""
+"""The formats that hold motion only up to 512 px."""
 OCCLUSION = "occlusion"
 OUTPUT_FORMATS = {
     **FLOW_FORMATS,

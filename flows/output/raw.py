@@ -1,4 +1,4 @@
-"""Raw flow of one video: a zarr store in steps of 1/64 px.
+"""Write and read the flow vectors of one video (`--format vectors`, internally "raw") as zarr.
 
     flow        int16 (frame, component, y, x)   u then v, 64 steps a pixel, as scale_factor says
     frame_name  uint8 (entry, character)         file stem in UTF-8, padded with zeros
@@ -99,11 +99,11 @@ class RawFlowWriter(FlowWriter):
             self._write_shard(number, shard.data[: len(self._names) - number * self._shard_frames])
         self._open_shards.clear()
         self._array.resize((len(self._names), *self._array.shape[1:]))
-        letters = encode_names([self._names[n] for n in sorted(self._names)])
+        name_bytes = encode_names([self._names[n] for n in sorted(self._names)])
         zarr.open_group(self._path, mode="r+").create_array(
             "frame_name",
-            data=letters,
-            chunks=letters.shape,
+            data=name_bytes,
+            chunks=name_bytes.shape,
             dimension_names=("frame", "character"),
             config={"write_empty_chunks": True},
         )
@@ -117,17 +117,17 @@ class RawFlowWriter(FlowWriter):
     def save_state(self) -> dict[str, Any]:
         """Save the entries of unfinished shards, and the names of new entries."""
         assert self._array is not None
-        waiting = {
+        pending_entries = {
             number * self._shard_frames + row: shard.data[row]
             for number, shard in self._open_shards.items()
             for row in shard.filled_rows
         }
-        for number in waiting.keys() - self._saved:
-            np.save(self._folder / f"{number}.npy", waiting[number])
+        for number in pending_entries.keys() - self._saved:
+            np.save(self._folder / f"{number}.npy", pending_entries[number])
             self._journal.add(self._folder / f"{number}.npy")
-        for number in self._saved - waiting.keys():
+        for number in self._saved - pending_entries.keys():
             self._journal.discard(self._folder / f"{number}.npy")
-        self._saved = set(waiting)
+        self._saved = set(pending_entries)
         names = self._folder / f"{len(self._names)}.names"
         names.write_text(json.dumps(self._unsaved_names), "ascii")
         self._journal.add(names)
@@ -204,22 +204,24 @@ def open_raw_flow(folder: Path) -> tuple[list[str], zarr.Array[Any]]:
         # only format 3: arrays of format 2 may contain pickles
         group = zarr.open_group(folder / STORE, mode="r", zarr_format=3)
         array = group["flow"]
-        letters = group["frame_name"]
+        name_bytes = group["frame_name"]
     except Exception as error:  # zarr raises anything for corrupt metadata
         raise _corruption_error(folder, "not readable as raw flow") from error
-    if not (_is_array(array, "int16", 4) and _is_array(letters, "uint8", 2)):
+    if not (_is_array(array, "int16", 4) and _is_array(name_bytes, "uint8", 2)):
         raise _corruption_error(folder, "not raw flow of vsodpipe")
-    assert isinstance(array, zarr.Array) and isinstance(letters, zarr.Array)
+    assert isinstance(array, zarr.Array) and isinstance(name_bytes, zarr.Array)
     shard_frames = (array.shards or array.chunks)[0]
-    is_too_large = letters.nbytes > _MAX_NAMES_BYTES or math.prod(array.shape[1:]) > 2 * MAX_PIXELS
+    is_too_large = (
+        name_bytes.nbytes > _MAX_NAMES_BYTES or math.prod(array.shape[1:]) > 2 * MAX_PIXELS
+    )
     if is_too_large or not shard_frames:
         raise _corruption_error(folder, f"unexpected shape {array.shape}")
-    expected = -(-array.shape[0] // shard_frames)
+    expected = -(-array.shape[0] // shard_frames)  # rounded up
     shards_present = sum(file.is_file() for file in (folder / STORE / "flow" / "c").rglob("*"))
     if shards_present != expected:
         raise _corruption_error(folder, f"only {shards_present} of {expected} flow shards exist")
     try:
-        names = [bytes(row).rstrip(b"\0").decode() for row in np.asarray(letters[:], np.uint8)]
+        names = [bytes(row).rstrip(b"\0").decode() for row in np.asarray(name_bytes[:], np.uint8)]
     except Exception as error:
         raise _corruption_error(folder, "corrupt frame names") from error
     return names, array
@@ -247,7 +249,7 @@ def is_complete(folder: Path) -> bool:
 def encode_names(names: list[str]) -> NDArray[np.uint8]:
     """Return names as uint8 (names, characters) in UTF-8, padded with zeros."""
     encoded = [name.encode(errors="surrogateescape") for name in names]
-    letters = np.zeros((len(encoded), max(map(len, encoded))), np.uint8)
-    for row, name in zip(letters, encoded, strict=True):
+    name_bytes = np.zeros((len(encoded), max(map(len, encoded))), np.uint8)
+    for row, name in zip(name_bytes, encoded, strict=True):
         row[: len(name)] = np.frombuffer(name, np.uint8)
-    return letters
+    return name_bytes

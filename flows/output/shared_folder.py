@@ -1,7 +1,8 @@
-"""Write the flow images of one video into a folder that all videos share, as in the flat layout.
+"""Write one video's flow images into a folder that all videos share (the flat dataset layout).
 
-A folder of its own appears in one step. Here the record of the video, `VIDEO.flow.json`, takes that
-role: it is removed before the images are replaced, and appears after the last one.
+A video with a separate folder is published by one atomic rename. That is impossible here, so the
+video's metadata file, its *record* `VIDEO.flow.json`, marks completeness instead: `build_result`
+removes the record before it replaces the images, and writes the record after the last image.
 """
 
 import os
@@ -51,15 +52,23 @@ def build_result(
     is_whole: Callable[[derived.Record], bool],
     say: Callable[[str], None],
 ) -> Iterator[Path | None]:
-    """Yield a folder to fill, or None, as `derived.build_result` with `force` and `resume`.
+    """Yield a temporary folder for the images, or None if the existing flow is up to date.
 
-    At the end of the block, its images replace those of `video` beside `record_file`.
+    At the end of the block, the new images replace the old images of `video`.
+
+    Args:
+        record_file: The path of `VIDEO.flow.json` in the shared folder.
+        video: The name of the video.
+        record: The settings and input hashes to save.
+        inputs: Hashes the frames again, to detect that they have changed meanwhile.
+        is_whole: Returns whether the files of an existing record are intact.
+        say: Prints notes.
     """
 
     def is_reusable(say: Callable[[str], None]) -> bool:
-        existing = derived.read_record(record_file)
-        return existing is not None and derived.can_reuse_record(
-            record_file, existing, record, force=True, is_whole=is_whole, say=say
+        existing_record = derived.read_record(record_file)
+        return existing_record is not None and derived.can_reuse_record(
+            record_file, existing_record, record, force=True, is_whole=is_whole, say=say
         )
 
     # the inputs are checked below, before any image is replaced

@@ -1,4 +1,4 @@
-"""Create the writer of a flow format. Those with one file per frame are here; see also `raw`."""
+"""The writers of flow formats with one file per frame, and `create_writer` for all formats."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -26,9 +26,16 @@ def create_writer(
     tail: str,
     journal: Journal,
 ) -> FlowWriter:
-    """Return the writer of `form` for `folder`, which registers its files in `journal`.
+    """Return the writer of a flow format.
 
-    `colour` is the colour rule and `radius` its pixels; `relation` and `tail` describe raw flow.
+    Args:
+        form: A key of `OUTPUT_FORMATS`, such as "jpg".
+        folder: The folder to write to.
+        colour: The colour rule of flow images: `frame`, `video` or `radius:N`.
+        radius: The motion in pixels at which colours saturate, if the rule fixes it.
+        relation: The frame pairs, such as `t -> t+1`; only saved as metadata of raw flow.
+        tail: The rule for frames without a target frame; only saved as metadata of raw flow.
+        journal: Registers each written file, so that an interrupted run can resume.
     """
     if form == "raw":
         from vsodpipe.flows.output.raw import RawFlowWriter  # zarr takes half a second to import

@@ -1,4 +1,8 @@
-"""Continue the flow that videos already have with the engine that has computed it."""
+"""Let `vsodpipe flow` without engine options continue with the engine of the existing flow.
+
+All videos of a dataset need flow with the same settings. So when videos are added, `inherit_engine`
+reads the engine and its options from an existing `flow.json`, the *record* of a flow folder.
+"""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -15,15 +19,17 @@ from vsodpipe.io import derived
 from vsodpipe.runtime.progress import Reporter
 
 _EVERY_FOLDER = FlowOptions(formats=("jpg", "flo", "kitti", "vectors"), direction="both")
+"""Options whose outputs cover every folder in which flow can be."""
 
 
 def inherit_engine(
     videos: Sequence[VideoFiles], options: FlowOptions, reporter: Reporter
 ) -> dict[str, Any]:
-    """Return the `EngineOptions` of the first flow that vsodpipe has computed for `videos`.
+    """Return the engine options of the first flow that vsodpipe has computed for `videos`.
 
-    They are empty if there is none. The folders that `options` write to count first. Raises
-    UsageError if that engine needs a file from the user: metadata must not select code to run.
+    The dict is empty if there is no such flow. The output folders of `options` are searched first.
+    Raises UsageError if the engine needs a file from the user: metadata must not select code to
+    run.
     """
     record = next(_read_records(videos, options), None)
     if record is None:
@@ -36,24 +42,28 @@ def inherit_engine(
             f"the existing flow is from your own engine {name}. Add --engine FILE.py to continue "
             "with it, or --force to replace that flow."
         )
-    described = flow_hints.name_engine(record.settings)
+    description = flow_hints.name_engine(record.settings)
     if engine.missing:
         raise UsageError(
-            f"the existing flow is from --engine {described}. Add these options with the path of "
+            f"the existing flow is from --engine {description}. Add these options with the path of "
             "the weights to continue, or --force to replace that flow."
         )
-    if described != DEFAULT_ENGINE:
-        reporter.say(f"note: continuing with --engine {described}, as in the existing flow")
+    if description != DEFAULT_ENGINE:
+        reporter.say(f"note: continuing with --engine {description}, as in the existing flow")
     return engine.options
 
 
 def _read_records(videos: Sequence[VideoFiles], options: FlowOptions) -> Iterator[derived.Record]:
     """Yield the records that name an engine."""
-    for wanted in (options, _EVERY_FOLDER):
-        for output in (output for video in videos for output in list_outputs(video, {}, wanted)):
-            with suppress(DataError):  # the job reports a corrupt record if it needs that folder
-                record = derived.read_record(output.record_file)
-                engine = record.settings.get("engine") if record else None
-                if record and isinstance(engine, dict):
-                    if engine.get("engine") not in (None, "unknown"):
+    for folder_options in (options, _EVERY_FOLDER):
+        for video in videos:
+            for output in list_outputs(video, {}, folder_options):
+                with suppress(DataError):  # the job reports a corrupt record if it needs the folder
+                    record = derived.read_record(output.record_file)
+                    if record and _names_engine(record):
                         yield record
+
+
+def _names_engine(record: derived.Record) -> bool:
+    engine = record.settings.get("engine")
+    return isinstance(engine, dict) and engine.get("engine") not in (None, "unknown")

@@ -1,4 +1,8 @@
-"""Whether the files of finished flow are still those that were written."""
+"""List and test-read the files of a finished flow folder.
+
+`compute.video_plan.is_intact` uses this to decide whether existing flow can be kept. `form` is a
+file format, a key of `OUTPUT_FORMATS`.
+"""
 
 from collections.abc import Collection, Mapping
 from pathlib import Path
@@ -9,11 +13,13 @@ from vsodpipe.flows.output.formats import OUTPUT_FORMATS
 from vsodpipe.io import images
 
 CONTENT = "content"
-"""Key in a record's `made`: the fingerprint of the flow files. Not every record has it."""
+"""Key of the hash of the flow files, in the section `made` of flow.json. It may be missing."""
 
 
 def list_files(folder: Path, form: str, frames: Collection[str]) -> dict[str, Path]:
-    """Return the files of flow in the format `form` by name; with `frames`, only theirs."""
+    """Return relative name -> path of the flow files of `frames`; of all frames if that is
+    empty.
+    """
     suffix = OUTPUT_FORMATS[form].suffix
     if form == "raw":
         paths = list(folder.glob("*.zarr/**/[!.]*"))

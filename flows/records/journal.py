@@ -50,7 +50,9 @@ class Journal:
     def commit(self, checkpoint: Checkpoint) -> None:
         """Append a checkpoint. No thread may write meanwhile."""
         names = [Path(name) for name, checksum in self._changes.items() if checksum is not None]
-        paths = (path for name in (Path(derived.PLAN), *names) for path in (name, *name.parents))
+        paths: list[Path] = []
+        for file in (Path(derived.PLAN), *names):
+            paths += [file, *file.parents]  # a new file is durable only once its folders are
         sync.sync_paths(self._folder / path for path in paths)
         with open(self._file, "a", encoding="ascii") as journal:
             journal.write(json.dumps({**asdict(checkpoint), "files": self._changes}) + "\n")
@@ -70,42 +72,42 @@ class Journal:
         text = self._file.read_bytes() if self._file.is_file() else b""
         lines = text.split(b"\n")[:-1]  # a kill may have cut the last one
         checkpoint = Checkpoint()
-        listed: dict[str, int | None] = {}
+        changes: dict[str, int | None] = {}
         try:
             for line in lines:
                 fields = json.loads(line)
-                listed.update(fields.pop("files"))
+                changes.update(fields.pop("files"))
                 checkpoint = Checkpoint(**fields)
         except (ValueError, TypeError, KeyError, AttributeError):
             return self._start_over(derived.JOURNAL)
-        checksums = {name: checksum for name, checksum in listed.items() if checksum is not None}
-        present = self._keep_only({derived.JOURNAL, *checksums})
+        checksums = {name: checksum for name, checksum in changes.items() if checksum is not None}
+        existing_names = self._keep_only({derived.JOURNAL, *checksums})
         for name, checksum in checksums.items():
-            if name not in present or _compute_checksum(self._folder / name) != checksum:
+            if name not in existing_names or _compute_checksum(self._folder / name) != checksum:
                 return self._start_over(name)
         if text:
             os.truncate(self._file, text.rfind(b"\n") + 1)
         self.last = checkpoint
         return None
 
-    def _start_over(self, damaged: str) -> str:
+    def _start_over(self, damaged_name: str) -> str:
         remove(self._file)
         self._keep_only(set())
-        return damaged
+        return damaged_name
 
     def _keep_only(self, names: set[str]) -> set[str]:
         """Delete all other files and empty folders, and return the names of the files left."""
-        present = set()
+        existing_names = set()
         for path in sorted(self._folder.rglob("*"), reverse=True):  # files before their folders
             name = path.relative_to(self._folder).as_posix()
             if path.is_dir():
                 if not any(path.iterdir()):
                     remove(path)
             elif name in names or name == derived.PLAN:
-                present.add(name)
+                existing_names.add(name)
             else:
                 remove(path)
-        return present
+        return existing_names
 
 
 def _compute_checksum(file: Path) -> int:

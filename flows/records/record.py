@@ -1,4 +1,10 @@
-"""flow.json: the metadata of a flow folder, with the settings and frames it was computed from."""
+"""Read, compare and describe `flow.json`, the *record* of how a flow folder was computed.
+
+On disk, it is a `derived.Record` with `settings`, `inputs` (hashes of the frames) and `made`
+(further facts, such as cuts). `read_metadata` returns it as a flat dict: the settings, their hash
+as `fingerprint`, and the inputs as `source`. `format_remedy` gives other modules the advice to
+print when flow is missing.
+"""
 
 import hashlib
 import json
@@ -28,12 +34,12 @@ _FLOW_AT_CUTS = "flow_at_cuts"
 
 @dataclass(frozen=True)
 class FlowAtCuts:
-    """What the flow of a dataset is at the last frame of a shot."""
+    """Whether the flow of a dataset crosses cuts between shots, and which videos have cuts."""
 
     stops: bool = False
-    """Whether it is known to end there, as in a last frame; otherwise it crosses the cut."""
+    """True if the last frame of each shot is known to be treated like the end of a video."""
     videos: tuple[str, ...] = ()
-    """The videos that are known to have cuts. The gaps of a selection are none."""
+    """The videos that are known to have cuts. Gaps from selecting frames do not count."""
 
     @property
     def crossed_videos(self) -> tuple[str, ...]:
@@ -41,17 +47,17 @@ class FlowAtCuts:
         return () if self.stops else self.videos
 
     def select_videos(self, names: Collection[str]) -> Self:
-        """Return it for a part of the dataset."""
-        wanted = set(names)
-        return replace(self, videos=tuple(name for name in self.videos if name in wanted))
+        """Return a copy restricted to the videos `names`."""
+        selected_names = set(names)
+        return replace(self, videos=tuple(name for name in self.videos if name in selected_names))
 
     def as_made(self) -> dict[str, Any]:
-        """Return it as a part of a record's `made`."""
+        """Return the entry to add to the section `made` of a record."""
         return {_FLOW_AT_CUTS: {"stops": self.stops, "videos": list(self.videos)}}
 
     @classmethod
     def parse(cls, made: Mapping[str, Any]) -> Self | None:
-        """Return the one in a record's `made`, if it has one."""
+        """Read the entry that `as_made` has written; None if `made` has no such entry."""
         match made.get(_FLOW_AT_CUTS):
             case {"stops": bool(stops), "videos": list(videos)}:
                 return cls(stops, tuple(map(str, videos)))
@@ -70,13 +76,15 @@ def read_metadata(folder: Path | str, video: str = "") -> dict[str, Any] | None:
     Its `source` has the digest of every source frame. `video` names the one to read in a local
     folder that several videos may share.
     """
-    note = derived.read_record(
+    record = derived.read_record(
         locate_flow_record(folder, video) if isinstance(folder, Path) else f"{folder}/{FLOW_RECORD}"
     )
-    if note is None:
+    if record is None:
         return None
     try:
-        return validate_metadata({**add_fingerprint(note.settings), "source": dict(note.inputs)})
+        return validate_metadata(
+            {**add_fingerprint(record.settings), "source": dict(record.inputs)}
+        )
     except ValueError as error:
         raise DataError(f"{folder}: not a flow record ({error}). Delete {folder}.") from error
 
@@ -126,11 +134,11 @@ def get_common_metadata(
     with_flow = {video: record for video, record in records.items() if record is not None}
     if not with_flow:
         return None
-    first, record = next(iter(with_flow.items()))
-    for video, other in with_flow.items():
-        if other["fingerprint"] != record["fingerprint"]:
+    first_video, record = next(iter(with_flow.items()))
+    for video, video_record in with_flow.items():
+        if video_record["fingerprint"] != record["fingerprint"]:
             is_foreign = any(
-                flow.get("engine") == {"engine": "unknown"} for flow in (record, other)
+                flow.get("engine") == {"engine": "unknown"} for flow in (record, video_record)
             )
             advice = (
                 "Remove one of them."
@@ -138,8 +146,8 @@ def get_common_metadata(
                 else format_remedy(dataset, root, f"{more} --force")
             )
             raise DataError(
-                f"{dataset}: flow with different settings: {describe_metadata(record)} ({first}) "
-                f"and {describe_metadata(other)} ({video}). {advice}"
+                f"{dataset}: flow with different settings: {describe_metadata(record)} "
+                f"({first_video}) and {describe_metadata(video_record)} ({video}). {advice}"
             )
     if missing := [video for video in records if video not in with_flow]:
         raise DataError(
@@ -152,10 +160,15 @@ def get_common_metadata(
 def format_remedy(
     dataset: str, root: str | Path, more: str = "", manifest: Path | None = None
 ) -> str:
-    """Return the command that computes the flow of a dataset in `root`: a folder, URL or list.
+    """Return advice for an error message, with the commands that compute a dataset's flow.
 
-    It has the settings of the flow that is already there. `more` are further options, which replace
-    those of the same name. `manifest` is the file that has to be written again then, if known.
+    The proposed command has the settings of any flow that already exists.
+
+    Args:
+        dataset: The name of the dataset.
+        root: Where its files are: a folder, a URL or a txt list.
+        more: Further options, such as " --format vectors", which replace options of the same name.
+        manifest: The manifest file to rewrite afterwards, if known.
     """
     if str(root).startswith(f"{STORE_SCHEME}://"):
         engine = hints.suggest_options("flow") or ("--engine", "raft_large")
@@ -175,9 +188,11 @@ def format_remedy(
             "list names them, give that to vsodpipe flow and vsodpipe manifest; else run vsodpipe "
             "import before these."
         )
-    proposed = flow_hints.propose_options(dataset, dataset_root)
-    pairs = zip(proposed[::2], proposed[1::2], strict=True)
-    settings = [word for pair in pairs if pair[0] not in more.split() for word in pair]
+    proposed_words = flow_hints.propose_options(dataset, dataset_root)
+    settings: list[str] = []
+    for option, value in zip(proposed_words[::2], proposed_words[1::2], strict=True):
+        if option not in more.split():
+            settings += [option, value]
     names = (lists[0],) if lists else (dataset, *data_option(dataset_root))
     flow = shell("vsodpipe", "flow", *names, *settings)
     if lists:

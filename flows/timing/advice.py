@@ -1,6 +1,8 @@
 """How long RAFT will take for a job of `flow` or `pack`, and which settings would be faster.
 
-The settings are tried on the user's own device and frames. None is ever applied.
+`advise` times the engine on a few of the user's frames. For a long job, it also runs *trials* of
+other settings, and compares their flow by end-point error (EPE). The result is only printed: no
+setting is ever applied.
 """
 
 import math
@@ -128,8 +130,8 @@ class Advice:
         """Return the duration, the fastest setting with the same flow, and other faster ways."""
         duration = format_duration(self.seconds)
         sentences = [f"{self.subject} will take about {duration} for {self.frames} frames."]
-        accurate = [trial for trial in self.trials if trial.is_accurate]
-        best = max(accurate, key=lambda trial: trial.factor, default=None)
+        accurate_trials = [trial for trial in self.trials if trial.is_accurate]
+        best = max(accurate_trials, key=lambda trial: trial.factor, default=None)
         if best is not None and best.factor >= MIN_FACTOR:
             sentences.append(
                 f"{best.options} is {best.factor:.1f} times as fast; on some of these frames, "
@@ -177,27 +179,28 @@ def advise(
     gpus = _count_gpus(device)
     used_gpus = min(workers, gpus) if device == "cuda" else 1
     batch = work.count_batch_pairs(engine)
-    affordable = MAX_COST * work.count_pairs() / used_gpus / batch
-    least = 1 if is_raft(engine) and device == "cpu" else 2  # others need a warm-up
-    if affordable < least and not is_dry_run:
+    # the batches that may be spent on measuring
+    batch_budget = MAX_COST * work.count_pairs() / used_gpus / batch
+    min_batches = 1 if is_raft(engine) and device == "cpu" else 2  # others need a warm-up
+    if batch_budget < min_batches and not is_dry_run:
         return None
-    count = min(max(least, int(affordable / EXPECTED_SETTINGS)), trials.MAX_CLIPS)
+    count = min(max(min_batches, int(batch_budget / EXPECTED_SETTINGS)), trials.MAX_CLIPS)
     clips = work.read_clips(batch, count)
     if not clips:
         return None
-    own = trials.measure_engine(engine, clips, work)
-    seconds = own.pair_seconds * work.count_pairs() / used_gpus
+    baseline = trials.measure_engine(engine, clips, work)
+    seconds = baseline.pair_seconds * work.count_pairs() / used_gpus
     subject = f"{engine.fingerprint.get('engine')} on {_name_device(device, used_gpus)}"
-    advice = Advice(subject, round(sum(work.frames.values())), seconds, own.timed_pairs)
+    advice = Advice(subject, round(sum(work.frames.values())), seconds, baseline.timed_pairs)
     if not is_raft(engine) or seconds <= LONG_SECONDS:
         return advice
     deadline = math.inf if is_dry_run else started + MAX_COST * seconds
-    search = _Search(engine, work, clips, own, seconds, deadline)
-    idle = ""
+    search = _Search(engine, work, clips, baseline, seconds, deadline)
+    gpu_hint = ""
     if gpus > used_gpus:
         any_gpu = "" if device == "cuda" else "--device cuda "
-        idle = f"{any_gpu}--cluster local:{gpus} uses all {gpus} GPUs."
-    return replace(advice, trials=search.run(), gpus=idle)
+        gpu_hint = f"{any_gpu}--cluster local:{gpus} uses all {gpus} GPUs."
+    return replace(advice, trials=search.run(), gpus=gpu_hint)
 
 
 def propose_max_side(engine: Engine, work: Workload) -> SizeProposal | None:
@@ -230,8 +233,8 @@ class _Search:
     engine: Engine
     work: Workload
     clips: list[list[Image]]
-    own: Measurement
-    """That of `engine`."""
+    baseline: Measurement
+    """The measurement of `engine` with the settings of the job."""
     seconds: float
     deadline: float
     """In the seconds of `time.perf_counter`."""
@@ -240,9 +243,9 @@ class _Search:
         """Return the trials for which there was time."""
         from vsodpipe.runtime.devices import free_cache  # imports torch
 
-        found = [*self._try_other_flow(), *self._try_same_flow()]
+        results = [*self._try_other_flow(), *self._try_same_flow()]
         free_cache(_get_raft(self.engine).device)
-        return [trial for trial in found if trial is not None]
+        return [trial for trial in results if trial is not None]
 
     def _try_other_flow(self) -> Iterator[Trial | None]:
         if _get_raft(self.engine).device == "cpu":
@@ -263,26 +266,27 @@ class _Search:
     def _try_same_flow(self) -> Iterator[Trial | None]:
         """Try each precision, the tolerance, and both together. What the user has chosen stays."""
         raft = _get_raft(self.engine)
-        reference = self.own
+        reference = self.baseline
         if raft.is_compiled:  # compiling every setting would take minutes
             if not self._has_time(2):
                 return
             reference = trials.measure_engine(self._vary(), self.clips, self.work)
-        accurate = {}
+        speedup_by_precision = {}
         is_fp32 = raft.fingerprint["precision"] == "fp32"
-        for precision in raft.list_fast_precisions() if is_fp32 else ():
+        precisions = raft.list_fast_precisions() if is_fp32 else ()
+        for precision in precisions:
             create = partial(self._vary, precision=precision)
             trial = self._try(f"--precision {precision}", create, 1, reference)
             yield trial
             if trial is not None and trial.is_accurate and trial.factor > 1:
-                accurate[precision] = trial.factor
+                speedup_by_precision[precision] = trial.factor
         if "tolerance" in raft.fingerprint or not raft.is_trained:
             return
         option = f"--tolerance {TOLERANCE}"
         trial = self._try(option, partial(self._vary, tolerance=TOLERANCE), 1, reference)
         yield trial
-        if accurate and trial is not None and trial.is_accurate:
-            fastest = max(accurate, key=accurate.__getitem__)
+        if speedup_by_precision and trial is not None and trial.is_accurate:
+            fastest = max(speedup_by_precision, key=speedup_by_precision.__getitem__)
             create = partial(self._vary, precision=fastest, tolerance=TOLERANCE)
             yield self._try(f"--precision {fastest} {option}", create, 1, reference)
 
@@ -295,8 +299,8 @@ class _Search:
         return Resized(raft, side) if isinstance(side, int) else raft
 
     def _has_time(self, cost: float) -> bool:
-        """Return whether `cost` times what the job's engine needs for the clips is left."""
-        expected = cost * self.own.pair_seconds * len(self.own.flows)
+        """Return whether a trial that takes `cost` times the baseline ends before the deadline."""
+        expected = cost * self.baseline.pair_seconds * len(self.baseline.flows)
         return time.perf_counter() + expected <= self.deadline
 
     def _try(
@@ -306,9 +310,13 @@ class _Search:
         cost: float,
         reference: Measurement | None = None,
     ) -> Trial | None:
-        """Return the trial of an engine that should give the flow of `reference`, if there is one.
+        """Time the engine from `create`; return None if the deadline does not allow that.
 
-        Returns None if there is no time for its expected `cost`; see `_has_time`.
+        Args:
+            options: The command-line options that select this engine.
+            create: Returns the engine.
+            cost: The expected time, relative to the baseline.
+            reference: The flow that the engine should reproduce; None if other flow is expected.
         """
         if not self._has_time(cost):
             return None
@@ -316,15 +324,15 @@ class _Search:
         if any(self.work.finished.values()):  # the flow of two settings cannot be mixed
             trial = replace(trial, options=f"{options} --force")
         try:
-            measured = trials.measure_engine(create(), self.clips, self.work)
+            measurement = trials.measure_engine(create(), self.clips, self.work)
         except (VsodpipeError, RuntimeError) as error:  # such as an overflow of float16
             return replace(trial, failure=summarise_error(error).partition(". ")[0])
         work_share = self.work.count_pairs() / self.work.count_pairs(with_finished=True)
-        factor = work_share * (reference or self.own).pair_seconds / measured.pair_seconds
+        factor = work_share * (reference or self.baseline).pair_seconds / measurement.pair_seconds
         trial = replace(trial, seconds=self.seconds / factor, factor=factor)
         if reference is None or not _get_raft(self.engine).is_trained:
             return trial
-        mean_error, largest_error = measured.compare(reference)
+        mean_error, largest_error = measurement.compare(reference)
         return replace(trial, mean_error=mean_error, largest_error=largest_error)
 
 

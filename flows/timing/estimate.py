@@ -1,4 +1,4 @@
-"""Estimate files, bytes, memory and time of `vsodpipe flow`."""
+"""`vsodpipe flow --dry-run`: estimate files, bytes, memory and time (`estimate_job`)."""
 
 import math
 from collections import Counter
@@ -86,7 +86,7 @@ def estimate_job(
     direction = _get_engine_direction(options)
     plans = [engine.plan(*size, direction, options.gap) for size in set(sizes.values())]
     largest = max(plans, key=lambda plan: plan.bytes, default=None)
-    timed = advise(engine, describe_workload(tasks, options), is_dry_run=True) if todo else None
+    timing = advise(engine, describe_workload(tasks, options), is_dry_run=True) if todo else None
     return FlowEstimate(
         videos=len(tasks),
         frames=sum(task.entries for task in tasks),
@@ -96,9 +96,9 @@ def estimate_job(
         memory=largest.bytes if largest else None,
         batch=largest.batch if largest else None,
         volume=largest.volume if largest else None,
-        seconds=timed.seconds if timed else None,
-        measured=timed.measured if timed else 0,
-        advice=timed if timed and is_raft(engine) else None,
+        seconds=timing.seconds if timing else None,
+        measured=timing.measured if timing else 0,
+        advice=timing if timing and is_raft(engine) else None,
     )
 
 
@@ -108,15 +108,16 @@ def describe_workload(tasks: Sequence[FlowTask], options: FlowOptions) -> Worklo
     missing: Counter[tuple[int, int]] = Counter()
     finished: Counter[tuple[int, int]] = Counter()
     for task in tasks:
-        (missing if task.todo else finished)[sizes[task.video.name]] += task.entries
-    ((size, _),) = missing.most_common(1)
+        counts = missing if task.todo else finished
+        counts[sizes[task.video.name]] += task.entries
+    size, _ = missing.most_common(1)[0]
     videos = [task.video for task in tasks if task.todo and sizes[task.video.name] == size]
-    sampled = images.spaced(videos, trials.MAX_CLIPS)
+    sampled_videos = images.spaced(videos, trials.MAX_CLIPS)
     return Workload(
         frames=missing,
         finished=finished,
         size=size,
-        shots=[partial(video.images, video_files.ignore) for video in sampled],
+        shots=[partial(video.images, video_files.ignore) for video in sampled_videos],
         direction=_get_engine_direction(options),
         gap=options.gap,
     )
@@ -183,8 +184,8 @@ def format_estimate(plan: FlowEstimate) -> list[str]:
             f"working memory: about {filesize.decimal(plan.memory)} (batch {plan.batch}{volume})"
         )
     if plan.seconds is not None:
-        took = f"{plan.measured} pairs" if plan.measured > 1 else "one pair"
+        pair_count = f"{plan.measured} pairs" if plan.measured > 1 else "one pair"
         text.append(
-            f"flow: about {format_duration(plan.seconds)} in one process (measured on {took})"
+            f"flow: about {format_duration(plan.seconds)} in one process (measured on {pair_count})"
         )
     return text + (plan.advice.format_lines() if plan.advice else [])

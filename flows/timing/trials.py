@@ -1,4 +1,7 @@
-"""Timing flow engines on a few pairs of a job, and comparing their flow."""
+"""Time a flow engine on a few frame pairs of a job, for the estimates of `advice.py`.
+
+A `Workload` describes the job and supplies short clips of it, on which `measure_engine` runs.
+"""
 
 import math
 import time
@@ -27,11 +30,11 @@ class Workload:
     frames: Mapping[Size, float]
     """Frames that lack their flow, by size."""
     finished: Mapping[Size, float]
-    """Frames that have it. With other settings, they are computed again."""
+    """Frames that already have flow, by size. Other settings would have to recompute them."""
     size: Size
-    """That of the `shots`."""
+    """The frame size of `shots`."""
     shots: Sequence[Callable[[], Iterable[Image]]]
-    """Each reads consecutive frames from another place of the job."""
+    """Functions that each read consecutive frames from a different part of the job."""
     direction: str = "forward"
     gap: int = 1
     stored_side: int | None = None
@@ -62,7 +65,7 @@ class Workload:
 
 @dataclass(frozen=True)
 class Measurement:
-    """What an engine has made of some clips."""
+    """The flow that an engine has computed for some clips, and the time per frame pair."""
 
     flows: list[Flow]
     pair_seconds: float
@@ -70,9 +73,12 @@ class Measurement:
 
     def compare(self, reference: "Measurement") -> tuple[float, float]:
         """Return the mean and the largest EPE against `reference`, in pixels."""
-        pairs = zip(self.flows, reference.flows, strict=True)
-        errors = (np.linalg.norm(flow - other, axis=2) for flow, other in pairs)
-        means, peaks = zip(*((error.mean(), error.max()) for error in errors), strict=True)
+        means = []
+        peaks = []
+        for flow, reference_flow in zip(self.flows, reference.flows, strict=True):
+            error = np.linalg.norm(flow - reference_flow, axis=2)
+            means.append(error.mean())
+            peaks.append(error.max())
         return float(np.mean(means)), float(np.max(peaks))
 
 
