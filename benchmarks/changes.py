@@ -24,13 +24,13 @@ import large_store
 
 import vsodpipe as vp
 from timing import measure_variants
+from vsodpipe import record_files
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.io import fingerprints
 from vsodpipe.provenance import changes
 from vsodpipe.provenance.changes import Change, Warn
 from vsodpipe.provenance.records.scanned import compress
-from vsodpipe.provenance.records.source_list import SOURCES
 from vsodpipe.store.reader import Store
 
 LENGTH = 64
@@ -55,8 +55,8 @@ def write_project(videos: int, masks: int) -> None:
     mask = Path("masks/0/00000.png").read_bytes() if masks else b""
     shutil.rmtree("clips")
     os.mkdir("clips")
-    sources = json.loads((STORE / SOURCES).read_bytes())
-    first = json.loads((seed / SOURCES).read_bytes())["attributes"]["videos"][0]
+    sources = json.loads((STORE / record_files.SOURCE_LIST).read_bytes())
+    first = json.loads((seed / record_files.SOURCE_LIST).read_bytes())["attributes"]["videos"][0]
     for entry in sources["attributes"]["videos"]:
         url = os.path.abspath(f"clips/{entry['name']}.mp4")
         Path(url).write_bytes(clip)
@@ -65,7 +65,7 @@ def write_project(videos: int, masks: int) -> None:
             files = _write_masks(Path("masks", entry["name"]).absolute(), mask, masks)
             by_kind = {"gt": [*files, *[None] * (LENGTH - masks)]}
             entry["labels"] = {**entry["labels"], "files": compress(by_kind)}
-    (STORE / SOURCES).write_text(json.dumps(sources))
+    (STORE / record_files.SOURCE_LIST).write_text(json.dumps(sources))
     time.sleep(fingerprints.SETTLE_SECONDS)
 
 

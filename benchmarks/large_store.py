@@ -16,8 +16,8 @@ import cv2
 import numpy as np
 
 import vsodpipe as vp
+from vsodpipe import record_files
 from vsodpipe.pack.writer import metadata
-from vsodpipe.provenance.records.source_list import SOURCES
 from vsodpipe.store import schema, zarr_format
 from vsodpipe.store.fetch import Files
 
@@ -73,7 +73,9 @@ def enlarge_store(seed: Path, out: Path, videos: int, length: int) -> None:
     content = {k: v for k, v in attributes.items() if k not in ("fingerprint", "skipped")}
     attributes["fingerprint"] = metadata._hash_content(content, tables)
     files = dict(zarr_format.encode_metadata_files(attributes, tables))
-    files[SOURCES] = _repeat_sources(json.loads((seed / SOURCES).read_bytes()), names)
+    files[record_files.SOURCE_LIST] = _repeat_sources(
+        json.loads((seed / record_files.SOURCE_LIST).read_bytes()), names
+    )
     for name, data in files.items():
         (out / name).parent.mkdir(parents=True, exist_ok=True)
         (out / name).write_bytes(data)

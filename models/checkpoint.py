@@ -12,7 +12,7 @@ from typing import Any
 import torch
 from torch import nn
 
-from vsodpipe import __version__, models
+from vsodpipe import __version__, models, record_files
 from vsodpipe.errors import UsageError, WeightsError, check_local, shell, unknown
 from vsodpipe.io import torch_file
 from vsodpipe.io.files import read_json, replace_atomically
@@ -101,7 +101,7 @@ def locate(path: Path) -> Path:
     check_local("checkpoint", path)
     if path.is_dir():
         last = path / "checkpoints" / "last.pt"
-        metadata = read_json(path / "run.json") if (path / "run.json").is_file() else {}
+        metadata = read_json(path / record_files.RUN) if (path / record_files.RUN).is_file() else {}
         stages = metadata.get("stages") if isinstance(metadata, dict) else None
         if isinstance(stages, list) and stages:
             best = last.with_name(f"{Path(str(stages[-1])).name[:200]}-best.pt")

@@ -14,6 +14,7 @@ from functools import partial
 from itertools import chain, groupby
 from pathlib import Path
 
+from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import DataError, VsodpipeError
@@ -352,6 +353,6 @@ def _remove_unless_resumable(folder: Path) -> Iterator[None]:
         raise
     except BaseException:
         with suppress(OSError):  # after two Ctrl-C, threads may still write
-            if not (folder / derived.JOURNAL).exists():
+            if not (folder / record_files.JOURNAL).exists():
                 remove(folder)
         raise

@@ -12,8 +12,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
-from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute import pairs as flow_pairs
@@ -43,7 +43,7 @@ class Output:
     def record_file(self) -> Path:
         """The file with the provenance of the flow, which appears when that is complete."""
         prefix = f"{self.shared_as}." if self.shared_as else ""
-        return self.folder / f"{prefix}{folders.FLOW_RECORD}"
+        return self.folder / f"{prefix}{record_files.FLOW}"
 
 
 @dataclass(frozen=True)

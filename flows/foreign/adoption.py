@@ -14,6 +14,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, TypeVar
 
+from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.datasets.naming import flat, folders, frame_names
 from vsodpipe.errors import DataError, few
@@ -105,7 +106,7 @@ def _list_foreign_flow(videos: Sequence[VideoFiles]) -> dict[str, list[Path]]:
     for video in videos:
         if not video.is_flat:
             files = _list_flow_files(video.flow_folder)
-        elif shared_folder.is_unfinished(video.flow_folder / f"{video.name}.{folders.FLOW_RECORD}"):
+        elif shared_folder.is_unfinished(video.flow_folder / f"{video.name}.{record_files.FLOW}"):
             files = []
         else:
             files = list_shared(video.flow_folder).get(video.name, [])
@@ -238,6 +239,6 @@ def _convert_to_images(
         counter.advance(len(flows))
         # Our own flow can have a record elsewhere: behind an export's links, or after a rename.
         return flows, flow_record.read_beside(first) or UNKNOWN_METADATA
-    record_file = video.flow_beside("_COLOUR") / folders.FLOW_RECORD
+    record_file = video.flow_beside("_COLOUR") / record_files.FLOW
     size = images.image_size(video.frames[0].img)
     return conversion.convert_flow(flows, size, record_file, counter, say)

@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from vsodpipe import record_files
 from vsodpipe.errors import DataError
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.foreign import foreign_size
@@ -23,11 +24,6 @@ from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.runtime.background import map_in_threads
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Counter, Reporter
-
-FITTED_FOLDER = ".fitted"
-"""Subfolder for the cropped or resized copies; hidden, so that it is not taken for a video."""
-_FITTED_RECORD = "fitted.json"
-"""The metadata of these copies. A `flow.json` would override what the dataset says of its flow."""
 
 
 def choose_change(video: VideoFlow) -> Change | None:
@@ -70,7 +66,7 @@ def fit_flow_images(
             # Lists may name other parts of one video, and each keeps its copies.
             files = (f"{frame} {file.name}" for frame, file in flows.items())
             key = flow_record.add_fingerprint({"size": size, "files": [*files]})["fingerprint"]
-            record_file = file.parent / FITTED_FOLDER / key / _FITTED_RECORD
+            record_file = file.parent / record_files.FITTED_FOLDER / key / record_files.FITTED_FLOW
             fitted_files[name], _ = convert_flow(flows, size, record_file, counter, reporter.say)
     return fitted_files
 

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
+from vsodpipe import record_files
 from vsodpipe.datasets.naming import folders, frame_names
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived, sync
@@ -78,7 +79,7 @@ def build_result(
         lambda: record.inputs,
         is_reusable,
         resume=True,
-        part=folders.FLOW_RECORD,
+        part=record_files.FLOW,
         say=say,
     ) as draft:
         if draft is None:
@@ -94,7 +95,7 @@ def build_result(
         for file in folders.list_images(draft):  # which their journal has synced
             os.replace(file, record_file.with_name(file.name))
         sync.sync_path(record_file.parent)
-        (draft / folders.FLOW_RECORD).write_bytes(record.dump())
+        (draft / record_files.FLOW).write_bytes(record.dump())
 
 
 def _remove_images(folder: Path, video: str) -> None:

@@ -12,7 +12,8 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.io import derived, sync
+from vsodpipe import record_files
+from vsodpipe.io import sync
 from vsodpipe.io.files import remove
 
 
@@ -35,7 +36,7 @@ class Journal:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._file = folder / derived.JOURNAL
+        self._file = folder / record_files.JOURNAL
         self._changes: dict[str, int | None] = {}
         self.last = Checkpoint()
 
@@ -51,7 +52,7 @@ class Journal:
         """Append a checkpoint. No thread may write meanwhile."""
         names = [Path(name) for name, checksum in self._changes.items() if checksum is not None]
         paths: list[Path] = []
-        for file in (Path(derived.PLAN), *names):
+        for file in (Path(record_files.PLAN), *names):
             paths += [file, *file.parents]  # a new file is durable only once its folders are
         sync.sync_paths(self._folder / path for path in paths)
         with open(self._file, "a", encoding="ascii") as journal:
@@ -79,9 +80,9 @@ class Journal:
                 changes.update(fields.pop("files"))
                 checkpoint = Checkpoint(**fields)
         except (ValueError, TypeError, KeyError, AttributeError):
-            return self._start_over(derived.JOURNAL)
+            return self._start_over(record_files.JOURNAL)
         checksums = {name: checksum for name, checksum in changes.items() if checksum is not None}
-        existing_names = self._keep_only({derived.JOURNAL, *checksums})
+        existing_names = self._keep_only({record_files.JOURNAL, *checksums})
         for name, checksum in checksums.items():
             if name not in existing_names or _compute_checksum(self._folder / name) != checksum:
                 return self._start_over(name)
@@ -103,7 +104,7 @@ class Journal:
             if path.is_dir():
                 if not any(path.iterdir()):
                     remove(path)
-            elif name in names or name == derived.PLAN:
+            elif name in names or name == record_files.PLAN:
                 existing_names.add(name)
             else:
                 remove(path)

@@ -14,10 +14,11 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Self
 
+from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import VideoFiles, data_option, data_root
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.lists.videos import is_list
-from vsodpipe.datasets.naming.folders import FLOW_RECORD, locate_flow_record
+from vsodpipe.datasets.naming.folders import locate_flow_record
 from vsodpipe.datasets.naming.frame_names import parse_video_name
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io import derived
@@ -77,7 +78,9 @@ def read_metadata(folder: Path | str, video: str = "") -> dict[str, Any] | None:
     folder that several videos may share.
     """
     record = derived.read_record(
-        locate_flow_record(folder, video) if isinstance(folder, Path) else f"{folder}/{FLOW_RECORD}"
+        locate_flow_record(folder, video)
+        if isinstance(folder, Path)
+        else f"{folder}/{record_files.FLOW}"
     )
     if record is None:
         return None

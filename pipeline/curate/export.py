@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.card import Card, find_card_among
 from vsodpipe.datasets.masks import mask_decoding
@@ -310,7 +311,7 @@ class _DatasetPlanner:
         """Plan the files that keep cuts and selections, and note that the loader ignores them."""
         for folder, videos in self.stems.items():
             record = inheritance.describe_folder(self.split, videos)
-            self.plan.records[f"{folder}/{inheritance.FILE}"] = record.dump()
+            self.plan.records[f"{folder}/{record_files.INHERITED}"] = record.dump()
         if self.split.selections:
             self.plan.notes.append(
                 f"{self.split.dataset}: is a selection, which the loader takes for the whole"

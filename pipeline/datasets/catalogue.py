@@ -15,7 +15,7 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe import arrays, environment
+from vsodpipe import arrays, environment, record_files
 from vsodpipe.datasets.card import PRIVATE_FOLDER, Card, find_card, find_card_among, load_cards
 from vsodpipe.datasets.naming import flat, folders, frame_names
 from vsodpipe.datasets.naming.folders import NAMES, is_folder, list_entries, list_images
@@ -389,7 +389,7 @@ def _scan_folder(
     folder: Path, name: str, matched: bool = True, faults: dict[str, str] | None = None
 ) -> Dataset:
     """Detect the layout of `folder` and return its videos. Raises DataError if it has none."""
-    marker = folder / folders.UNFINISHED
+    marker = folder / record_files.UNFINISHED_IMPORT
     if marker.is_file():
         raise DataError(
             f"{folder}: the import did not finish, so videos may be missing. Run it again, or "
@@ -603,4 +603,4 @@ def _pair_frame_files(
 def _list_flow_files(folder: Path) -> list[Path]:
     """Return the flow images of a folder; none if it has no record, as it may be incomplete."""
     files = list_images(folder)
-    return files if files and (folder / folders.FLOW_RECORD).is_file() else []
+    return files if files and (folder / record_files.FLOW).is_file() else []

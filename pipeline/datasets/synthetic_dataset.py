@@ -9,6 +9,7 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe import record_files
 from vsodpipe.datasets.importing.data_folder import mark_unfinished
 from vsodpipe.datasets.importing.user_videos import check_name
 from vsodpipe.datasets.naming.folders import list_entries
@@ -20,9 +21,6 @@ from vsodpipe.runtime import cluster, locks
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.synthetic.textures import BANK, Bank, fill_bank
 from vsodpipe.synthetic.training import training_clip
-
-RECORD = ".synthetic.json"
-"""File in the dataset folder with the settings of its clips."""
 
 Clip = tuple[NDArray[np.uint8], NDArray[np.bool_]]
 """Three frames, and the mask of the middle one."""
@@ -67,10 +65,15 @@ def render_dataset(
     folder.mkdir(parents=True, exist_ok=True)
     with locks.hold_lock(folder, reporter.say):
         record = derived.Record("vsodpipe synthetic", settings, {})
-        if not derived.can_reuse_result(folder / RECORD, record, force=force) or force:
+        if (
+            not derived.can_reuse_result(
+                folder / record_files.SYNTHETIC_DATASET, record, force=force
+            )
+            or force
+        ):
             for path in list_entries(folder):
                 remove_atomically(path)
-            write_bytes(folder / RECORD, record.dump())
+            write_bytes(folder / record_files.SYNTHETIC_DATASET, record.dump())
         existing = {path.name for path in list_entries(folder)}
         missing = [number for number in range(videos) if f"{number:06d}" not in existing]
         with mark_unfinished(folder, force=False):

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
+from vsodpipe import record_files
 from vsodpipe.errors import DataError, VsodpipeError, has_drive
 from vsodpipe.io import derived
 from vsodpipe.io.files import make_read_error, summarise_error
@@ -26,8 +27,6 @@ MAX_RATIO = 100
 """Limit of unpacked to packed size; images and videos hardly compress."""
 MAX_DEPTH = 32
 """Limit of nested folders."""
-RECORD = ".archive.json"
-"""File in an unpacked folder that records its archive."""
 
 _Archive = zipfile.ZipFile | tarfile.TarFile
 _MAX_METADATA_BYTES = 2**20
@@ -112,7 +111,7 @@ def unpack_temporarily() -> Iterator[None]:
 def choose_target(usual: Path) -> Path:
     """Return where to unpack an archive: the `usual` folder, unless none is to be left behind."""
     scratch = _scratch.get()
-    if scratch is None or (usual / RECORD).is_file():
+    if scratch is None or (usual / record_files.UNPACKED_ARCHIVE).is_file():
         return usual
     return scratch.joinpath(*usual.resolve().parts[1:])
 
@@ -128,7 +127,7 @@ def extract_archive(path: Path, target: Path, reporter: Reporter, *, force: bool
 
     record = derived.Record("vsodpipe import", {}, digest_inputs())
     with derived.build_result(
-        target / RECORD, record, digest_inputs, anew=force, say=reporter.say
+        target / record_files.UNPACKED_ARCHIVE, record, digest_inputs, anew=force, say=reporter.say
     ) as folder:
         if folder is None:
             return

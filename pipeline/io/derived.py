@@ -22,6 +22,7 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from vsodpipe import record_files
 from vsodpipe.errors import DataError, few
 from vsodpipe.io.files import (
     _use_partial_path,
@@ -32,11 +33,6 @@ from vsodpipe.io.files import (
     read_json,
     remove,
 )
-
-PLAN = ".plan"
-"""File in an unfinished folder: the record of the result that it will be."""
-JOURNAL = ".journal"
-"""File in an unfinished folder in which a command may note its progress; removed with `PLAN`."""
 
 
 @dataclass(frozen=True)
@@ -150,7 +146,7 @@ def build_result_with(
             return
         with _use_partial_path(path, resume):
             plan = replace(record, made={}).dump()
-            plan_file = partial / PLAN
+            plan_file = partial / record_files.PLAN
             if not (resume and plan_file.is_file() and plan_file.read_bytes() == plan):
                 for leftover in partial.iterdir():
                     remove(leftover)
@@ -158,7 +154,7 @@ def build_result_with(
             yield partial
             check_unchanged(path, record, inputs)
             plan_file.unlink()
-            (partial / JOURNAL).unlink(missing_ok=True)
+            (partial / record_files.JOURNAL).unlink(missing_ok=True)
             move_into_place(partial / part, path)
             if part:  # else the name may belong to the next process already
                 remove(partial)

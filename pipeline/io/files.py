@@ -12,6 +12,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from vsodpipe import record_files
 from vsodpipe.errors import DataError, is_in_use, unwritable, use_slashes
 from vsodpipe.io import remote, sync
 from vsodpipe.runtime import locks
@@ -135,7 +136,7 @@ def get_partial_path(path: Path) -> Path:
 
 def _get_lock_path(path: Path) -> Path:
     """Return the lock file of a `path` that is being made; it stays put when that is renamed."""
-    return path.with_name(f".{path.name}{locks.SUFFIX}")
+    return path.with_name(f".{path.name}{record_files.LOCK}")
 
 
 def is_being_made(path: Path) -> bool:
@@ -194,7 +195,7 @@ def is_free(folder: Path) -> bool:
 
 def is_leftover(name: str) -> bool:
     """Return whether a file of this `name` is temporary, and so may be left by a killed run."""
-    return name.startswith(".") and name.endswith((".partial", ".old", locks.SUFFIX))
+    return name.startswith(".") and name.endswith((".partial", ".old", record_files.LOCK))
 
 
 def remove_atomically(path: Path) -> None:

@@ -16,7 +16,7 @@ from contextlib import closing, suppress
 from itertools import islice, tee
 from pathlib import Path
 
-from vsodpipe import environment
+from vsodpipe import environment, record_files
 from vsodpipe.io.files import make_read_error
 from vsodpipe.runtime.background import map_ahead
 from vsodpipe.runtime.cores import choose_threads
@@ -151,7 +151,7 @@ def _open_cache() -> sqlite3.Connection:
     """Open the cache. Raises OSError or sqlite3.Error if that fails."""
     home = locate_cache()
     home.mkdir(parents=True, exist_ok=True)
-    database = sqlite3.connect(home / "digests.sqlite", timeout=10)
+    database = sqlite3.connect(home / record_files.DIGEST_CACHE, timeout=10)
     try:
         database.execute("CREATE TABLE IF NOT EXISTS folders (path TEXT PRIMARY KEY, files TEXT)")
     except sqlite3.Error:

@@ -19,13 +19,12 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe import arrays
+from vsodpipe import arrays, record_files
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.datasets.naming import frame_names
-from vsodpipe.datasets.naming.folders import FLOW_RECORD
 from vsodpipe.errors import DataError
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
@@ -262,7 +261,7 @@ def _check_flow_metadata(
             metadata = flow_record.read_metadata(folder)
         else:
             metadata = flow_record.read_beside(Path(flow_file))
-    file = f"{folder}/{FLOW_RECORD}"
+    file = f"{folder}/{record_files.FLOW}"
     if metadata is None:
         yield Fault("record", location, "its flow has no flow.json", file)
     elif metadata["fingerprint"] != manifest_metadata["fingerprint"]:

@@ -15,13 +15,12 @@ from typing import Any
 
 from pydantic import BaseModel, ConfigDict
 
+from vsodpipe import record_files
 from vsodpipe.io.files import read_json
 from vsodpipe.manifest.schema import Name, Selection, Split, Text, Video, valid
 
 ATTRIBUTE = "part"
 """The attribute of a store that holds only a part of a dataset."""
-FILE = ".inherited.json"
-"""The file of a `FolderRecord`."""
 _RATE_OPTIONS = ("--stride", "--fps")
 
 
@@ -104,7 +103,7 @@ def describe_folder(
 
 def read_folder(folder: Path) -> FolderRecord:
     """Return the record of a folder of frames; an empty one if it has none. Raises DataError."""
-    file = folder / FILE
+    file = folder / record_files.INHERITED
     if not file.is_file():
         return FolderRecord()
     with valid(f"{file}: corrupt", "Delete it."):

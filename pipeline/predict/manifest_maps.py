@@ -19,7 +19,7 @@ from typing import Any
 
 import torch
 
-from vsodpipe import models
+from vsodpipe import models, record_files
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, data_option, data_root
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.naming import folders
@@ -311,7 +311,7 @@ def _find_missing(
             return {file.stem for file in place.glob("*.png")} == names
 
         record = records[video.name]
-        metadata_file = place / folders.MAPS_RECORD
+        metadata_file = place / record_files.MAPS
         has_new_code = _has_only_new_code(derived.read_record(metadata_file), record)
         if has_new_code:
             messages.append(f"{place}: recreating it, because the network's code has changed.")
@@ -341,7 +341,7 @@ def _find_outdated(
     records: Mapping[str, Record], files: FileReader, folder: Path, say: Callable[[str], None]
 ) -> dict[str, Record]:
     """Return the `records` of the videos whose existing maps were misled by bars or repeats."""
-    unchecked = {n for n in records if scene.is_unchecked(folder / n / folders.MAPS_RECORD)}
+    unchecked = {n for n in records if scene.is_unchecked(folder / n / record_files.MAPS)}
     outdated = {name: records[name] for name in _select_misleading(files, unchecked)}
     if outdated:
         say(f"{folder}: recreating the maps of {few(list(outdated))}, {scene.OUTDATED}.")
@@ -388,7 +388,7 @@ def _predict_dataset(
     missing = [number for number, title in enumerate(files.videos) if title in records]
     run = folders.find_run_folder(folder.parent) if missing else None
     if run:
-        remove(run / "scores.json")  # these scores are from the old maps
+        remove(run / record_files.SCORES)  # these scores are from the old maps
     videos = iter(missing)
     lock = threading.Lock()
 
@@ -436,7 +436,7 @@ def _predict_video(
     if predictor.crf or predictor.has_spare_cores:
         pixel_bytes = CRF_BYTES_PER_PIXEL if predictor.crf else THREAD_BYTES_PER_PIXEL
         threads = choose_threads(pixel_bytes * math.prod(files.size(video)))
-    metadata_file = folder / folders.MAPS_RECORD
+    metadata_file = folder / record_files.MAPS
     with derived.build_result(metadata_file, record, lambda: record.inputs, anew=True) as draft:
         assert draft is not None
 

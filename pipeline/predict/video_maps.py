@@ -17,8 +17,8 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import VideoFiles
-from vsodpipe.datasets.naming.folders import MAPS_RECORD
 from vsodpipe.errors import UsageError
 from vsodpipe.flows.compute import video_plan as flow_video
 from vsodpipe.flows.output.formats import JPEG_QUALITY
@@ -43,10 +43,6 @@ MIN_QUEUED_FRAMES = 4
 """Frames that may wait to be written while inference goes on, however large they are."""
 MAX_QUEUED_BYTES = 2**28
 """Memory up to which more frames may wait."""
-FLOW_FOLDER = ".flow"
-"""Folder in unfinished maps: flow images for the overlay, should the run be interrupted."""
-STATE_FOLDER = ".handovers"
-"""Likewise: the tracking states of the latest clips."""
 
 
 class _EncodedFrame(NamedTuple):
@@ -202,7 +198,7 @@ class VideoJob:
         }
 
     def _metadata_file(self, label: str) -> Path:
-        return self.folders[label] / MAPS_RECORD
+        return self.folders[label] / record_files.MAPS
 
     def _reuse_rules(self, label: str) -> dict[str, Any]:
         """Return the rules of `derived.can_reuse_result` for the maps of a network."""
@@ -257,7 +253,7 @@ class VideoJob:
         flow_folder = None
         finished = min((_count_finished(draft, source) for draft in drafts.values()), default=0)
         if drafts and overlay_flow:
-            flow_folder = next(iter(drafts.values())) / FLOW_FOLDER
+            flow_folder = next(iter(drafts.values())) / record_files.OVERLAY_FLOW_FOLDER
             flow_folder.mkdir(exist_ok=True)
             finished = min(finished, _count_finished(flow_folder, source, "jpg"))
         finished = max(0, finished - 1)  # the last file of a killed run may be incomplete
@@ -293,8 +289,8 @@ class VideoJob:
                 for frame in chain(skipped if first.number else (), (first,), frames):
                     submit(frame)
         for draft in drafts.values():
-            remove(draft / FLOW_FOLDER)
-            remove(draft / STATE_FOLDER)
+            remove(draft / record_files.OVERLAY_FLOW_FOLDER)
+            remove(draft / record_files.TRACKING_FOLDER)
         return frame.number + 1
 
     def _make_task(self, label: str, draft: Path, source: video_source.VideoSource) -> NetworkTask:
@@ -304,7 +300,9 @@ class VideoJob:
             read_map=partial(_read_map, draft, source),
         )
         network = self.networks[label]
-        return NetworkTask(network, network.flow, StateRelay(draft / STATE_FOLDER), log)
+        return NetworkTask(
+            network, network.flow, StateRelay(draft / record_files.TRACKING_FOLDER), log
+        )
 
     def _choose_threads(self, img: Image) -> int:
         """Return how many threads refine and encode frames like `img`."""

@@ -9,7 +9,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets.naming.folders import FLOW_RECORD, locate_flow_record
+from vsodpipe import record_files
+from vsodpipe.datasets.naming.folders import locate_flow_record
 from vsodpipe.flows.records.record import CUTS, FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
@@ -68,6 +69,8 @@ def _read_flow_details(video: Video, root: str, folder: str | None) -> Mapping[s
     if not folder:
         return {}
     is_url = "://" in folder
-    file = f"{folder}/{FLOW_RECORD}" if is_url else locate_flow_record(Path(folder), video.name)
+    file = (
+        f"{folder}/{record_files.FLOW}" if is_url else locate_flow_record(Path(folder), video.name)
+    )
     record = derived.read_record(file)
     return record.made if record else {}

@@ -14,6 +14,7 @@ from functools import cache, cached_property
 from itertools import chain
 from pathlib import Path
 
+from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import Dataset
 from vsodpipe.datasets.discovery import locations, patterns, search
 from vsodpipe.datasets.discovery.found import FoundVideo
@@ -26,7 +27,6 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.provenance import video_search
 from vsodpipe.provenance.records import mask_choices, source_arguments
-from vsodpipe.provenance.records.source_list import SOURCES
 from vsodpipe.provenance.video_comparison import ChangedVideo, VideoSources
 from vsodpipe.runtime.time_limit import TimeLimit
 from vsodpipe.store.reader import Store
@@ -133,7 +133,7 @@ class Rediscovery:
             return 0
         paths = {*map(patterns.locate_base, self._arguments), *map(os.path.dirname, self._urls)}
         paths.update(url for url in self._urls if not _is_video_file(url))
-        packing_time = os.path.getmtime(os.path.join(self._store.url, SOURCES))
+        packing_time = os.path.getmtime(os.path.join(self._store.url, record_files.SOURCE_LIST))
         paths_in_time = chain.from_iterable(self._limit.split(sorted(paths), "source folders"))
         return sum(
             os.path.getmtime(path) > packing_time for path in paths_in_time if os.path.isdir(path)

@@ -19,12 +19,13 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import NamedTuple
 
+from vsodpipe import record_files
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import fingerprints
 from vsodpipe.io.files import read_json, write_bytes
 from vsodpipe.provenance.records import converted_labels, source_arguments
 from vsodpipe.provenance.records.relocation import PROBED_VIDEOS, Relocator
-from vsodpipe.provenance.records.source_list import SOURCES, SourceList
+from vsodpipe.provenance.records.source_list import SourceList
 from vsodpipe.provenance.rediscovery import Rediscovery
 from vsodpipe.provenance.video_comparison import ChangedVideo, VideoSources
 from vsodpipe.runtime.time_limit import ITEMS_PER_STEP, TimeLimit
@@ -53,7 +54,7 @@ def compare_videos(store: Store, limit: TimeLimit) -> VideoComparison:
 
     Within the `limit`, each video file first gets a `stat`, and then masks are compared.
     """
-    if not Path(store.url, SOURCES).is_file():
+    if not Path(store.url, record_files.SOURCE_LIST).is_file():
         return VideoComparison()
     return _StoreCheck(store, limit).run()
 
@@ -209,7 +210,7 @@ class _VerifiedCache:
 
     def __init__(self, store: Store) -> None:
         path_hash = hashlib.sha256(os.fsencode(os.path.abspath(store.url))).hexdigest()[:32]
-        self._file = fingerprints.locate_cache() / "sources" / f"{path_hash}.json"
+        self._file = fingerprints.locate_cache() / record_files.SOURCE_CACHE / f"{path_hash}.json"
         self._names = store.videos
         self.verified: dict[str, str] = {}
         """Video name -> "VERSION/HASH" of the stamps with which its content was unchanged."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from vsodpipe import __version__
+from vsodpipe import __version__, record_files
 from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import DataError, UsageError, check_suffix, few
 from vsodpipe.io.files import shorten_path, write_bytes
@@ -122,7 +122,7 @@ def _find_inputs(
 ) -> tuple[list[Path], list[Source], list[Folder]]:
     """Return the runs, manifests and folders of maps that the page is about."""
     paths = [shorten_path(path) for path in options.places]
-    runs = [path for path in paths if (path / "run.json").is_file()]
+    runs = [path for path in paths if (path / record_files.RUN).is_file()]
     map_dirs = []
     for path in paths:
         map_dir = path / "maps" if path in runs else path

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from vsodpipe import models
+from vsodpipe import models, record_files
 from vsodpipe.datasets import card, catalogue
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.importing.data_folder import read_calls
@@ -124,7 +124,7 @@ def _read_recorded_path(folder: Folder, key: str) -> Path | str | None:
 def _find_run_of_checkpoint(weights: Path | str | None) -> Path | None:
     """Return the run that has this checkpoint, None if it is from elsewhere."""
     folder = Path(weights or "").parent
-    in_run = folder.name == "checkpoints" and (folder.parent / "run.json").is_file()
+    in_run = folder.name == "checkpoints" and (folder.parent / record_files.RUN).is_file()
     return folder.parent if in_run else None
 
 
@@ -207,7 +207,7 @@ def _build_train_command(run: Path) -> Command:
         "--manifest",
         find_training_manifest(run),
     ]
-    train += ["--recipe", run / "recipe.toml", "--run", _name_rerun_folder(run)]
+    train += ["--recipe", run / record_files.RECIPE, "--run", _name_rerun_folder(run)]
     for weights in init if isinstance(init, list) else [init]:
         if isinstance(weights, dict) and "file" in weights:
             train += ["--init", weights["file"]]

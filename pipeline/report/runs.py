@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, TypedDict
 
+from vsodpipe import record_files
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.io.derived import list_changed_keys
 from vsodpipe.io.files import read_json, shorten_path
@@ -118,12 +119,12 @@ def _list_data_changes(
 def compare_run_data(run: Path) -> TrainingData:
     """Return `compare_training_data` for all stages of a run."""
     record = read_run_record(run)
-    return compare_training_data(record, record.get("trained_on", ()), run / "run.json")
+    return compare_training_data(record, record.get("trained_on", ()), run / record_files.RUN)
 
 
 def read_run_record(run: Path) -> dict[str, Any]:
     """Return the content of a run's `run.json`. Raises DataError if it is invalid."""
-    record = read_json(run / "run.json")
+    record = read_json(run / record_files.RUN)
     if not isinstance(record, dict):
         raise DataError(f"{run / 'run.json'}: expected an object. Restore the file.")
     return record
@@ -131,7 +132,7 @@ def read_run_record(run: Path) -> dict[str, Any]:
 
 def describe_run(run: Path) -> RunDescription:
     """Return name, record, recipe and curves of a run. Raises DataError if it is invalid."""
-    recipe = run / "recipe.toml"
+    recipe = run / record_files.RECIPE
     text = read_text(recipe) if recipe.is_file() else ""
     return {
         "name": escape_unprintable(str(run)),
@@ -140,7 +141,7 @@ def describe_run(run: Path) -> RunDescription:
             for key, value in read_run_record(run).items()
         },
         "recipe": escape_unprintable(text),
-        "stages": read_curves(run / "events.jsonl"),
+        "stages": read_curves(run / record_files.EVENTS),
     }
 
 
@@ -242,4 +243,4 @@ def _format_value(value: Any) -> str:
 def find_training_manifest(run: Path) -> Path | str:
     """Return the manifest of a run, relative to the working directory."""
     name = str(read_run_record(run).get("manifest"))
-    return name if "://" in name else shorten_path(saved.resolve_path(name, run / "run.json"))
+    return name if "://" in name else shorten_path(saved.resolve_path(name, run / record_files.RUN))

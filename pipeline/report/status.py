@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.naming import folders
@@ -92,7 +93,7 @@ def trace_project() -> Status:
             add_part("manifest", path, _add_manifest)
         else:
             add_part("store", path, _add_store)
-    for run in sorted(file.parent for file in RUNS.glob("*/run.json")):
+    for run in sorted(file.parent for file in RUNS.glob(f"*/{record_files.RUN}")):
         add_part("run", run, _add_run)
     return status
 
@@ -151,7 +152,7 @@ def _list_stores(file: Path) -> list[Path]:
 def _add_dataset(status: Status, folder: Path) -> None:
     if change := changes.compare_dataset(folder):
         # Links to frames may be broken, so find the flow without listing the frames.
-        locations = [(file.parent, "") for file in folder.glob(f"*/*/{folders.FLOW_RECORD}")]
+        locations = [(file.parent, "") for file in folder.glob(f"*/*/{record_files.FLOW}")]
         flows = _read_flow_records(dict.fromkeys(FLOW_FORMATS, locations))
         flow_commands = [
             _format_flow_command(folder, name, records[0]) for name, records in flows.items()
@@ -290,7 +291,7 @@ def _add_run(status: Status, run: Path) -> None:
     summary = [str(read_run_record(run).get("model"))]
     if compare_run_data(run).fault:
         summary.append("trained on older data")
-    if (file := run / saved.NAME).is_file() and not _has_current_scores(file):
+    if (file := run / record_files.SCORES).is_file() and not _has_current_scores(file):
         summary.append(f"evaluated on older data; see {shell('vsodpipe', 'trace', run)}")
     status.add("run", run, ", ".join(summary), None)
 

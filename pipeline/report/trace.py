@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing import data_folder
 from vsodpipe.datasets.naming import folders
@@ -63,7 +64,7 @@ def _trace_path(path: Path) -> Iterator[Step]:
         raise DataError(f"{path}: no such file or folder. Give scores, maps, a run or a store.")
     if suffix in (".html", ".htm"):
         yield from _trace_scores(_read_report_scores(path), path)
-    elif path.name == saved.NAME:
+    elif path.name == record_files.SCORES:
         yield from _trace_scores(read_json(path), path)
     elif suffix in (".zarr", ".h5"):
         yield from _trace_store(path)
@@ -71,11 +72,11 @@ def _trace_path(path: Path) -> Iterator[Step]:
         source = open_source(path)
         for split in source.manifest.datasets:
             yield from _trace_dataset(source, split)
-    elif (path / "run.json").is_file():
+    elif (path / record_files.RUN).is_file():
         # A run: start from its most derived result.
-        results = (path / saved.NAME, path / "maps", checkpoint.locate(path))
+        results = (path / record_files.SCORES, path / "maps", checkpoint.locate(path))
         yield from _trace_path(next(result for result in results if result.exists()))
-    elif (path / folders.FLOW_RECORD).is_file():
+    elif (path / record_files.FLOW).is_file():
         yield _trace_flow(path)
     elif data_folder.is_imported(path):
         folder = Path(os.path.abspath(path))
@@ -125,7 +126,7 @@ def _trace_maps(path: Path) -> Iterator[Step]:
     """Trace all saliency maps below `path`, which lie in folders DATASET/VIDEO."""
     # Videos of one dataset that were predicted with the same settings share a step.
     groups: dict[tuple[Path, str], dict[Path, derived.Record]] = {}
-    for file in sorted(path.rglob(folders.MAPS_RECORD)):
+    for file in sorted(path.rglob(record_files.MAPS)):
         record = derived.read_record(file)
         if record is not None:
             video_dir = file.parent
@@ -201,7 +202,7 @@ def _trace_weights(file: Path, expected_sha256: str | None = None) -> Iterator[S
     )
     fault = "are newer than the maps: run vsodpipe test again" if differs else None
     yield Step("weights", str(file), ", ".join(filter(None, about)), fault)
-    recipe = file.parent.parent / "recipe.toml"
+    recipe = file.parent.parent / record_files.RECIPE
     if recipe.is_file():
         yield Step("recipe", str(recipe), "")
     if saved_weights.provenance.get("manifest"):

@@ -9,12 +9,12 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe import record_files
 from vsodpipe.io import derived, images
 from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Frame, Source, Split, Video, require_flow
 from vsodpipe.runtime.progress import Reporter
 
-RECORD = ".baseline.json"
 BLOB_RADIUS = 0.25
 """Distance from the centre at which the blob has fallen to 1/e, in image heights and widths."""
 
@@ -82,7 +82,7 @@ def write_maps(
     folder = maps / split.dataset
     record = derived.Record("vsodpipe run", {}, _hash_inputs(baseline, source, split))
     with derived.build_result(
-        folder / RECORD,
+        folder / record_files.BASELINE,
         record,
         lambda: _hash_inputs(baseline, source, split),
         is_whole=lambda _: sum(1 for _ in folder.glob("*/*.png")) == split.frames,

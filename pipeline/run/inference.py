@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
+from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import Dataset
-from vsodpipe.datasets.naming.folders import MAPS_RECORD
 from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.manifest.schema import Source
@@ -23,7 +23,9 @@ def count_missing_maps(network: Network, datasets: Sequence[Dataset]) -> int:
     missing = 0
     for dataset in datasets:
         for video in dataset.videos:
-            record = derived.read_record(network.maps / dataset.name / video.name / MAPS_RECORD)
+            record = derived.read_record(
+                network.maps / dataset.name / video.name / record_files.MAPS
+            )
             if record is None or record.made.get("checkpoint_digest") != digest:
                 missing += len(video.frames)
     return missing

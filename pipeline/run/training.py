@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from vsodpipe import models
+from vsodpipe import models, record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, shell, unknown
 from vsodpipe.io.files import read_json
@@ -110,7 +110,7 @@ def list_runs(network: Network) -> list[Path]:
 
 def read_metadata(run: Path) -> dict[str, Any]:
     """Return the run.json of a run folder; empty if the run has not begun."""
-    file = run / "run.json"
+    file = run / record_files.RUN
     metadata = read_json(file) if file.is_file() else {}
     if not isinstance(metadata, dict):
         raise DataError(f"{file}: expected an object. Restore the file, or delete {run}.")
@@ -121,7 +121,7 @@ def read_origin(network: Network) -> Path | None:
     """Return the manifest that the training of `network` began with; None if it has not begun."""
     for run in list_runs(network)[:1]:
         if metadata := read_metadata(run):
-            return saved.resolve_path(str(metadata.get("manifest")), run / "run.json")
+            return saved.resolve_path(str(metadata.get("manifest")), run / record_files.RUN)
     return None
 
 
@@ -140,7 +140,7 @@ def locate_weights(network: Network) -> Path:
 
 def read_step_seconds(run: Path) -> dict[str, list[float]]:
     """Return the time of each training step in the event log of a run folder, by stage."""
-    file = run / "events.jsonl"
+    file = run / record_files.EVENTS
     text = file.read_text(encoding="utf-8", errors="replace") if file.is_file() else ""
     stages: dict[str, list[float]] = {}
     for line in text.splitlines():

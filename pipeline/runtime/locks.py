@@ -15,12 +15,12 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import cache, partial
 from pathlib import Path
 
+from vsodpipe import record_files
+
 log = logging.getLogger(__name__)
 
 Release = Callable[[], None]
 
-SUFFIX = ".vplock"
-"""The name of the lock file in a folder, and the end of the name of any other lock file."""
 _POLL_SECONDS = 0.05
 """Interval between attempts where the system cannot wait for a lock."""
 _READ_ONLY = (errno.EACCES, errno.EPERM, errno.EROFS)
@@ -76,7 +76,7 @@ def describe_holder(path: Path) -> str:
 
 
 def _locate_locked_file(path: Path) -> Path:
-    return (path / SUFFIX if path.is_dir() else path).absolute()
+    return (path / record_files.LOCK if path.is_dir() else path).absolute()
 
 
 def _acquire_lock(path: Path, wait: bool) -> Release | None:
@@ -107,7 +107,7 @@ def _acquire_lock(path: Path, wait: bool) -> Release | None:
 
 def _open_locked_file(file: Path) -> int | None:
     """Open a file to lock it; return None for an absent lock file in a read-only folder."""
-    is_lock_file = file.name.endswith(SUFFIX)
+    is_lock_file = file.name.endswith(record_files.LOCK)
     try:  # NFS only locks what is open for writing
         return os.open(file, os.O_RDWR | (os.O_CREAT if is_lock_file else 0), 0o666)
     except OSError as error:
@@ -128,7 +128,7 @@ def _release_lock(file: Path, handle: int, owner: int) -> None:
         if os.getpid() == owner:  # and not a forked child
             with suppress(OSError):
                 is_current = os.path.samestat(os.fstat(handle), os.stat(file))
-                if is_current and file.name.endswith(SUFFIX):
+                if is_current and file.name.endswith(record_files.LOCK):
                     file.unlink()
             with suppress(OSError):  # closing alone would leave the lock to forked children
                 fcntl.flock(handle, fcntl.LOCK_UN)
@@ -152,7 +152,7 @@ def _acquire_windows_lock(file: Path, wait: bool) -> Release | None:
     """
     import filelock
 
-    is_lock_file = file.name.endswith(SUFFIX)
+    is_lock_file = file.name.endswith(record_files.LOCK)
     lock_file = file
     if not is_lock_file:
         name = hashlib.sha256(os.fsencode(os.path.normcase(os.path.realpath(file)))).hexdigest()
@@ -172,7 +172,7 @@ def _acquire_windows_lock(file: Path, wait: bool) -> Release | None:
 
 def _is_writable(folder: Path) -> bool:
     """Return whether a file can be created in `folder`. On Windows, `os.access` does not tell."""
-    probe = folder / f".{os.urandom(8).hex()}{SUFFIX}"
+    probe = folder / f".{os.urandom(8).hex()}{record_files.LOCK}"
     try:
         probe.touch()
     except OSError as error:

@@ -7,6 +7,7 @@ import os
 import tempfile
 from pathlib import Path
 
+from vsodpipe import record_files
 from vsodpipe.errors import DataError
 from vsodpipe.io import archive
 from vsodpipe.io.fingerprints import compute_digests
@@ -47,6 +48,6 @@ def find_origin(path: Path) -> Path | None:
     for folder in (path, *path.parents):
         if folder.name.endswith(SUFFIX):
             name = archive.strip_suffixes(Path(folder.name.removesuffix(SUFFIX)))
-            if (folder / name / archive.RECORD).is_file():
+            if (folder / name / record_files.UNPACKED_ARCHIVE).is_file():
                 return folder.with_name(name)
     return None

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets.naming.folders import MAPS_RECORD, find_run_folder
+from vsodpipe import record_files
+from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import DataError, counted
 from vsodpipe.io import derived
 from vsodpipe.io.files import read_json
@@ -64,13 +65,13 @@ def _read_test(folder: Folder) -> tuple[Path | None, Facts]:
     """Return the run whose weights have made a folder of maps, and the settings of that test."""
     run = find_run_folder(folder.root)
     for video in folder.split.videos:
-        record = derived.read_record(folder.path / video.name / MAPS_RECORD)
+        record = derived.read_record(folder.path / video.name / record_files.MAPS)
         if record is None:
             continue
         weights = Path(
             os.path.abspath(folder.path / video.name / str(record.made.get("checkpoint")))
         )
-        is_in_run = (weights.parent.parent / "run.json").is_file()
+        is_in_run = (weights.parent.parent / record_files.RUN).is_file()
         code = [record.settings.get(key) for key in ("code_sha256", "modules_sha256", "revision")]
         details = {
             ("weights", "tested checkpoint"): weights.name,
@@ -87,7 +88,9 @@ def _read_test(folder: Folder) -> tuple[Path | None, Facts]:
 def read_experiment(run: Path, reporter: Reporter) -> Experiment | None:
     """Return the facts about a run; None, with a warning, if its files cannot be read."""
     try:
-        return _describe_run(read_json(run / "run.json"), read_toml(run / "recipe.toml"))
+        return _describe_run(
+            read_json(run / record_files.RUN), read_toml(run / record_files.RECIPE)
+        )
     except (DataError, KeyError, TypeError, AttributeError):
         reporter.warn(
             f"{run}: run.json or recipe.toml is missing or damaged, so its settings are not "

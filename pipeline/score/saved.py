@@ -10,10 +10,10 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from vsodpipe import __version__
+from vsodpipe import __version__, record_files
 from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets import card
-from vsodpipe.datasets.naming.folders import MAPS_RECORD, find_run_folder
+from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import DataError, VsodpipeError, few
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.derived import Record
@@ -26,8 +26,6 @@ from vsodpipe.score import match_maps, tables
 from vsodpipe.score.match_maps import Folder, Title
 from vsodpipe.score.protocols import Frames, Protocol
 
-NAME = "scores.json"
-
 
 def save(result: Mapping[str, Any]) -> list[Path]:
     """Write scores.json to the run folder of each method; return the files."""
@@ -36,8 +34,8 @@ def save(result: Mapping[str, Any]) -> list[Path]:
         if (run := find_run_folder(Path(scores["maps"]))) is not None:
             own = {**result, "methods": {method: scores}}
             own.pop("comparison", None)
-            write_bytes(run / NAME, json.dumps(own, indent=1).encode() + b"\n")
-            written.append(run / NAME)
+            write_bytes(run / record_files.SCORES, json.dumps(own, indent=1).encode() + b"\n")
+            written.append(run / record_files.SCORES)
     return written
 
 
@@ -47,7 +45,7 @@ def load(folder: Folder, protocol: Protocol, reporter: Reporter) -> dict[str, An
     Raises DataError if the frames have changed since the maps were made.
     """
     run = find_run_folder(folder.root)
-    file = run / NAME if run else None
+    file = run / record_files.SCORES if run else None
     if file is None or not file.is_file():
         return None
     try:
@@ -178,13 +176,13 @@ def count_official_videos(folder: Folder) -> int | None:
 def read_records(folder: Folder) -> dict[str, Record]:
     """Return the records of the maps, by video."""
     names = [video.name for video in folder.split.videos]
-    by_video = {name: derived.read_record(folder.path / name / MAPS_RECORD) for name in names}
+    by_video = {name: derived.read_record(folder.path / name / record_files.MAPS) for name in names}
     return {name: entry for name, entry in by_video.items() if entry is not None}
 
 
 def read_variant(folder: Folder) -> str | None:
     """Return `cpu` if the maps are of the small variant of a network, else None."""
-    first = derived.read_record(folder.path / folder.split.videos[0].name / MAPS_RECORD)
+    first = derived.read_record(folder.path / folder.split.videos[0].name / record_files.MAPS)
     return "cpu" if first is not None and first.made.get("variant") == "cpu" else None
 
 

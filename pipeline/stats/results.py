@@ -15,6 +15,7 @@ import cv2
 import safetensors.numpy
 from safetensors import SafetensorError
 
+from vsodpipe import record_files
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io import derived
 from vsodpipe.io.files import write_bytes
@@ -197,7 +198,7 @@ def keep_part(
 
 def locate_results() -> Path:
     """Return the folder of the kept results, which may be deleted at any time."""
-    return locate_cache() / "stats"
+    return locate_cache() / record_files.STATS_CACHE
 
 
 def _locate_file(record: derived.Record) -> Path:

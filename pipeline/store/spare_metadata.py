@@ -11,11 +11,9 @@ import zlib
 from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 
+from vsodpipe import record_files
 from vsodpipe.errors import DataError, shell
 from vsodpipe.store import shards
-
-FILE = "video_offset/metadata.zip"
-"""Inside an array, where zarr ignores files that it does not know."""
 
 
 class DamagedMetadataError(DataError):
@@ -52,7 +50,7 @@ def find_repairs(url: str) -> dict[str, bytes]:
     That is nothing if the copy is missing, damaged, or of another state of the store.
     """
     repairs = {}
-    spare = Path(url, FILE)
+    spare = Path(url, record_files.SPARE_METADATA)
     try:
         with zipfile.ZipFile(spare) as archive:
             entries = archive.infolist()

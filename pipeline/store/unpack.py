@@ -5,9 +5,9 @@ from pathlib import Path
 
 import numpy as np
 
+from vsodpipe import record_files
 from vsodpipe.arrays import SOFT_MASKS, TABLE, VECTOR_ARRAYS, get_array, sort_names
 from vsodpipe.datasets import array_files, catalogue
-from vsodpipe.datasets.naming import folders
 from vsodpipe.flows.files import STEPS, write_flo
 from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
@@ -20,8 +20,6 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.store.shards import JPEG_SETTINGS
 
-RECORD = ".store.json"
-"""File in a dataset that records the store it was unpacked from."""
 _UNKNOWN = FlowAtCuts()
 
 
@@ -44,7 +42,7 @@ def unpack(
     target = out / store.dataset
     record = derived.Record("vsodpipe unpack", {}, {"store": store.fingerprint})
     with derived.build_result(
-        target / RECORD,
+        target / record_files.UNPACKED_STORE,
         record,
         lambda: {"store": Store(store.url).fingerprint},
         force=force,
@@ -91,7 +89,9 @@ def _write_records(store: Store, folder: Path, stills: bool) -> None:
             ends=part.ends.get(name),
         )
         if text := record.dump():
-            (folder / name / TABLE["img"].folder / inheritance.FILE).write_bytes(text.encode())
+            (folder / name / TABLE["img"].folder / record_files.INHERITED).write_bytes(
+                text.encode()
+            )
 
 
 def _write_frames(store: Store, video: int, key: str, folder: Path, at_cuts: FlowAtCuts) -> None:
@@ -145,4 +145,4 @@ def _write_flow_metadata(
         settings |= {"format": FLOW_FORMATS[form].words, "store": store.fingerprint}
         note = flow_record.make_derived_record(flow_record.add_fingerprint(settings))
         note.made.update(at_cuts.as_made())
-        (folder / folders.FLOW_RECORD).write_bytes(note.dump())
+        (folder / record_files.FLOW).write_bytes(note.dump())

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 
+from vsodpipe import record_files
 from vsodpipe.arrays import get_array
 from vsodpipe.errors import DataError, MissingFileError, RemoteError, shell
 from vsodpipe.io import remote
@@ -26,10 +27,10 @@ if TYPE_CHECKING:
 
 ROOT = "zarr.json"
 """The file with the attributes of a store."""
-COMMIT = ".pack/commit.json"
+COMMIT = f"{record_files.PACK_JOURNAL}/commit.json"
 """Exists while an update moves its files into place; see `pack.transaction.journal`."""
 _COMMIT_START = b'{"keep":'
-STAGED = ".pack/staged"
+STAGED = f"{record_files.PACK_JOURNAL}/staged"
 """The folder of the files that this step has yet to move. The root is the last of them."""
 
 

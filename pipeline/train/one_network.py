@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe import models
+from vsodpipe import models, record_files
 from vsodpipe.datasets.hints import next_step
 from vsodpipe.errors import UsageError, VsodpipeError, WeightsError, shell
 from vsodpipe.manifest import progress
@@ -53,7 +53,7 @@ def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
         try:
             weights = loop.train(job, reporter, resume=is_started)
         except KeyboardInterrupt:
-            if ranks.is_main and not (job.run / "run.json").is_file():
+            if ranks.is_main and not (job.run / record_files.RUN).is_file():
                 raise
             raise options.explain_interruption(job.run) from None
         except WeightsError as error:
@@ -148,7 +148,7 @@ def _open_data(options: TrainOptions, reporter: Reporter) -> Source:
 def _find_run(options: TrainOptions, model: str) -> tuple[Path, bool]:
     """Return the run folder, and whether a run was started in it."""
     folder = options.choose_folder(model)
-    return folder, bool(options.resume) or (folder / "run.json").is_file()
+    return folder, bool(options.resume) or (folder / record_files.RUN).is_file()
 
 
 def _choose_stages(

@@ -14,7 +14,8 @@ import vsodpipe as vp
 from helpers.package import nodes, sources
 
 WINGS = (
-    *("environment", "redaction", "errors", "arrays", "synthetic", "runtime", "io", "datasets"),
+    *("environment", "redaction", "errors", "arrays", "record_files"),
+    *("synthetic", "runtime", "io", "datasets"),
     *("flows", "manifest", "models", "store", "resolve", "provenance", "stats", "curate", "score"),
     *("stream", "predict", "pack", "train", "report", "run", "demo", "doctor", "cli", "commands"),
     *("service", "__main__"),

@@ -5,6 +5,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.naming import file_tree, folders
 from vsodpipe.errors import DataError, UsageError
@@ -60,7 +61,7 @@ def test_unpadded_numbers_are_in_order(tmp_path: Path) -> None:
 def test_flow_without_a_record_is_ignored(tmp_path: Path) -> None:
     touch(tmp_path, "S/v/RGB/1.jpg", "S/v/FLOW/1.jpg")
     assert catalogue.find("S", tmp_path).videos[0].frames[0].flow is None
-    write_bytes(tmp_path / "S/v/FLOW" / folders.FLOW_RECORD, b"{}")
+    write_bytes(tmp_path / "S/v/FLOW" / record_files.FLOW, b"{}")
     assert catalogue.find("S", tmp_path).videos[0].frames[0].flow is not None
 
 
@@ -74,7 +75,7 @@ def test_flow_is_found_by_the_name_of_its_folder(tmp_path: Path, flow: str) -> N
 @pytest.mark.parametrize("frames", ["frames", "JPEGImages"])
 def test_maps_next_to_the_frames_are_not_a_video(tmp_path: Path, frames: str) -> None:
     touch(tmp_path, f"S/{frames}/v/1.jpg", f"S/{frames}/v_maps/1.png")
-    write_bytes(tmp_path / f"S/{frames}/v_maps" / folders.MAPS_RECORD, b"{}")
+    write_bytes(tmp_path / f"S/{frames}/v_maps" / record_files.MAPS, b"{}")
     assert [video.name for video in catalogue.find("S", tmp_path).videos] == ["v"]
 
 
@@ -175,7 +176,7 @@ def test_still_images_are_recognised_by_their_card(tmp_path: Path) -> None:
     assert [v.name for v in videos] == ["a_9", "a_10", "b"]
     (frame,) = videos[2].frames
     assert list(frame.files()) == ["img", "gt", "depth"]
-    write_bytes(tmp_path / "LFSD_test/FLOW/b" / folders.FLOW_RECORD, b"{}")
+    write_bytes(tmp_path / "LFSD_test/FLOW/b" / record_files.FLOW, b"{}")
     (frame,) = catalogue.find("LFSD_test", tmp_path).videos[2].frames
     assert frame.flow == tmp_path / "LFSD_test/FLOW/b/b.jpg"
     assert catalogue.present(tmp_path) == ["LFSD_test"]

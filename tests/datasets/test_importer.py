@@ -7,11 +7,11 @@ import pytest
 from PIL import Image
 
 from helpers import files_below
+from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
-from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
@@ -159,7 +159,10 @@ def test_a_damaged_mask_leaves_no_empty_folder(official: Path, quiet: Reporter) 
     mask.write_bytes(whole[:-28])
     with pytest.raises(DataError, match=r"bus/00001\.png"):
         import_dataset("davis", official, root, quiet)
-    assert {path.name for path in (root / "DAVIS_train").iterdir()} == {"bear", folders.UNFINISHED}
+    assert {path.name for path in (root / "DAVIS_train").iterdir()} == {
+        "bear",
+        record_files.UNFINISHED_IMPORT,
+    }
     with pytest.raises(DataError, match="the import did not finish"):
         catalogue.find("DAVIS_train", root)
     mask.write_bytes(whole)

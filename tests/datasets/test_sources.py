@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from vsodpipe import record_files
 from vsodpipe.datasets.discovery import local_videos
-from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import UsageError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.images import encode_jpeg
@@ -79,7 +79,7 @@ def test_globs_of_folders_and_datasets(data_root: Path, monkeypatch: pytest.Monk
 
 
 def test_flow_folders_are_not_videos(tmp_path: Path) -> None:
-    clips(tmp_path, "v/1.jpg", "v_FLOW/1.jpg", f"v_FLOW/{folders.FLOW_RECORD}")
+    clips(tmp_path, "v/1.jpg", "v_FLOW/1.jpg", f"v_FLOW/{record_files.FLOW}")
     assert found([f"{tmp_path}/v*"], tmp_path) == [("v", "v_FLOW")]
 
 
@@ -94,7 +94,7 @@ def test_nothing_matches(tmp_path: Path, data_root: Path) -> None:
 
 def test_a_folder_of_folders_of_frames(tmp_path: Path) -> None:
     clips(tmp_path, "c/v10/1.jpg", "c/v9/frames/1.jpg", "c/v9/masks/1.png", "c/w.mp4")
-    clips(tmp_path, "c/v10_FLOW/1.jpg", f"c/v10_FLOW/{folders.FLOW_RECORD}", "c/GT/1.png")
+    clips(tmp_path, "c/v10_FLOW/1.jpg", f"c/v10_FLOW/{record_files.FLOW}", "c/GT/1.png")
     assert found([f"{tmp_path}/c"], tmp_path) == [
         ("v9", "frames_FLOW"),
         ("v10", "v10_FLOW"),

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+from vsodpipe import record_files
 from vsodpipe.__main__ import app
 from vsodpipe.datasets import catalogue, synthetic_dataset
 from vsodpipe.errors import DataError, UsageError
@@ -74,7 +75,7 @@ def test_an_interrupted_run_leaves_complete_videos(
     with pytest.raises(KeyboardInterrupt):
         render(tmp_path, 3)
     left = {path.name for path in (tmp_path / NAME).iterdir()}
-    assert left == {"000000", synthetic_dataset.RECORD, ".unfinished"}
+    assert left == {"000000", record_files.SYNTHETIC_DATASET, ".unfinished"}
     with pytest.raises(DataError, match="did not finish"):
         catalogue.find(NAME, tmp_path)
     monkeypatch.setattr(synthetic_dataset, "encode_png", whole)

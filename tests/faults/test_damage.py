@@ -14,6 +14,7 @@ import torch
 
 from faults.world import tree
 from helpers.videos import read_store, render_shot, write_file, write_masks
+from vsodpipe import record_files
 from vsodpipe.errors import DataError, VsodpipeError, WeightsError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.models import checkpoint
@@ -128,11 +129,11 @@ def test_metadata_is_restored_without_computing(vsodpipe, store, monkeypatch, na
 
 @pytest.mark.slow
 def test_an_outdated_spare_copy_restores_nothing(vsodpipe, store):
-    outdated = (store / spare_metadata.FILE).read_bytes()
+    outdated = (store / record_files.SPARE_METADATA).read_bytes()
     write_file("clips/c.mp4", render_shot(2, 3))
     vsodpipe(*PACK)
     expected = read_store(store)
-    (store / spare_metadata.FILE).write_bytes(outdated)
+    (store / record_files.SPARE_METADATA).write_bytes(outdated)
     (store / "zarr.json").write_bytes(b"")
     assert "--force" in vsodpipe("store", store)[2] and "add --force" in vsodpipe(*MASKED)[2]
     assert vsodpipe(*MASKED, "--force")[0] == 0 and read_store(store) == expected
@@ -140,7 +141,7 @@ def test_an_outdated_spare_copy_restores_nothing(vsodpipe, store):
 
 def test_a_foreign_spare_copy_stays_inside_its_store(packed):
     packed.with_name("zarr.json").write_bytes(b"mine")
-    with zipfile.ZipFile(packed / spare_metadata.FILE, "w") as archive:
+    with zipfile.ZipFile(packed / record_files.SPARE_METADATA, "w") as archive:
         archive.writestr("../zarr.json", b"{}")
     assert spare_metadata.find_repairs(str(packed)) == {}
 

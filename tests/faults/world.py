@@ -18,7 +18,7 @@ import torch
 from helpers import TESTS, write_video
 from helpers.raw_sets import RAW, Raw
 from helpers.zygote import Zygote
-from vsodpipe.datasets.naming.folders import MAPS_RECORD
+from vsodpipe import record_files
 
 SMALL_STEPS = f"""
 from vsodpipe.flows.output import raw
@@ -207,7 +207,7 @@ def tree(folder: Path) -> Tree:
             found[name] = [_untimed(row) for row in path.read_text().splitlines()]
         elif path.name in ("provenance.json", "scores-a2s.json"):
             found[name] = re.sub(r'_sha256": "\w+"', "", path.read_text())  # of a .pt
-        elif path.name == MAPS_RECORD:
+        elif path.name == record_files.MAPS:
             found[name] = re.sub(r',\s*"frames_per_second": [\d.]+', "", path.read_text())
         elif path.suffix == ".pt":  # the bytes that torch writes depend on shared string objects
             found[name] = _plain(_loaded(path))

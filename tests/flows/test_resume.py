@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 from faults.world import differences, tree
+from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import pairwise
@@ -123,7 +124,7 @@ def test_a_kill_around_every_checkpoint(tmp_path, monkeypatch):
         compute(root, options)
     pairs = []
     for copy in copies:
-        for journal in copy.rglob(derived.JOURNAL):
+        for journal in copy.rglob(record_files.JOURNAL):
             journal.write_bytes(journal.read_bytes() + b'{"pairs": 9')
         for folder in copy.glob("S/a/.*.partial"):
             write_bytes(folder / "flow.zarr/flow/c/7/half.partial", b"half")

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from helpers import files_below
+from vsodpipe import record_files
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.derived import Record
@@ -112,7 +113,7 @@ def test_an_interrupted_draft_goes_on_with_its_files(tmp_path: Path) -> None:
     def attempt(record: Record, error: Exception | None = None) -> None:
         with derived.build_result(note, record, lambda: record.inputs, resume=True) as folder:
             assert folder is not None
-            left.append({path.name for path in folder.iterdir()} - {derived.PLAN})
+            left.append({path.name for path in folder.iterdir()} - {record_files.PLAN})
             (folder / str(len(left))).touch()
             if error:
                 raise error

@@ -9,7 +9,7 @@ import pytest
 from torch import nn
 
 import vsodpipe as vp
-from vsodpipe.datasets.naming.folders import MAPS_RECORD
+from vsodpipe import record_files
 from vsodpipe.io import images, video
 from vsodpipe.io.video import bars, video_writer
 from vsodpipe.predict.inference import frame_predictor, video_pass
@@ -236,7 +236,7 @@ def test_older_maps_are_only_recreated_if_they_were_misled(bar, vsodpipe, tmp_pa
     write_frames(tmp_path / "clip", framed(clip(2)[0], bar, bar))
     call = ("predict", "clip", "--checkpoint", "motion", "--no-overlay")
     assert vsodpipe(*call)[0] == 0
-    file = tmp_path / "clip_maps" / MAPS_RECORD
+    file = tmp_path / "clip_maps" / record_files.MAPS
     record = json.loads(file.read_text())
     del record["made"]["scene"]
     file.write_text(json.dumps(record))

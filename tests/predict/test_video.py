@@ -22,9 +22,8 @@ import torch
 from numpy.typing import NDArray
 
 from helpers import TESTS, files_below
-from vsodpipe import flows, models, synthetic
+from vsodpipe import flows, models, record_files, synthetic
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, WeightsError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.compute import video_plan as flow_video
@@ -335,7 +334,7 @@ def test_an_interrupted_run_continues_without_its_overlay(
         patch.setattr(frame_predictor.FramePredictor, "finished", lambda *_: 1 / 0)
         assert vsodpipe("predict", "a.mp4", "--checkpoint", run)[0] == 1
     assert vsodpipe("predict", "a.mp4", "--checkpoint", run, "--no-overlay")[0] == 0
-    names = {*(f"{number:05d}.png" for number in range(6)), folders.MAPS_RECORD}
+    names = {*(f"{number:05d}.png" for number in range(6)), record_files.MAPS}
     assert {path.name for path in (tmp_path / "a_maps").iterdir()} == names
 
 

@@ -14,8 +14,7 @@ import numpy as np
 import pytest
 
 from helpers.map_sets import Columns, columns, make_source, write, write_maps
-from vsodpipe import models
-from vsodpipe.datasets.naming.folders import MAPS_RECORD
+from vsodpipe import models, record_files
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.derived import Record
@@ -308,7 +307,7 @@ def test_the_test_of_maps_outside_a_run(vsodpipe: Run, made: Source, tmp_path: P
         for video in GOOD:
             places = {key: os.path.relpath(path, maps / video) for key, path in about.items()}
             record = Record("vsodpipe test", settings, {}, places)
-            write_bytes(maps / video / MAPS_RECORD, record.dump())
+            write_bytes(maps / video / record_files.MAPS, record.dump())
         assert vsodpipe("report", "all", "--manifest", made.file, "-q")[0] == 0
         data = json.loads(Elements((tmp_path / "report.html").read_bytes()).blocks["data"])
         return [row["command"] for row in data["commands"]]
@@ -342,10 +341,10 @@ def test_what_a_network_costs(made: Source) -> None:
     for video, fps in (("camel", 20.0), ("goat", 30.0), ("<b>x", float("nan"))):
         about = {"parameters": 5000, "device": "cpu", "frames_per_second": fps}
         record = Record("vsodpipe test", {}, {}, about)
-        write_bytes(folder.path / video / MAPS_RECORD, record.dump())
+        write_bytes(folder.path / video / record_files.MAPS, record.dump())
     assert report_scores.read_cost(folder) == {"parameters": 5000, "fps": 25.0, "device": "cpu"}
     write_bytes(
-        folder.path / "goat" / MAPS_RECORD,
+        folder.path / "goat" / record_files.MAPS,
         Record("", {}, {}, {**about, "device": "mps"}).dump(),
     )
     assert report_scores.read_cost(folder) == {"parameters": 5000}, "a speed of two devices"

@@ -11,8 +11,7 @@ import pytest
 import torch
 
 from helpers.map_sets import Columns, make_source, write, write_maps
-from vsodpipe import models
-from vsodpipe.datasets.naming.folders import MAPS_RECORD
+from vsodpipe import models, record_files
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.fingerprints import compute_digests
@@ -41,7 +40,7 @@ def record(source: Source, run: Path, weights: str = "1", /, **made: object) -> 
     split = source.manifest.datasets[0]
     for video, frames in current.hash_frames(source, split).items():
         note = Record("vsodpipe test", {"weights_sha256": weights}, frames, made)
-        write_bytes(run / "maps/mine_test" / video / MAPS_RECORD, note.dump())
+        write_bytes(run / "maps/mine_test" / video / record_files.MAPS, note.dump())
 
 
 @pytest.mark.slow
@@ -115,7 +114,7 @@ def test_maps_of_other_frames_or_of_several_weights_are_not_scored(
     img.write_bytes(right)
     assert vsodpipe(*call)[0] == 0, "restored content was refused"
     write_bytes(
-        tmp_path / "run/maps/mine_test/c" / MAPS_RECORD,
+        tmp_path / "run/maps/mine_test/c" / record_files.MAPS,
         Record("vsodpipe test", {"weights_sha256": "2"}, {}).dump(),
     )
     code, _, err = vsodpipe(*call)

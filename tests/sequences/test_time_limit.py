@@ -15,12 +15,12 @@ import vsodpipe as vp
 from sequences import files
 from sequences.journey import SHORT
 from sequences.shell import succeed
+from vsodpipe import record_files
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.errors import DataError
 from vsodpipe.io import fingerprints
 from vsodpipe.provenance import changes, source_checksums, video_changes
 from vsodpipe.provenance.records import source_list
-from vsodpipe.provenance.records.source_list import SOURCES
 from vsodpipe.provenance.video_comparison import VideoSources
 from vsodpipe.runtime import time_limit
 from vsodpipe.store.reader import Store
@@ -193,7 +193,7 @@ def test_the_digests_of_a_large_folder_are_loaded_a_few_times(monkeypatch):
 def test_the_list_of_sources_is_read_in_parts_whatever_its_text(layout):
     write_video("b", recording=1)
     pack_videos("a")
-    file = Path("s.zarr", SOURCES)
+    file = Path("s.zarr", record_files.SOURCE_LIST)
     group = json.loads(file.read_bytes())
     url = 'C:\\é\udcff\\{"url": "x", "name": "y", "stamp": "z", "files": "1\\'
     group["attributes"]["videos"][1]["url"] = url
@@ -210,6 +210,6 @@ def test_the_list_of_sources_is_read_in_parts_whatever_its_text(layout):
 def test_the_version_of_an_export_is_that_of_a_record_without_stamps():
     earlier = {"../masks": {"names": None, "digests": {"a.avi": "0f"}, "inner": None}}
     today = {"../masks": {"digests": {"a.avi": "0f"}, "stamps": {"a.avi": "1 2"}}}
-    Path(source_record.FILE).write_text(json.dumps(today))
+    Path(record_files.IMPORT_SOURCES).write_text(json.dumps(today))
     expected = hashlib.sha256(json.dumps(earlier).encode()).hexdigest()[:16]
     assert source_record.hash_record(Path()) == expected

@@ -21,6 +21,7 @@ import vsodpipe as vp
 from helpers.routed import settings_of
 from helpers.stores import pack_train, use_small_shards
 from helpers.videos import render_shot, write_file
+from vsodpipe import record_files
 from vsodpipe.datasets.naming import folders as dataset_folders
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows.records import record as flow_record
@@ -85,7 +86,7 @@ def test_datasets(
     # mixed flow, which commands refuse, is shown
     folder = root / "TINY_train" / "cube" / "FLOW"
     other = flow_record.add_fingerprint({"engine": {"engine": "other"}})
-    write_bytes(folder / dataset_folders.FLOW_RECORD, flow_record.make_derived_record(other).dump())
+    write_bytes(folder / record_files.FLOW, flow_record.make_derived_record(other).dump())
     kinds = {(row["fingerprint"], row["videos"]) for row in rows(client)["TINY_train"]["flow"]}
     assert kinds == {(fingerprint, 1), (other["fingerprint"], 1)}
     write_bytes(settings.manifests / "b.json", b'{"datasets": [{"dataset": "a\\"\\u00e9"}]}')
@@ -172,7 +173,7 @@ def test_proposed_flow_fits_the_data_root(client: TestClient, settings: Settings
     shutil.rmtree(settings.data / "TINY_test" / "dice" / "FLOW")
     engine = {"engine": "raft_small", "updates": 6, "max_side": 320}
     record = flow_record.add_fingerprint({"engine": engine, "gap": 2, "format": "png"})
-    for file in settings.data.glob(f"TINY_train/*/FLOW/{dataset_folders.FLOW_RECORD}"):
+    for file in settings.data.glob(f"TINY_train/*/FLOW/{record_files.FLOW}"):
         write_bytes(file, flow_record.make_derived_record(record).dump())
     arguments = client.get("/api/data/TINY_test").json()["flow_arguments"]
     assert arguments == {"names": ["TINY_test"], **engine, "gap": 2, "format": ["png"]}

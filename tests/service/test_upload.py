@@ -26,6 +26,7 @@ from starlette.testclient import TestClient
 import vsodpipe.cli.main  # noqa: F401  (the commands that requests are made from)
 from helpers import write_video
 from helpers.routed import settings_of
+from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing.user_videos import import_own
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
@@ -327,7 +328,7 @@ def test_a_new_file_is_imported_and_packed(
         ("manifest", {"names": [name]}),
         ("pack", {"name": name}),
     ]
-    record = settings.state / watch.RECORD
+    record = settings.state / record_files.WATCH
     watching(
         settings, jobs, lambda: json.loads(record.read_text())[Path(source).name]["state"] == "done"
     )
@@ -339,7 +340,7 @@ def test_a_new_file_is_imported_and_packed(
 
 def test_no_step_follows_a_failed_one(settings: Settings, jobs: Jobs, tmp_path: Path) -> None:
     write_video(tmp_path / "drop" / "clip", 1, 2)
-    record = settings.state / watch.RECORD
+    record = settings.state / record_files.WATCH
 
     def failed() -> bool:
         for number in jobs.states:

@@ -12,6 +12,7 @@ from collections.abc import Container, Iterator, Sequence
 from itertools import combinations, islice
 from pathlib import Path
 
+from vsodpipe import record_files
 from vsodpipe.datasets.discovery import locations, roboflow
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.naming import flat, folders, frame_names
@@ -127,7 +128,9 @@ def propose_for_frames(folder: Path) -> str:
     """Return a sentence with a pattern for the videos below `folder`, or nothing."""
     files = _sample_files(folder, images.IMAGE_SUFFIXES | images.VIDEO_SUFFIXES)
     is_export = any(roboflow.is_exported(Path(file).stem) for file in files)
-    if is_export or os.path.exists(folder / folders.UNFINISHED):  # a pattern would not help
+    if is_export or os.path.exists(
+        folder / record_files.UNFINISHED_IMPORT
+    ):  # a pattern would not help
         return ""
     jpegs = [file for file in files if file.lower().endswith(images.JPEG_SUFFIXES)]
     videos = list(filter(locations.is_video_file, files))

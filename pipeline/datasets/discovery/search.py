@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
 
+from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import Dataset
 from vsodpipe.datasets.discovery import (
     advice,
@@ -32,7 +33,6 @@ from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.mask_finder import MaskFinder
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
 from vsodpipe.datasets.importing.annotations import annotation_masks, label_files, yolo
-from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER
 from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError, UsageError, few
@@ -244,7 +244,7 @@ def choose_unpacked_folder(file: Path, root: Path) -> Path:
     if _is_in_writable_folder(file):
         return file.with_name(f"{file.name}_FILES")
     digest = hashlib.sha256(os.fsencode(os.path.abspath(file))).hexdigest()[:8]
-    return (root / UNPACKED_FOLDER / f"{file.name}_{digest}").absolute()
+    return (root / record_files.SOURCES_FOLDER / f"{file.name}_{digest}").absolute()
 
 
 def _is_in_writable_folder(file: Path) -> bool:

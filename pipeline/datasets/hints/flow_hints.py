@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.lists.videos import is_list, read_list
 from vsodpipe.datasets.naming import flat, folders
@@ -194,7 +195,7 @@ def _list_record_files(folder: Path) -> Iterator[Path]:
         for suffix in VECTOR_FOLDERS:  # vectors have a folder for each video, also if it is flat
             vector_folder = base.with_name(base.name + suffix) / (subfolder or flat_video)
             yield folders.locate_flow_record(vector_folder, flat_video)
-    yield folder / folders.DELETED_FLOW_RECORD
+    yield folder / record_files.DELETED_FLOW
 
 
 class _FlowLocation(NamedTuple):

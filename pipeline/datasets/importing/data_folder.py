@@ -19,7 +19,7 @@ from pathlib import Path
 import numpy as np
 from pydantic import TypeAdapter
 
-from vsodpipe import arrays
+from vsodpipe import arrays, record_files
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.importing import mask_rules, source_record
@@ -42,13 +42,6 @@ from vsodpipe.runtime import locks
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
-
-UNPACKED_FOLDER = ".sources"
-"""Folder of the data root with unpacked archives, whose files the imported links point to."""
-RECORD = "import.json"
-"""File in the folder of a dataset with the provenance of its import."""
-MASKS_RECORD = ".import.json"
-"""File in a folder of masks that records their source files."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -151,7 +144,7 @@ def mark_unfinished(folder: Path, force: bool) -> Iterator[None]:
 
     After an error, the mark stays unless the dataset is unchanged.
     """
-    marker = folder / folders.UNFINISHED
+    marker = folder / record_files.UNFINISHED_IMPORT
     names_before = {path.name for path in folders.list_entries(folder)}
     was_marked = marker.exists()
     folder.mkdir(parents=True, exist_ok=True)
@@ -208,10 +201,10 @@ def drop_leftovers(target: Path, say: Callable[[str], None]) -> Iterator[None]:
         return
     lost_frames = old_frames - _list_frame_names(target)
     for folder in folders.list_entries(target):
-        if lost_frames and (folder / folders.FLOW_RECORD).is_file():
+        if lost_frames and (folder / record_files.FLOW).is_file():
             if folder.name == "FLOW":
-                record = read_bytes(folder / folders.FLOW_RECORD)
-                write_bytes(target.parent / folders.DELETED_FLOW_RECORD, record)
+                record = read_bytes(folder / record_files.FLOW)
+                write_bytes(target.parent / record_files.DELETED_FLOW, record)
             remove_atomically(folder)
             say(f"{folder}: deleted, because the video has lost frames.")
         elif folders.guess_kind(folder) not in (None, "img", "flow"):
@@ -303,7 +296,12 @@ def import_masks(
     has_overlap = _import_objects(rule, target, masked_frames, fingerprint_inputs, force)
     record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
     with derived.build_result(
-        gt / MASKS_RECORD, record, fingerprint_inputs, anew=force, is_whole=is_whole, say=say
+        gt / record_files.CONVERTED_MASKS,
+        record,
+        fingerprint_inputs,
+        anew=force,
+        is_whole=is_whole,
+        say=say,
     ) as draft:
         if draft is None:
             return has_overlap
@@ -369,7 +367,7 @@ def _import_objects(
         return counts[0] == len(masked_frames) and counts[1] >= record.made.get("void", 0)
 
     record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
-    record_file = target / id_array.folder / MASKS_RECORD
+    record_file = target / id_array.folder / record_files.CONVERTED_MASKS
     with derived.build_result(
         record_file, record, fingerprint_inputs, anew=force, is_whole=is_whole
     ) as draft:
@@ -399,7 +397,10 @@ def _import_objects(
         if void_files and not (target / void_array.folder).exists():  # or it is a map of the user
             with replace_atomically(target / void_array.folder) as partial:
                 partial.mkdir()
-                for name, data in {**void_files, MASKS_RECORD: record.dump()}.items():
+                for name, data in {
+                    **void_files,
+                    record_files.CONVERTED_MASKS: record.dump(),
+                }.items():
                     (partial / name).write_bytes(data)
     return bool(overlapping_frames)
 
@@ -411,7 +412,7 @@ def _remove_objects(target: Path) -> None:
 
 
 def _remove_converted(folder: Path) -> None:
-    if (folder / MASKS_RECORD).is_file():
+    if (folder / record_files.CONVERTED_MASKS).is_file():
         remove_atomically(folder)
 
 
@@ -434,7 +435,7 @@ def _is_present(file: Path, source: Path) -> bool:
 
 def is_imported(folder: Path) -> bool:
     """Return whether a dataset was imported; its masks are then white on black."""
-    return (folder / RECORD).is_file()
+    return (folder / record_files.IMPORT).is_file()
 
 
 @dataclass(frozen=True)
@@ -541,7 +542,7 @@ def _supersedes(new: str | None, old: str | None) -> bool:
 def read_calls(folder: Path) -> list[ImportCall]:
     """Return the imports that made a dataset, in order; one empty call if they are unknown."""
     with suppress(DataError, OSError, KeyError, TypeError, ValueError):
-        calls = read_json(folder / RECORD, "")["calls"]
+        calls = read_json(folder / record_files.IMPORT, "")["calls"]
         start = os.path.realpath(folder)
         return [
             call.convert_paths(lambda path: os.path.normpath(os.path.join(start, path)))
@@ -576,14 +577,16 @@ def write_record(
         source_record.record_places(folder, [*call.list_paths(), *map(str, files)])
         source_record.forget_patterns(folder, (p for c in (*calls, call) for p in c.list_paths()))
     else:
-        source_record.record_files(folder, files, {})
+        source_record.record_source_files(folder, files, {})
     record = {"card": card, "source": str(Path(call.sources[0]).resolve()), "stride": stride}
     _write_calls(folder, record, [*calls, replace(call, videos=videos or None)])
 
 
 def replace_calls(folder: Path, calls: Sequence[ImportCall]) -> None:
     """Replace the imports in the record of a dataset."""
-    _write_calls(folder, read_json(folder / RECORD, "Import the dataset again."), calls)
+    _write_calls(
+        folder, read_json(folder / record_files.IMPORT, "Import the dataset again."), calls
+    )
 
 
 def _write_calls(folder: Path, record: Mapping[str, object], calls: Sequence[ImportCall]) -> None:
@@ -591,7 +594,7 @@ def _write_calls(folder: Path, record: Mapping[str, object], calls: Sequence[Imp
         call.convert_paths(lambda path: name_in_project(path, folder)) for call in calls
     )
     text = json.dumps({**record, "calls": list(map(asdict, relative_calls))}, indent=1)
-    write_bytes(folder / RECORD, text.encode() + b"\n")
+    write_bytes(folder / record_files.IMPORT, text.encode() + b"\n")
 
 
 def read_stride(folder: Path) -> int | None:
@@ -601,8 +604,10 @@ def read_stride(folder: Path) -> int | None:
     """
     if not is_imported(folder):
         return None
-    record = read_json(folder / RECORD, "Delete it, or import the dataset again.")
+    record = read_json(folder / record_files.IMPORT, "Delete it, or import the dataset again.")
     stride = record.get("stride") if isinstance(record, dict) else None
     if not isinstance(stride, int) or stride < 1:
-        raise DataError(f"{folder / RECORD}: not a valid import record. Delete it or import again.")
+        raise DataError(
+            f"{folder / record_files.IMPORT}: not a valid import record. Delete it or import again."
+        )
     return stride

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
+from vsodpipe import record_files
 from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets import user_maps
 from vsodpipe.datasets.card import Card, CardSplit
@@ -146,7 +147,7 @@ def _open_download(
         )
     family = [card, *(cards[key] for key in card.includes if key in cards)]
     search_results = [(member, locate.find_splits(member, tree, name)) for member in family]
-    base = root / data_folder.UNPACKED_FOLDER / card.key / name if is_archive else source
+    base = root / record_files.SOURCES_FOLDER / card.key / name if is_archive else source
     needs_unpacking = is_archive
     has_masks = any(files.has_masks for _, splits in search_results for files in splits.values())
     if not has_masks and copies.may_be_copy(card, cards.values(), tree, name):

@@ -14,6 +14,7 @@ from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
+from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.importing import data_folder, source_record
@@ -56,7 +57,7 @@ def plan_repair(folder: Path, limit: TimeLimit = NO_LIMIT) -> Repair | None:
     )
     card = None
     with suppress(DataError, AttributeError):
-        card = read_json(folder / data_folder.RECORD, "").get("card")
+        card = read_json(folder / record_files.IMPORT, "").get("card")
     dataset_args = [card] if card else ["--own", folder.name]
     import_words = ("vsodpipe", "import", *dataset_args)
     data_option = catalogue.data_option(folder.parent)

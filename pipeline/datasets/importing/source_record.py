@@ -17,6 +17,7 @@ from pathlib import Path
 
 from pydantic import BaseModel, TypeAdapter, ValidationError
 
+from vsodpipe import record_files
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.errors import DataError
 from vsodpipe.io import archive, images
@@ -24,8 +25,6 @@ from vsodpipe.io.files import name_in_project, read_bytes, write_bytes
 from vsodpipe.io.fingerprints import compute_digests, read_time_stamp
 from vsodpipe.runtime.time_limit import NO_LIMIT, TimeLimit
 
-FILE = ".sources.json"
-"""File in the folder of a dataset."""
 _SUFFIXES = tuple(
     images.IMAGE_SUFFIXES | images.VIDEO_SUFFIXES | {".json", ".xml", ".txt", ".npy", ".npz"}
 )
@@ -72,7 +71,7 @@ def record_places(dataset: Path, sources: Iterable[str]) -> None:
                 if names := _list_names(Path(folder)):
                     files += (Path(folder, name) for name in names)
                     listed_folders.append(Path(folder))
-    record_files(
+    record_source_files(
         dataset, files, {folder: hash_names(_list_names(folder)) for folder in listed_folders}
     )
     record = _read_record(dataset)
@@ -102,7 +101,7 @@ def read_samples(dataset: Path) -> dict[Path, str]:
     }
 
 
-def record_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]) -> None:
+def record_source_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]) -> None:
     """Add source `files` to the record. `names` has folder -> hash of its file names."""
     link_targets = _list_link_targets(dataset)
     converted_files = []
@@ -255,7 +254,7 @@ def _read_record(dataset: Path) -> dict[str, _FolderState]:
 
 def _load_entries(dataset: Path) -> dict[str, object]:
     with suppress(DataError, ValueError, TypeError, RecursionError):
-        return dict(json.loads(read_bytes(dataset / FILE)))
+        return dict(json.loads(read_bytes(dataset / record_files.IMPORT_SOURCES)))
     return {}
 
 
@@ -267,7 +266,7 @@ def _validate_entries(entries: dict[str, object]) -> dict[str, _FolderState]:
 
 def _write_record(dataset: Path, record: dict[str, _FolderState]) -> None:
     values = _RECORD.dump_python(record, exclude_defaults=True)
-    write_bytes(dataset / FILE, json.dumps(values).encode())
+    write_bytes(dataset / record_files.IMPORT_SOURCES, json.dumps(values).encode())
 
 
 def _is_left_out(folder: Path, outputs: set[str]) -> bool:

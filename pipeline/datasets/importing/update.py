@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
+from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing import data_folder, source_record
 from vsodpipe.datasets.importing.data_folder import ImportCall, ImportSettings
@@ -140,7 +141,7 @@ def remove_videos(folder: Path, names: Collection[str], reporter: Reporter) -> N
 def undo_videos(folder: Path, names: Sequence[str]) -> None:
     """Delete videos that were just imported, and the dataset if it has nothing else."""
     _delete_videos(folder, names, stay_out=False)
-    if [path.name for path in folders.list_entries(folder)] == [data_folder.RECORD]:
+    if [path.name for path in folders.list_entries(folder)] == [record_files.IMPORT]:
         remove_atomically(folder)
 
 

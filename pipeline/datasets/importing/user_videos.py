@@ -15,7 +15,7 @@ from functools import partial
 from itertools import chain, islice
 from pathlib import Path
 
-from vsodpipe import arrays
+from vsodpipe import arrays, record_files
 from vsodpipe.datasets import array_files, catalogue, user_maps
 from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets.discovery import search
@@ -44,9 +44,6 @@ from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Counter, Reporter
-
-RECORD = ".source.json"
-"""File in a folder of decoded frames that records their video file."""
 
 
 def import_own(
@@ -87,7 +84,7 @@ def _add_videos(
     if any(Path(source).resolve() == folder.resolve() for source in sources):
         raise UsageError(f"{folder}: is already in the data root, so there is nothing to import.")
     maps = user_maps.parse_options(settings.maps or ())
-    work_dir = folder.parent / data_folder.UNPACKED_FOLDER / name
+    work_dir = folder.parent / record_files.SOURCES_FOLDER / name
     step = settings.stride or 1
     with _remove_afterwards(work_dir / annotation_masks.FOLDER) as mask_folder:
         rules = search.ImportRules(work_dir, settings.force)
@@ -326,7 +323,7 @@ class _VideoImporter:
         say = self.reporter.say
         settings = self.settings
         step = settings.stride or 1
-        old_record = derived.read_record(rgb / RECORD)
+        old_record = derived.read_record(rgb / record_files.DECODED_FRAMES)
         record = _make_record(video, step, old_record)
         is_other_video = old_record is None or old_record.inputs.keys() != record.inputs.keys()
         is_other_video = is_other_video and not _has_moved_with_project(
@@ -339,7 +336,7 @@ class _VideoImporter:
             raise DataError(f"{damage} Get the file again, or import it anyway with --damaged.")
 
         with derived.build_result(
-            rgb / RECORD,
+            rgb / record_files.DECODED_FRAMES,
             record,
             lambda: _make_record(video, step, old_record).inputs,
             anew=settings.force,

@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
+from vsodpipe import record_files
 from vsodpipe.datasets.naming import folders, frame_names
 from vsodpipe.errors import DataError, few
 from vsodpipe.io import images
@@ -22,7 +23,7 @@ def find_frame_folder(folder: Path) -> Path | None:
     One video in `VIDEO/RGB` looks the same, so the names of the files decide.
     """
     candidates = folders.list_folders_of_kind(folder, "img")
-    if len(candidates) != 1 or (folder / "FLOW" / folders.FLOW_RECORD).is_file():
+    if len(candidates) != 1 or (folder / "FLOW" / record_files.FLOW).is_file():
         return None
     videos = group_by_video(folders.list_images(candidates[0]))
     if not are_frames(videos):

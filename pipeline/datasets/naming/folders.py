@@ -12,22 +12,14 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from pathlib import Path, PurePath
 
-from vsodpipe import arrays
+from vsodpipe import arrays, record_files
 from vsodpipe.datasets.naming import frame_names
 from vsodpipe.io import images
 from vsodpipe.io.files import make_read_error
 from vsodpipe.io.text import read_toml
 
-FLOW_RECORD = "flow.json"
-"""File in a flow folder that records how the flow was computed."""
-DELETED_FLOW_RECORD = ".flow.json"
-"""In an imported dataset: the record of flow that an update has deleted, for its settings."""
-MAPS_RECORD = "maps.json"
-"""File in a folder of saliency maps that records how they were made."""
 STORE_SUFFIXES = (".zarr", ".h5", ".hdf5", ".zarr.zip")
 """Endings of the stores in a data root. Of several with one name, the first is used."""
-UNFINISHED = ".unfinished"
-"""File in a dataset folder during its import, while videos may be missing."""
 NAMES = read_toml(Path(__file__).with_name("names.toml"))
 """Common names of the folders and files of datasets."""
 KIND_OF = {name: kind for kind, array in arrays.FILE_KINDS.items() for name in array.folder_names}
@@ -50,7 +42,7 @@ OVERLAY_SUFFIX = ".vsod.mp4"
 
 def find_run_folder(maps: Path) -> Path | None:
     """Return the run folder if `maps` is its folder of maps, else None."""
-    is_in_run = maps.name == "maps" and (maps.parent / "run.json").is_file()
+    is_in_run = maps.name == "maps" and (maps.parent / record_files.RUN).is_file()
     return maps.parent if is_in_run else None
 
 
@@ -156,8 +148,8 @@ def name_flow_beside(video: Path) -> Path:
 
 def locate_flow_record(folder: Path, video: str = "") -> Path:
     """Return the record of the flow of `video` in `folder`, which other videos may share."""
-    video_record = folder / f"{video}.{FLOW_RECORD}"
-    return video_record if video and os.path.isfile(video_record) else folder / FLOW_RECORD
+    video_record = folder / f"{video}.{record_files.FLOW}"
+    return video_record if video and os.path.isfile(video_record) else folder / record_files.FLOW
 
 
 def list_other_flow_folders(folder: Path) -> list[Path]:
@@ -180,7 +172,7 @@ def is_store(path: Path) -> bool:
 
 def has_record(folder: Path) -> bool:
     """Return whether `folder` has flow or maps made by vsodpipe."""
-    return any((folder / name).is_file() for name in (FLOW_RECORD, MAPS_RECORD))
+    return any((folder / name).is_file() for name in (record_files.FLOW, record_files.MAPS))
 
 
 def list_images(folder: Path) -> list[Path]:

@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from vsodpipe import __version__
+from vsodpipe import __version__, record_files
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.datasets.pixels import pixel_measures
@@ -352,13 +352,18 @@ def _hash_sample(sample: Sequence[_SampledVideo]) -> str:
 
 def _read_cached(name: str, key: str) -> list[str] | None:
     with suppress(OSError, RuntimeError, ValueError, KeyError, TypeError):
-        return list(map(str, json.loads((locate_cache() / "pixels" / name).read_bytes())[key]))
+        return list(
+            map(
+                str,
+                json.loads((locate_cache() / record_files.PIXEL_CACHE / name).read_bytes())[key],
+            )
+        )
     return None
 
 
 def _write_cached(name: str, key: str, texts: Sequence[str]) -> None:
     """Keep the warnings if that is possible. A torn file is no JSON, so it counts as missing."""
     with suppress(OSError, RuntimeError):
-        folder = locate_cache() / "pixels"
+        folder = locate_cache() / record_files.PIXEL_CACHE
         folder.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(json.dumps({key: texts}))

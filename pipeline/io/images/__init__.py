@@ -20,6 +20,7 @@ import simplejpeg
 from numpy.typing import NDArray
 from PIL import Image
 
+from vsodpipe import record_files
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import make_read_error, read_bytes, summarise_error
 from vsodpipe.io.images import grey_png
@@ -366,6 +367,6 @@ def _make_damage_error(path: str | Path, error: Exception) -> DataError:
 
 def propose_repair(path: str | Path) -> str:
     """Return the remedy for a damaged image, which may be flow that can be computed again."""
-    if "://" not in str(path) and any(Path(path).parent.glob("*flow.json")):
+    if "://" not in str(path) and any(Path(path).parent.glob(f"*{record_files.FLOW}")):
         return "Run its vsodpipe flow command again with --force: it computes only damaged videos."
     return "Restore the file and run again."

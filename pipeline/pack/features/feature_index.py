@@ -14,14 +14,13 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe import record_files
 from vsodpipe.errors import DataError, RefusedError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.features import PREFIX
 
 METADATA = "zarr.json"
-OUTGROWN = "outgrown.json"
-"""Replaces the metadata of an array when its store gets other frames; see `outgrown_features`."""
 
 
 def fingerprint_images(checksums: NDArray[np.uint32]) -> str:
@@ -72,7 +71,11 @@ def report_dropped_arrays(
 ) -> None:
     """Tell the user which of the `earlier_arrays` an update has made incomplete, or deleted."""
     invalid_arrays = [name for name in earlier_arrays if store.read(f"{name}/{METADATA}") is None]
-    deleted_arrays = [name for name in invalid_arrays if store.read(f"{name}/{OUTGROWN}") is None]
+    deleted_arrays = [
+        name
+        for name in invalid_arrays
+        if store.read(f"{name}/{record_files.OUTGROWN_FEATURES}") is None
+    ]
     if len(deleted_arrays) < len(invalid_arrays):
         reporter.say(
             f"note: {store.url} has no cached features for its new content yet. The next train, or "

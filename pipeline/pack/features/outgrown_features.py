@@ -20,9 +20,10 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import NonNegativeInt, TypeAdapter
 
+from vsodpipe import record_files
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack.features.feature_index import METADATA, OUTGROWN
+from vsodpipe.pack.features.feature_index import METADATA
 from vsodpipe.store import schema, shards
 from vsodpipe.store.features import PREFIX, FeatureLayout
 from vsodpipe.store.reader import Store
@@ -80,14 +81,14 @@ def plan_survival(
         return set(feature_files), {}
     old_indices = _find_old_indices(old_store, videos, tables["video_offset"], checksums)
     markers = {}
-    arrays = _read_arrays(output, feature_files, OUTGROWN) | _read_arrays(
+    arrays = _read_arrays(output, feature_files, record_files.OUTGROWN_FEATURES) | _read_arrays(
         output, feature_files, METADATA
     )
     for folder, array in arrays.items():
         rows = np.where(old_indices < 0, -1, array.locate_rows(len(old_store))[old_indices])
         if runs := _find_runs(rows):
             marker = json.dumps(asdict(replace(array, runs=runs)))
-            markers[f"{folder}/{OUTGROWN}"] = marker.encode()
+            markers[f"{folder}/{record_files.OUTGROWN_FEATURES}"] = marker.encode()
     folders = tuple(f"{name.partition('/')[0]}/c/" for name in markers)
     return {name for name in feature_files if name.startswith(folders)}, markers
 
@@ -141,7 +142,9 @@ def adopt_features(
         frames_by_shard: The frames that need features, by the number of their new shard.
     """
     new_layout = make_layout(frame_count)
-    outgrown_arrays = _read_arrays(output, output.match_files(f"{PREFIX}*/*"), OUTGROWN)
+    outgrown_arrays = _read_arrays(
+        output, output.match_files(f"{PREFIX}*/*"), record_files.OUTGROWN_FEATURES
+    )
     for folder, array in outgrown_arrays.items():
         files = set(output.list_files(folder))
         old_layout = FeatureLayout(array.provenance, array.frames, tuple(array.shape))
@@ -161,7 +164,7 @@ def adopt_features(
             )
         else:
             continue
-        marker = f"{folder}/{OUTGROWN}"
+        marker = f"{folder}/{record_files.OUTGROWN_FEATURES}"
         if folder != new_layout.name:  # else the store has its earlier frames again
             output.remove(sorted(files - {marker}))
         output.remove([marker])

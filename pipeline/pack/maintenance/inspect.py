@@ -7,6 +7,7 @@ from typing import Any, NotRequired, TypedDict
 
 import numpy as np
 
+from vsodpipe import record_files
 from vsodpipe.arrays import SOFT_MASKS, sort_names
 from vsodpipe.datasets import array_files
 from vsodpipe.errors import DataError, counted, few
@@ -17,7 +18,6 @@ from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest import preview as manifest_preview
 from vsodpipe.pack.features import feature_index
 from vsodpipe.provenance.records.scanned import VIDEOS
-from vsodpipe.provenance.records.source_list import SOURCES
 from vsodpipe.redaction import has_secrets
 from vsodpipe.resolve import differences
 from vsodpipe.store import schema
@@ -140,7 +140,9 @@ def has_stored_secrets(store: Store) -> bool:
     texts = [json.dumps(store.attributes["skipped"])]
     with suppress(DataError, ValueError, KeyError, TypeError):  # `pack` reports these
         files = (ZipFiles if store.container == "zip" else Files)(store.url, None, 0)
-        videos = json.loads(bytes(files.read_whole([SOURCES])[0]))["attributes"]["videos"]
+        videos = json.loads(bytes(files.read_whole([record_files.SOURCE_LIST])[0]))["attributes"][
+            "videos"
+        ]
         texts += (f"{v.url} {v.labels.list_files()}" for v in VIDEOS.validate_python(videos))
     return any(map(has_secrets, texts))
 

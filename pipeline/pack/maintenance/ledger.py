@@ -16,12 +16,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from vsodpipe import record_files
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import name_in_project, read_json, remove, write_bytes
 from vsodpipe.resolve.store_names import SIZED_STORE
 from vsodpipe.runtime import locks
 
-FOLDER = ".train"
 _MARKS = ("made", "superseded")
 
 
@@ -30,7 +30,7 @@ class Ledger:
 
     def __init__(self, folder: str, dataset: str) -> None:
         self._stores_dir = Path(folder)
-        self._ledger_dir = Path(folder, FOLDER, dataset)
+        self._ledger_dir = Path(folder, record_files.TRAIN_LEDGER, dataset)
 
     @property
     def is_writable(self) -> bool:
@@ -121,7 +121,9 @@ def _list_entries(url: str, pattern: str) -> list[Path]:
     if "://" in url:
         return []
     store = Path(os.path.abspath(url))
-    return list((store.parent / FOLDER).glob(f"*/{glob.escape(store.name)}.{pattern}"))
+    return list(
+        (store.parent / record_files.TRAIN_LEDGER).glob(f"*/{glob.escape(store.name)}.{pattern}")
+    )
 
 
 def _name_family(store: str) -> str:
@@ -145,6 +147,6 @@ def _find_unfinished_run(file: Path) -> Path | None:
     with suppress(DataError, KeyError, TypeError):
         entry = read_json(file)
         run: Path = file.parent / entry["run"]
-        if (run / "run.json").is_file() and not (file.parent / entry["result"]).exists():
+        if (run / record_files.RUN).is_file() and not (file.parent / entry["result"]).exists():
             return run
     return None

@@ -11,11 +11,12 @@ import secrets
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from vsodpipe import record_files
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io import remote
 from vsodpipe.io.output import OutputFolder
 
-OWNER = ".pack/owner"
+OWNER = f"{record_files.PACK_JOURNAL}/owner"
 """The file in a store that has the token of its owner."""
 
 

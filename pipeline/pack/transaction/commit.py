@@ -16,6 +16,7 @@ from typing import Any
 
 import numpy as np
 
+from vsodpipe import record_files
 from vsodpipe.arrays import SOFT_MASKS, find_array
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.files import is_leftover, move_into_place
@@ -25,8 +26,6 @@ from vsodpipe.pack.transaction.journal import Note, PackJournal
 from vsodpipe.pack.writer import metadata, soft_masks
 from vsodpipe.pack.writer.layout import Shard, ShardLayout
 from vsodpipe.pack.writer.stored_state import StoredState
-from vsodpipe.provenance.records.source_list import SOURCES
-from vsodpipe.runtime import locks
 from vsodpipe.store import features, hdf5_format, schema, spare_metadata, zarr_format
 from vsodpipe.store.reader import Store
 from vsodpipe.store.zarr_format import COMMIT, ROOT, STAGED
@@ -98,7 +97,7 @@ def _commit_zarr(
 
     new_files = dict(zarr_format.encode_metadata_files(attributes, tables))
     new_files |= commit.provenance.files
-    new_files[spare_metadata.FILE] = spare_metadata.encode_files(new_files)
+    new_files[record_files.SPARE_METADATA] = spare_metadata.encode_files(new_files)
     new_files |= feature_markers
     shards_to_fill = layout.shards
     if old_store is not None and SOFT_MASKS in old_store.arrays:  # old shards have their file
@@ -177,9 +176,9 @@ def _is_appended(old: ShardLayout[Any], new: ShardLayout[Any]) -> bool:
 
 def _is_store_file(name: str) -> bool:
     """Return whether `pack` wrote a file in the store, other than its root and its journal."""
-    if name == SOURCES:
+    if name == record_files.SOURCE_LIST:
         return True
-    if name == locks.SUFFIX:  # this job holds it
+    if name == record_files.LOCK:  # this job holds it
         return False
     if ".." in name.split("/") or "\\" in name:  # a foreign journal may list any name
         return False

@@ -16,16 +16,16 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
+from vsodpipe import record_files
 from vsodpipe.io.files import is_leftover, remove
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.transaction.claim import OWNER
 from vsodpipe.store.zarr_format import ROOT, STAGED
 
-FOLDER = ".pack"
-DAMAGED = f"{FOLDER}/damaged.json"
-ORDER = f"{FOLDER}/order.json"
-NOTES = f"{FOLDER}/notes"
-_EARLIER_JOURNAL = (".plan", ".done/")
+DAMAGED = f"{record_files.PACK_JOURNAL}/damaged.json"
+ORDER = f"{record_files.PACK_JOURNAL}/order.json"
+NOTES = f"{record_files.PACK_JOURNAL}/notes"
+_EARLIER_JOURNAL = (record_files.PLAN, ".done/")
 """What earlier versions kept while they packed a dataset's files. That work is done again."""
 
 
@@ -61,7 +61,7 @@ class PackJournal:
         files = set(self.output.match_files("*"))
         if ROOT not in files or any(map(is_journal_file, files)):
             return set(self.output.list_files())
-        return files.union(self.output.list_files(FOLDER))
+        return files.union(self.output.list_files(record_files.PACK_JOURNAL))
 
     def save_damaged(self, files: Iterable[str]) -> None:
         """Note shard files that the next job is to verify."""
@@ -77,11 +77,11 @@ class PackJournal:
     def save_scans(self, selection: str, data: bytes) -> None:
         """Keep scanned videos; `selection` names the settings that they depend on."""
         name = hashlib.sha256(data).hexdigest()[:16]
-        self.output.write(f"{FOLDER}/scans/{selection}/{name}.json", data)
+        self.output.write(f"{record_files.PACK_JOURNAL}/scans/{selection}/{name}.json", data)
 
     def load_scans(self, selection: str, files: Iterable[str]) -> Iterator[bytes]:
         """Yield what `save_scans` has kept; `files` are from `list_files`."""
-        folder = f"{FOLDER}/scans/{selection}/"
+        folder = f"{record_files.PACK_JOURNAL}/scans/{selection}/"
         names = (file for file in files if file.startswith(folder) and _is_finished(file))
         return (data or b"" for data in self.output.read_many(names))
 
@@ -118,13 +118,13 @@ class PackJournal:
         self.output.remove([file for file in files if not file.startswith(NOTES)])
         self.output.remove([OWNER])
         if "://" not in self.output.url:
-            remove(Path(self.output.url, FOLDER))
+            remove(Path(self.output.url, record_files.PACK_JOURNAL))
         self.output.remove_empty_folders()
 
 
 def is_journal_file(name: str) -> bool:
     """Return whether a file of a store belongs to the journal of an unfinished job."""
-    return name.startswith((f"{FOLDER}/", *_EARLIER_JOURNAL))
+    return name.startswith((f"{record_files.PACK_JOURNAL}/", *_EARLIER_JOURNAL))
 
 
 def _is_finished(file: str) -> bool:

@@ -14,7 +14,8 @@ from typing import Any
 
 import numpy as np
 
-from vsodpipe.datasets.naming.folders import MAPS_RECORD, OVERLAY_SUFFIX
+from vsodpipe import record_files
+from vsodpipe.datasets.naming.folders import OVERLAY_SUFFIX
 from vsodpipe.errors import DataError
 from vsodpipe.io import derived
 from vsodpipe.io import images as io_images
@@ -76,7 +77,7 @@ class Export:
 
     def _read_signature(self) -> str:
         if self.path.is_dir():
-            record = derived.read_record(self.path / MAPS_RECORD)
+            record = derived.read_record(self.path / record_files.MAPS)
             return str(record.settings.get("mark", "")) if record else ""
         if self.form == "boxes":
             with open(self.path, "rb") as file:
@@ -105,7 +106,7 @@ class Export:
 
                 yield cut_out
                 record = derived.Record("vsodpipe predict", {"mark": self.signature}, {})
-                (draft / MAPS_RECORD).write_bytes(record.dump())
+                (draft / record_files.MAPS).write_bytes(record.dump())
             elif self.form == "boxes":
                 yield stack.enter_context(_open_coco_writer(draft, source, self.signature))
             else:

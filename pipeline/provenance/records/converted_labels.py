@@ -14,17 +14,16 @@ from pathlib import Path
 
 from pydantic import BaseModel, ValidationError
 
+from vsodpipe import record_files
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.importing.annotations import annotation_masks
-from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import (
     read_bytes,
 )
 
-CONVERTED_FOLDER = Path(UNPACKED_FOLDER, ".labels", annotation_masks.FOLDER)
+CONVERTED_FOLDER = Path(record_files.SOURCES_FOLDER, ".labels", annotation_masks.FOLDER)
 """Where converted masks are kept, relative to the data root."""
-ORIGIN_FILE = ".origin.json"
 
 
 class LabelOrigin(BaseModel):
@@ -53,7 +52,7 @@ class ExportChanges:
         `folder` is from `find_converted`.
         """
         with suppress(DataError, ValidationError):  # it is gone, which is no change
-            origin = LabelOrigin.model_validate_json(read_bytes(folder / ORIGIN_FILE))
+            origin = LabelOrigin.model_validate_json(read_bytes(folder / record_files.LABEL_ORIGIN))
             if (export := folder.parent) not in self._versions:
                 is_changed = source_record.list_changed(export)
                 self._versions[export] = None if is_changed else source_record.hash_record(export)

@@ -13,14 +13,12 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from vsodpipe import record_files
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.provenance.records.scanned import VIDEOS, ScannedVideo
 from vsodpipe.provenance.records.store_record import DecodeSettings, parse_settings
 from vsodpipe.store.reader import Store
-
-SOURCES = "sources/zarr.json"
-"""The path of the list in a store. It is the metadata of a zarr group, so that zarr accepts it."""
 
 _STRING = rb'"[^"\\]*(?:\\.[^"\\]*)*"'
 # JSON escapes the quotes within a string, so no path or name can match these
@@ -40,6 +38,7 @@ def encode_videos(videos: Sequence[ScannedVideo]) -> bytes:
             for key in _RARE_KEYS & values.keys():
                 if not values[key]:
                     del values[key]
+    # The list is the metadata of a zarr group, so that zarr accepts it in a store.
     attributes = {"videos": entries}
     return json.dumps({"zarr_format": 3, "node_type": "group", "attributes": attributes}).encode()
 
@@ -47,7 +46,7 @@ def encode_videos(videos: Sequence[ScannedVideo]) -> bytes:
 def load_videos(url: str) -> list[ScannedVideo]:
     """Return the scanned videos of a finished store. Raises DataError if they are unreadable."""
     with _report_damage(url):
-        data = OutputFolder(url).read(SOURCES) or b""
+        data = OutputFolder(url).read(record_files.SOURCE_LIST) or b""
         return VIDEOS.validate_python(json.loads(data)["attributes"]["videos"])
 
 
@@ -59,7 +58,7 @@ class SourceList:
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._data = OutputFolder(store.url).read(SOURCES) or b""
+        self._data = OutputFolder(store.url).read(record_files.SOURCE_LIST) or b""
         if not _ENTRY_START.search(self._data) or not self._data.endswith(b"]}}"):
             self._data = encode_videos(load_videos(store.url))  # another program has formatted it
         self._entry_offsets: list[int] = []
@@ -102,8 +101,8 @@ def _report_damage(url: str) -> Iterator[None]:
         yield
     except (ValueError, KeyError, TypeError) as error:
         raise DataError(
-            f"{url}/{SOURCES}: missing or corrupt, so no videos can be added. Use --force to pack "
-            "all of them again."
+            f"{url}/{record_files.SOURCE_LIST}: missing or corrupt, so no videos can be added. "
+            "Use --force to pack all of them again."
         ) from error
 
 

@@ -24,7 +24,7 @@ from starlette.routing import BaseRoute, Mount, Route
 from starlette.staticfiles import NotModifiedResponse, StaticFiles
 from starlette.types import Scope
 
-from vsodpipe.datasets.importing.data_folder import UNPACKED_FOLDER
+from vsodpipe import record_files
 from vsodpipe.errors import use_slashes
 from vsodpipe.io import images
 from vsodpipe.manifest.build import relative_root
@@ -124,7 +124,7 @@ class ServedFolder(StaticFiles):
             return os.path.splitext(real)[1].lower() in images.IMAGE_SUFFIXES
         inside = Path(real).relative_to(self._root).as_posix()
         # imported links point to the unpacked archives
-        return not _is_hidden(inside.removeprefix(f"{UNPACKED_FOLDER}/"))
+        return not _is_hidden(inside.removeprefix(f"{record_files.SOURCES_FOLDER}/"))
 
     def file_response(
         self,

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path, PurePath
 from typing import Any
 
+from vsodpipe import record_files
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io.files import remove, remove_atomically, write_bytes
@@ -23,7 +24,7 @@ from vsodpipe.provenance.records.source_list import find_origin
 from vsodpipe.resolve.compact import locate_store
 from vsodpipe.resolve.stores import describe_videos
 from vsodpipe.runtime import locks
-from vsodpipe.service.server.settings import MASKS, SOURCES, VIDEOS, Settings
+from vsodpipe.service.server.settings import MASKS, VIDEOS, Settings
 from vsodpipe.store.reader import Store
 
 
@@ -54,7 +55,7 @@ def plan_removal(dataset: str, upload: str, settings: Settings) -> Removal:
     folder = settings.sources / dataset
     path = settings.data / f"{dataset}.zarr"
     store = Store(str(path)) if path.exists() else None
-    place = (SOURCES, dataset, VIDEOS, upload)  # the data root may have moved
+    place = (record_files.SOURCES_FOLDER, dataset, VIDEOS, upload)  # the data root may have moved
     video = None
     if store is not None:
         video = find_origin(store, lambda url: PurePath(url).parts[-4:] == place)

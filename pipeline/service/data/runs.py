@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from vsodpipe import record_files
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import read_json
@@ -14,7 +15,7 @@ from vsodpipe.score.protocols import METRICS
 from vsodpipe.service.data.inventory import Inventory, build_url
 from vsodpipe.service.server.settings import Settings
 
-RUN_RECORDS = ("run.json", "chain.json")
+RUN_RECORDS = (record_files.RUN, record_files.A2S_CHAIN)
 """Files that mark a folder as a run, of one network or a chain."""
 FINAL_STEPS = "stage2-*"
 """The runs inside a chain whose networks are evaluated."""
@@ -58,7 +59,7 @@ def describe_runs(inventory: Inventory, root: Path) -> list[dict[str, Any]]:
                 "scores": [
                     row
                     for run in (folder, *sorted(folder.glob(FINAL_STEPS)))
-                    for row in _check_scores(inventory, run / saved.NAME)
+                    for row in _check_scores(inventory, run / record_files.SCORES)
                 ],
                 "reports": [
                     build_url("runs", file.relative_to(root).as_posix()) for file in reports

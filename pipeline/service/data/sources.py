@@ -19,6 +19,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import BaseRoute, Route
 
+from vsodpipe import record_files
 from vsodpipe.datasets import card
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError
@@ -27,7 +28,7 @@ from vsodpipe.io.files import remove
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service.data import removal as removals
 from vsodpipe.service.jobs import requests
-from vsodpipe.service.server.settings import MASKS, SOURCES, VIDEOS, Settings
+from vsodpipe.service.server.settings import MASKS, VIDEOS, Settings
 
 NAME = r"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$"
 """The name of a dataset."""
@@ -165,7 +166,7 @@ def _describe_sources(folder: Path) -> dict[str, Any]:
         path.name: len(_list_files(path)) if path.is_dir() else 1
         for path in sorted(folders.list_entries(folder / MASKS))
     }
-    place = f"{SOURCES}/{folder.name}"
+    place = f"{record_files.SOURCES_FOLDER}/{folder.name}"
     arguments = {"name": f"{place}/{VIDEOS}", "out": f"{folder.name}.zarr"}
     return {
         "name": folder.name,

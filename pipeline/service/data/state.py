@@ -12,7 +12,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import BaseRoute, Route
 
-from vsodpipe import models
+from vsodpipe import models, record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import DataError
@@ -107,7 +107,7 @@ def create_routes(settings: Settings) -> list[BaseRoute]:
         run = settings.runs / request.path_params["run"]
         if run not in list_result_folders(settings.runs):
             return JSONResponse({"stages": []})  # its job may not have started yet
-        stages = inventory.read_cached(run / "events.jsonl", read_curves)
+        stages = inventory.read_cached(run / record_files.EVENTS, read_curves)
         return JSONResponse({"stages": stages or []})
 
     def describe_machine(request: Request) -> JSONResponse:

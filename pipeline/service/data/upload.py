@@ -29,6 +29,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import BaseRoute, Route
 
+from vsodpipe import record_files
 from vsodpipe.datasets import card
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
@@ -47,8 +48,6 @@ CHECK_SECONDS = 120
 """Time limit for checking a complete upload."""
 WRITE_BUFFER_BYTES = 2**20
 """Bytes per write."""
-RECORD = "upload.json"
-"""File with the metadata of an upload."""
 PART = "part"
 """File with the bytes of an unfinished upload."""
 
@@ -150,7 +149,11 @@ class Uploads:
         for folder in self._folder.glob("*"):
             try:
                 newest = max(path.stat().st_mtime for path in (folder, *folder.iterdir()))
-                job = read_json(folder / RECORD)["job"] if (folder / RECORD).is_file() else None
+                job = (
+                    read_json(folder / record_files.UPLOAD)["job"]
+                    if (folder / record_files.UPLOAD).is_file()
+                    else None
+                )
                 uploads.append((folder, job, time.time() - newest))
             except (OSError, ValueError, DataError):  # just being deleted
                 continue
@@ -168,7 +171,7 @@ class Uploads:
         if about.crc32c is not None:
             upload_id = hashlib.sha256(about.model_dump_json().encode()).hexdigest()[:32]
         folder = self._folder / upload_id
-        if not (folder / RECORD).is_file():
+        if not (folder / record_files.UPLOAD).is_file():
             if about.bytes > self._settings.upload_bytes:
                 most = self._settings.upload_bytes
                 raise HTTPException(413, f"{about.name}: expected at most {most} bytes.")
@@ -180,14 +183,20 @@ class Uploads:
             if about.bytes > shutil.disk_usage(self._folder).free:
                 raise HTTPException(507, f"{about.name}: not enough disk space on the server.")
             folder.mkdir(exist_ok=True)
-            write_bytes(folder / RECORD, json.dumps({**about.model_dump(), "job": None}).encode())
+            write_bytes(
+                folder / record_files.UPLOAD,
+                json.dumps({**about.model_dump(), "job": None}).encode(),
+            )
         return self._read_state(upload_id)
 
     def _read_state(self, upload_id: str) -> dict[str, Any]:
         folder = self._folder / upload_id
-        if not re.fullmatch("[0-9a-f]{32}", upload_id) or not (folder / RECORD).is_file():
+        if (
+            not re.fullmatch("[0-9a-f]{32}", upload_id)
+            or not (folder / record_files.UPLOAD).is_file()
+        ):
             raise HTTPException(404, "no such upload. Start it again.")
-        about = read_json(folder / RECORD)
+        about = read_json(folder / record_files.UPLOAD)
         part = folder / PART
         whole = folder / about["name"]
         file = whole if whole.exists() else part
@@ -210,7 +219,7 @@ class Uploads:
     async def _finish_upload(self, request: Request, upload_id: str) -> dict[str, Any]:
         """Check the complete file and submit its job."""
         folder = self._folder / upload_id
-        about = read_json(folder / RECORD)
+        about = read_json(folder / record_files.UPLOAD)
         part = folder / PART
         whole = folder / about["name"]
         if part.exists():
@@ -238,7 +247,7 @@ class Uploads:
             arguments = {"name": about["dataset"], "source": [str(whole)]}
             arguments["own"] = own
         job = request.app.state.jobs.submit(kind, arguments)
-        write_bytes(folder / RECORD, json.dumps({**about, "job": job["id"]}).encode())
+        write_bytes(folder / record_files.UPLOAD, json.dumps({**about, "job": job["id"]}).encode())
         return self._read_state(upload_id)
 
 
@@ -265,7 +274,7 @@ def _get_job_state(jobs: Any, job: int | None) -> str | None:
 def _check_name(about: UploadRequest, settings: Settings) -> None:
     name = about.name
     is_plain = name.isprintable() and not name.startswith(".") and not re.search(r"[/\\]", name)
-    if not is_plain or name in (RECORD, PART) or len(name.encode()) > 200:
+    if not is_plain or name in (record_files.UPLOAD, PART) or len(name.encode()) > 200:
         raise UsageError(f"{name[:80]!r}: expected a file name without a path.")
     if not _is_video(name) and not name.lower().endswith(ARCHIVE_SUFFIXES):
         raise UsageError(f"{name}: expected a video file, or an archive (zip, tar).")

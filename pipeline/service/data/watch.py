@@ -16,6 +16,7 @@ from typing import Any
 
 from starlette.concurrency import run_in_threadpool
 
+from vsodpipe import record_files
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import images
@@ -27,7 +28,6 @@ SETTLE_SECONDS = 10.0
 """Seconds without a change after which a video is complete."""
 POLL_SECONDS = 2.0
 """Seconds between checks; network folders do not send events."""
-RECORD = "watch.json"
 
 Drops = dict[str, dict[str, Any]]
 """By name in the folder: a mark to detect changes, dataset, step, and job or fault."""
@@ -41,7 +41,7 @@ async def watch_folder(
     `jobs` has `submit(kind, arguments)` and `get(id)`.
     """
     assert settings.watch is not None
-    file = settings.state / RECORD
+    file = settings.state / record_files.WATCH
     try:
         drops: Drops = read_json(file) if file.is_file() else {}
     except DataError as error:  # starting from scratch would process everything again

@@ -17,7 +17,7 @@ from typing import Any, Literal, TypeVar, get_args, get_origin
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError, create_model
 
-from vsodpipe import flows, models
+from vsodpipe import flows, models, record_files
 from vsodpipe.cli.choices import hide_old_words
 from vsodpipe.cli.help_page import list_choices
 from vsodpipe.cli.parameters import REQUIRED, Parameter, format_command_line, list_parameters
@@ -26,7 +26,7 @@ from vsodpipe.service.data.inventory import read_dataset_names
 from vsodpipe.service.data.removal import Removal
 from vsodpipe.service.data.runs import RUN_RECORDS
 from vsodpipe.service.jobs.kinds import KINDS, Rule, confine_value, list_available_options
-from vsodpipe.service.server.settings import SOURCES, Settings
+from vsodpipe.service.server.settings import Settings
 
 Model = TypeVar("Model", bound=BaseModel)
 _NEW_RUN_OPTIONS = ("stage", "set", "backbone_weights", "init", "strict_data", "task", "run")
@@ -253,7 +253,7 @@ def _find_dataset_groups(name: str, data: Path) -> set[str]:
             }
         return {get_dataset_group(Path(name).stem)}
     parts = Path(name).relative_to(data).parts if Path(name).is_absolute() else (name,)
-    inside = parts[1:2] if parts[:1] == (SOURCES,) else parts[:1]
+    inside = parts[1:2] if parts[:1] == (record_files.SOURCES_FOLDER,) else parts[:1]
     # the data root itself has no parts
     return {"*"} if set("*?[{") & set("".join(inside) or "*") else {get_dataset_group(inside[0])}
 

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from vsodpipe import record_files
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import read_json, remove
-from vsodpipe.service.data import upload
 from vsodpipe.service.data.inventory import build_url
 from vsodpipe.service.jobs import requests
 from vsodpipe.service.server.settings import Settings
@@ -54,7 +54,7 @@ def delete_files(job: dict[str, Any], settings: Settings) -> None:
 def _read_upload_job(folder: Path) -> Any:
     """Return the latest job of an upload, None if it is gone."""
     try:
-        return read_json(folder / upload.RECORD)["job"]
+        return read_json(folder / record_files.UPLOAD)["job"]
     except (DataError, OSError):
         return None
 

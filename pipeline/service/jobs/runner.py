@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from vsodpipe import record_files
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.service.data.removal import Removal, finish_removal
 from vsodpipe.service.jobs import processes, requests
@@ -51,7 +52,7 @@ class Runner:
         self._due = asyncio.Event()
         self.folder = settings.state / "jobs"
         self.folder.mkdir(parents=True, exist_ok=True)
-        self.queue = Queue(settings.state / "jobs.sqlite")
+        self.queue = Queue(settings.state / record_files.JOB_QUEUE)
 
     # requests
 

@@ -4,15 +4,11 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-from vsodpipe import errors
+from vsodpipe import errors, record_files
 
-STATE = ".service"
-"""Hidden folder in the data root for the queue, logs and uploads."""
-SOURCES = ".sources"
-"""Hidden folder in the data root for the videos and masks that were uploaded to be packed."""
 VIDEOS = "videos"
 MASKS = "masks"
-"""The two folders of each dataset in `SOURCES`."""
+"""The two folders of each dataset in `record_files.SOURCES_FOLDER`."""
 
 
 @dataclass(frozen=True)
@@ -45,12 +41,12 @@ class Settings:
     @property
     def state(self) -> Path:
         """Folder for the queue, logs and unfinished uploads."""
-        return self.data / STATE
+        return self.data / record_files.SERVICE_FOLDER
 
     @property
     def sources(self) -> Path:
         """Folder with the uploaded videos and masks of each dataset."""
-        return self.data / SOURCES
+        return self.data / record_files.SOURCES_FOLDER
 
     def hide_paths(self, text: str) -> str:
         """Return a message with the server's paths as requests name them, such as `runs/a`."""

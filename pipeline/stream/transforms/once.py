@@ -8,6 +8,7 @@ from multiprocessing import context, sharedctypes
 from pathlib import Path
 from typing import Any
 
+from vsodpipe import record_files
 from vsodpipe.runtime import locks
 
 log = logging.getLogger(__name__)
@@ -18,7 +19,7 @@ class Once:
 
     def __init__(self, has_happened: bool = False) -> None:
         self._has_happened = sharedctypes.RawValue(ctypes.c_bool, has_happened)
-        self._lock_name = f"vsodpipe-{secrets.token_hex(8)}{locks.SUFFIX}"
+        self._lock_name = f"vsodpipe-{secrets.token_hex(8)}{record_files.LOCK}"
 
     def __reduce_ex__(self, protocol: Any) -> Any:
         if context.get_spawning_popen() is None:  # shared memory only goes to a new process

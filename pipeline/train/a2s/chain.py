@@ -18,7 +18,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from vsodpipe import models
+from vsodpipe import models, record_files
 from vsodpipe.errors import DataError, Interrupted, UsageError, VsodpipeError, WeightsError, shell
 from vsodpipe.io import derived
 from vsodpipe.io.files import read_bytes, read_json, remove, write_bytes
@@ -50,8 +50,6 @@ from vsodpipe.train.options import TrainOptions
 from vsodpipe.train.outputs import continuing, run_folder
 
 NAME = "a2s-v2"
-RECORD = "chain.json"
-SCORES = "scores.json"
 MOCO = "moco_v2_200ep_pretrain.pth.tar"
 """The file of the published backbone weights."""
 CPU_STAGE = "cpu"
@@ -129,12 +127,12 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
     except WeightsError as error:
         raise options.add_offline_training(error) from error.__cause__
     except (KeyboardInterrupt, Interrupted):
-        if not (folder / RECORD).is_file():
+        if not (folder / record_files.A2S_CHAIN).is_file():
             raise
         raise options.explain_interruption(folder) from None
     return Outcome(
         {"run": str(folder), "scores": scores},
-        (*describe_scores(scores), f"scores: {folder / SCORES}"),
+        (*describe_scores(scores), f"scores: {folder / record_files.SCORES}"),
         options.format_command("report", *map(str, sorted(folder.glob("stage2-*")))),
     )
 
@@ -161,7 +159,9 @@ def _choose_default_stage(
 ) -> ChainOptions:
     """Return `settings` with `CPU_STAGE` on a CPU. A started run keeps its choice on any device."""
     option = options.recipe_option
-    began_on_cpu = read_options(run).stage == CPU_STAGE if (run / RECORD).is_file() else None
+    began_on_cpu = (
+        read_options(run).stage == CPU_STAGE if (run / record_files.A2S_CHAIN).is_file() else None
+    )
     uses_cpu_stage = takes_cpu_stages(device, is_changed=bool(option), began_with=began_on_cpu)
     words = ("train", NAME, "--task", settings.task)
     if began_on_cpu is None and uses_cpu_stage:
@@ -179,11 +179,13 @@ def _choose_default_stage(
 def read_options(run: Path) -> ChainOptions:
     """Return the saved options of a run folder. Raises DataError if it is not one of a2s-v2."""
     try:
-        record = derived.read_record(run / RECORD)
+        record = derived.read_record(run / record_files.A2S_CHAIN)
         values = record.settings if record else {}
         return ChainOptions(**{**values, "assignments": tuple(values["assignments"])})
     except (TypeError, KeyError) as error:
-        raise DataError(f"{run / RECORD} is corrupt. Start a new run with --run.") from error
+        raise DataError(
+            f"{run / record_files.A2S_CHAIN} is corrupt. Start a new run with --run."
+        ) from error
 
 
 def run_parts(chain: Chain, reporter: Reporter) -> dict[str, Any]:
@@ -216,7 +218,7 @@ def run_parts(chain: Chain, reporter: Reporter) -> dict[str, Any]:
     scores = {}
     for letter in letters:
         scores[letter] = _run_task(chain, letter, teacher, stage2_by_task[letter], reporter)
-    write_bytes(chain.run / SCORES, json.dumps(scores, indent=1).encode() + b"\n")
+    write_bytes(chain.run / record_files.SCORES, json.dumps(scores, indent=1).encode() + b"\n")
     return scores
 
 
@@ -353,13 +355,17 @@ def _describe_run(chain: Chain) -> derived.Record:
 def _find_interrupted(chain: Chain) -> Path | None:
     """Return the latest unfinished run with the same options and manifest."""
     record = _describe_run(chain).dump()
-    runs = (run for run in continuing.list_idle_runs(RECORD) if not (run / SCORES).exists())
-    return next((run for run in runs if read_bytes(run / RECORD) == record), None)
+    runs = (
+        run
+        for run in continuing.list_idle_runs(record_files.A2S_CHAIN)
+        if not (run / record_files.SCORES).exists()
+    )
+    return next((run for run in runs if read_bytes(run / record_files.A2S_CHAIN) == record), None)
 
 
 def _open_run(chain: Chain) -> bool:
     """Save the options of a new run, or check those of an old one; return whether it is new."""
-    record_file = chain.run / RECORD
+    record_file = chain.run / record_files.A2S_CHAIN
     record = _describe_run(chain)
     if record_file.is_file():
         if read_bytes(record_file) != record.dump():
@@ -416,7 +422,7 @@ def _evaluate_task(
 ) -> dict[str, Any]:
     """Score the pseudo labels and stage 2 with protocol a2s, where masks exist."""
     source = chain.source
-    scores_file = run / "scores-a2s.json"
+    scores_file = run / record_files.A2S_SCORES
     digest = run_folder.hash_file(student.file)
     if scores_file.is_file():
         saved_result = read_json(scores_file)

@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
 
-from vsodpipe import __version__
+from vsodpipe import __version__, record_files
 from vsodpipe.arrays import FILE_KINDS, USUAL_MAPS
 from vsodpipe.datasets.catalogue import make_store_error
 from vsodpipe.errors import UsageError, shell
@@ -32,7 +32,6 @@ from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
 LABELS = "labels"
-RECORD = "provenance.json"
 NAME = "pseudo"
 FOLDERS = {kind: FILE_KINDS[kind].folder for kind in ("img", "flow", *USUAL_MAPS)}
 """Kind of input file -> its subfolder in a video of the new dataset."""
@@ -71,7 +70,7 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
     names = _choose_datasets(options, source)
     file = options.out / f"{NAME}.json"
     with derived.build_result(
-        options.out / RECORD,
+        options.out / record_files.PSEUDO_LABELS,
         describe_provenance(teacher, source, names, options.crf),
         partial(_hash_inputs, source, names),
         force=options.force,

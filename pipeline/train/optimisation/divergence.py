@@ -5,6 +5,7 @@ import math
 
 import torch
 
+from vsodpipe import record_files
 from vsodpipe.errors import VsodpipeError, shell
 from vsodpipe.io.files import write_bytes
 from vsodpipe.stream.loader import Sample
@@ -18,7 +19,7 @@ def check_loss(job: Job, state: TrainState, batch: Sample, position: Position, l
         return
     stage = state.stage
     keys = ["/".join(key) for rank_keys in job.ranks.gather(batch["key"]) for key in rank_keys]
-    file = job.run / "bad_batch.json"
+    file = job.run / record_files.BAD_BATCH
     details = {
         "stage": stage.name,
         "epoch": position.epoch,

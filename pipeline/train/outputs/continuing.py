@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from vsodpipe import record_files
 from vsodpipe.errors import VsodpipeError, few
 from vsodpipe.io import derived
 from vsodpipe.io.files import read_json
@@ -39,7 +40,7 @@ def compare_recipes(
 
 def compare_initial_weights(job: Job, run: Path) -> str | None:
     """Return how `--init` differs from that of `run`; None if it does not."""
-    recorded_weights: Any = read_json(run / "run.json").get("initial_weights")
+    recorded_weights: Any = read_json(run / record_files.RUN).get("initial_weights")
     entries = recorded_weights if isinstance(recorded_weights, list) else [recorded_weights]
     files = [entry for entry in entries if isinstance(entry, dict) and "file" in entry]
     if not files or not job.init:
@@ -60,7 +61,7 @@ def _is_below_any(file: Path, paths: Sequence[Path]) -> bool:
 
 def find_interrupted(job: Job) -> Path | None:
     """Return the latest unfinished run in RUNS with the network, recipe and data of `job`."""
-    for run in list_idle_runs("run.json"):
+    for run in list_idle_runs(record_files.RUN):
         with suppress(VsodpipeError, OSError):  # a run of something else, or a damaged one
             if (run / "checkpoints" / f"{job.stages[-1].name}.pt").exists():
                 continue

@@ -23,7 +23,7 @@ from typing import Any
 
 import torch
 
-from vsodpipe import __version__, models
+from vsodpipe import __version__, models, record_files
 from vsodpipe.errors import DataError, UsageError, few, shell, use_slashes
 from vsodpipe.io import derived, sync
 from vsodpipe.io.files import is_leftover, read_json, remove, write_bytes
@@ -97,7 +97,7 @@ class Job:
     @property
     def events(self) -> Path:
         """The event log; only rank 0 writes it."""
-        return self.run / "events.jsonl" if self.ranks.is_main else Path(os.devnull)
+        return self.run / record_files.EVENTS if self.ranks.is_main else Path(os.devnull)
 
     def open_store(self, url: str) -> Store:
         """Open a store; a remote one is read through the cache of the run."""
@@ -111,13 +111,13 @@ def check_new(run: Path) -> None:
     """
     if run.exists() and (not run.is_dir() or _has_contents(run)):
         remedy = "Choose another folder with --run."
-        if (run / "run.json").is_file():
+        if (run / record_files.RUN).is_file():
             remedy += f" Continue it with --resume {shell(run)}."
         raise UsageError(f"{run}: already exists. {remedy}")
 
 
 _NEW_RUN_REMEDY = "For a new run, choose another folder with --run."
-_FIRST_FILES = ("checkpoints", "checkpoints/last.pt", "recipe.toml")
+_FIRST_FILES = ("checkpoints", "checkpoints/last.pt", record_files.RECIPE)
 """Files that `train` writes before run.json."""
 
 
@@ -332,7 +332,7 @@ def check_recipe(job: Job, saved: checkpoint.Checkpoint, reporter: Reporter) -> 
 def write_metadata(job: Job, provenance: dict[str, Any]) -> None:
     """Write `recipe.toml` and `run.json`."""
     stage_tables = {stage.name: recipe.to_dict(stage) for stage in job.stages}
-    write_bytes(job.run / "recipe.toml", recipe.to_toml(stage_tables).encode())
+    write_bytes(job.run / record_files.RECIPE, recipe.to_toml(stage_tables).encode())
     record = {
         "model": job.model,
         "stages": [stage.name for stage in job.stages],
@@ -342,15 +342,15 @@ def write_metadata(job: Job, provenance: dict[str, Any]) -> None:
         "torch": str(torch.__version__),
         **provenance,
     }
-    write_bytes(job.run / "run.json", json.dumps(record, indent=1).encode() + b"\n")
+    write_bytes(job.run / record_files.RUN, json.dumps(record, indent=1).encode() + b"\n")
 
 
 def record_accumulate(job: Job, stage: recipe.Stage, accumulate: int) -> None:
     """Record in `run.json` that a stage ran out of memory and now has more micro-batches."""
     if job.ranks.is_main:
-        record = read_json(job.run / "run.json")
+        record = read_json(job.run / record_files.RUN)
         record.setdefault("accumulate_after_out_of_memory", {})[stage.name] = accumulate
-        write_bytes(job.run / "run.json", json.dumps(record, indent=1).encode() + b"\n")
+        write_bytes(job.run / record_files.RUN, json.dumps(record, indent=1).encode() + b"\n")
 
 
 def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Stage, ...]:
@@ -359,8 +359,8 @@ def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Sta
     Raises DataError if `run` is not a valid run folder, or has another model or other
     training data. Test data may change, and validation data once the run has finished.
     """
-    record_file = run / "run.json"
-    recipe_file = run / "recipe.toml"
+    record_file = run / record_files.RUN
+    recipe_file = run / record_files.RECIPE
     if not record_file.is_file() or not recipe_file.is_file():
         raise DataError(f"{run} is not a run folder (no run.json). Start one with vsodpipe train.")
     record = read_json(record_file)
@@ -398,15 +398,15 @@ def lock_run_folder(job: Job) -> Iterator[None]:
 
 def remove_unless_started(run: Path) -> None:
     """Remove the folder of a failed run, unless it has logged a step or a bad batch."""
-    events = run / "events.jsonl"
+    events = run / record_files.EVENTS
     has_steps = events.is_file() and events.stat().st_size > 0
-    if not has_steps and not (run / "bad_batch.json").is_file():
+    if not has_steps and not (run / record_files.BAD_BATCH).is_file():
         remove(run)
 
 
 def truncate_events(run: Path, stages: list[str], position: Position) -> None:
     """Remove rows of `events.jsonl` that a resumed run will repeat."""
-    file = run / "events.jsonl"
+    file = run / record_files.EVENTS
     rows = []
     text = file.read_text(encoding="utf-8", errors="replace") if file.is_file() else ""
     for line in text.splitlines():

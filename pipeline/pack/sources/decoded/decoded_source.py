@@ -13,6 +13,7 @@ from contextlib import closing
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
 
+from vsodpipe import record_files
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
@@ -42,7 +43,6 @@ from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.pack.writer.tasks import split_tasks
 from vsodpipe.provenance.records import source_list
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo, compress
-from vsodpipe.provenance.records.source_list import SOURCES
 from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.cores import choose_threads
@@ -275,7 +275,11 @@ class DecodedSource:
                 "vsodpipe pack", {"dataset": self.dataset, **settings.as_record()}, inputs
             ),
             skipped=listing.skipped,
-            files={SOURCES: source_list.encode_videos(list(map(redact_video, listing.videos)))},
+            files={
+                record_files.SOURCE_LIST: source_list.encode_videos(
+                    list(map(redact_video, listing.videos))
+                )
+            },
         )
 
     def report_videos(self, videos: Sequence[ScannedVideo], reporter: Reporter) -> None:

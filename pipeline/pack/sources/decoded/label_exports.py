@@ -18,6 +18,7 @@ from pathlib import Path
 import numpy as np
 from PIL import Image
 
+from vsodpipe import record_files
 from vsodpipe.datasets.discovery import patterns, search
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
@@ -36,7 +37,6 @@ from vsodpipe.io.files import (
 from vsodpipe.provenance import video_search
 from vsodpipe.provenance.records.converted_labels import (
     CONVERTED_FOLDER,
-    ORIGIN_FILE,
     LabelOrigin,
 )
 from vsodpipe.provenance.records.mask_choices import NO_MASKS
@@ -143,7 +143,7 @@ def _save_export(
             masks=name_in_project(source, folder) if masks.is_named else None,
             version=version,
         )
-        write_bytes(folder / ORIGIN_FILE, origin.model_dump_json().encode())
+        write_bytes(folder / record_files.LABEL_ORIGIN, origin.model_dump_json().encode())
     return saved_masks
 
 
