@@ -1,4 +1,4 @@
-"""`vp.warp` on tensors; tests/pack/test_backward_flow.py has it on samples."""
+"""`vp.warp` on tensors; tests/pack/sources/test_backward_flow.py has it on samples."""
 
 import pytest
 import torch
