@@ -86,7 +86,7 @@ def write_preview(path: Path, sources: Sequence[VideoWithFlow]) -> None:
 
 def _render_sheet(sources: Sequence[VideoWithFlow]) -> Image:
     entries = [(source, name) for source in sources for name in source.list_flow_images()]
-    sampled_entries = images.spaced(entries, SHEET_COLUMNS * SHEET_BLOCKS)
+    sampled_entries = images.sample_evenly(entries, SHEET_COLUMNS * SHEET_BLOCKS)
     titles = []
     frames = []
     flows = []

@@ -132,7 +132,7 @@ def detect_direction(video: VideoFlow) -> Direction | None:
     """Return the direction of N - 1 flow files for N frames; None if the frames do not show it."""
     frames = list(video.frames.values())
     files = video.list_flow_files()
-    for number in images.spaced(range(len(files)), MAX_PAIRS):
+    for number in images.sample_evenly(range(len(files)), MAX_PAIRS):
         first, second = (images.read_image(frame) for frame in frames[number : number + 2])
         field = (video.read_vectors or images.read_image)(files[number])
         if foreign_size.choose_change(field.shape[:2], first.shape[:2]):

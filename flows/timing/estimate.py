@@ -112,7 +112,7 @@ def describe_workload(tasks: Sequence[FlowTask], options: FlowOptions) -> Worklo
         counts[sizes[task.video.name]] += task.entries
     size, _ = missing.most_common(1)[0]
     videos = [task.video for task in tasks if task.todo and sizes[task.video.name] == size]
-    sampled_videos = images.spaced(videos, trials.MAX_CLIPS)
+    sampled_videos = images.sample_evenly(videos, trials.MAX_CLIPS)
     return Workload(
         frames=missing,
         finished=finished,

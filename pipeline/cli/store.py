@@ -242,7 +242,7 @@ def store(
         return Outcome(about)
     result, remedy = check_store(opened, catalogue.data_root(data), reporter)
     about["check"] = asdict(result)
-    verdict = f"{len(result.faults)} faults" if result.faults else "all intact"
+    verdict = counted(len(result.faults), "fault") if result.faults else "all intact"
     reporter.say(f"checked {result.chunks} chunks and {result.sources} files: {verdict}")
     for problem in result.faults[:MAX_LISTED_FAULTS]:
         reporter.warn(problem)

@@ -185,7 +185,7 @@ def choose_stored_array(array: Array, files: Iterable[str | Path]) -> Array:
     """Return the array for storing `files`: the colour variant of `array` if they have colours."""
     if array.channels == array.role.channels:
         return array
-    sample = images.spaced(list(files), mask_survey.SAMPLE_SIZE)
+    sample = images.sample_evenly(list(files), mask_survey.SAMPLE_SIZE)
     if not any(_has_colours(file, read_bytes(file)) for file in sample):
         return array
     variants = (variant for variant in arrays.TABLE.values() if variant.key == array.key)
@@ -252,7 +252,9 @@ def render_array(array: Array, values: NDArray[Any]) -> NDArray[np.uint8]:
 
 def detect_role(files: Sequence[str | Path]) -> str:
     """Return the role that some of the `files` of a map look like. Raises DataError."""
-    sample = {file: read_bytes(file) for file in images.spaced(files, mask_survey.SAMPLE_SIZE)}
+    sample = {
+        file: read_bytes(file) for file in images.sample_evenly(files, mask_survey.SAMPLE_SIZE)
+    }
     maps = [decode_values(file, data) for file, data in sample.items()]
     if any(values.dtype.kind == "f" for values in maps):
         return "float"

@@ -186,7 +186,7 @@ def _find_encoding_change(source: Source, split: Split) -> str | None:
         return None  # ambiguous masks: the user has chosen the encoding
     if detected_encoding == recorded_encoding:
         return None
-    for file in images.spaced(files, _COMPARED_MASKS):
+    for file in images.sample_evenly(files, _COMPARED_MASKS):
         old_mask = mask_decoding.read_mask(file, recorded_encoding)
         new_mask = mask_decoding.read_mask(file, detected_encoding)
         if (old_mask != new_mask).sum() > _MAX_MASK_DIFFERENCE * max(1, new_mask.sum()):

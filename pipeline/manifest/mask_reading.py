@@ -120,7 +120,9 @@ def report_masks(
     starts = np.cumsum([0, *map(np.count_nonzero, annotated)])
     total = int(starts[-1])
     masks = []
-    for index in images.spaced(range(total), mask_survey.SAMPLE_SIZE):  # a store has millions
+    for index in images.sample_evenly(
+        range(total), mask_survey.SAMPLE_SIZE
+    ):  # a store has millions
         video_index = int(np.searchsorted(starts, index, "right")) - 1
         position = int(np.flatnonzero(annotated[video_index])[index - starts[video_index]])
         masks.append(full_path(root, str(split.videos[video_index].frames[position].gt)))

@@ -77,7 +77,7 @@ def _select_frames(split: Split, count: int) -> list[tuple[str, Frame]]:
     for video in split.videos:
         annotated = [frame for frame in video.frames if frame.gt is not None]
         frames += [(video.name, frame) for frame in annotated or video.frames]
-    return images.spaced(frames, count)
+    return images.sample_evenly(frames, count)
 
 
 def _read_row(

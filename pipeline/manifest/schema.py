@@ -121,7 +121,7 @@ def _check_inside_root(path: str) -> str:
     return path
 
 
-def one_part(name: str) -> str:
+def check_single_name(name: str) -> str:
     """Return `name` if it has no path separators, else raise ValueError."""
     if name in ("", ".", "..") or "/" in name or "\\" in name or has_drive(name):
         raise ValueError(f"name {shown(name)} is not one part of a path")
@@ -150,7 +150,7 @@ def _require_unique(key: str) -> AfterValidator:
 
 Text = Annotated[str, AfterValidator(plain)]
 InsidePath = Annotated[Text, AfterValidator(_check_inside_root)]
-Name = Annotated[Text, AfterValidator(one_part), AfterValidator(make_name_key)]
+Name = Annotated[Text, AfterValidator(check_single_name), AfterValidator(make_name_key)]
 MapKind = Annotated[str, AfterValidator(_check_map_kind)]
 Pixels = Annotated[int, Field(gt=0, le=images.MAX_PIXELS)]
 Fingerprint = Annotated[str, Field(pattern=r"^[0-9a-f]{16}$")]

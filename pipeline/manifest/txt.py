@@ -45,7 +45,7 @@ def read_txt_manifest(
     flow_metadata = None
     cuts: dict[str, list[str]] = {}
     if not frame_list.has_flow and any(
-        os.path.isdir(v.place.flow_folder) for v in frame_list.videos
+        os.path.isdir(v.location.flow_folder) for v in frame_list.videos
     ):
         try:
             frame_list, flow_metadata, cuts = _add_flow(frame_list, file, reporter)
@@ -54,7 +54,8 @@ def read_txt_manifest(
     base = Path(frame_list.root)
     cards = card.load_cards(data)
     files = {
-        video.place.name: index_files(file, video, frame_list.root) for video in frame_list.videos
+        video.location.name: index_files(file, video, frame_list.root)
+        for video in frame_list.videos
     }
     with valid(str(file), "Correct its rows."):
         dataset = DatasetFiles(frame_list.name, files, flow=flow_metadata, listed=True)
@@ -141,7 +142,7 @@ def index_files(file: Path, video: VideoRows, base: str) -> Files:
         if row.flow.lower().endswith(tuple(vector_files.VECTOR_FORMATS)):
             raise DataError(
                 f"{file}: expected a flow image, got {row.flow}. Remove that column, and put the "
-                f"files into {video.place.flow_folder}, where vsodpipe manifest converts them."
+                f"files into {video.location.flow_folder}, where vsodpipe manifest converts them."
             )
     start = f"{base.rstrip('/')}/"
     files: Files = {}

@@ -218,13 +218,15 @@ def _build_strip(
 ) -> tuple[dict[str, Any], list[list[str]]]:
     """Return the data of one strip for `report.js`, and its thumbnails by frame and layer."""
     key = methods[folders[0].method]["protocol"]["headline"][0]
-    plotted_frames = images.spaced(range(len(reader.frames)), MAX_PLOTTED_FRAMES)
+    plotted_frames = images.sample_evenly(range(len(reader.frames)), MAX_PLOTTED_FRAMES)
     j = [
         [reader.compute_j(number, frame) for frame in plotted_frames]
         for number in range(len(folders))
     ]
     opening_frame = _choose_first_frame(choice.reasons[0], np.array(j, np.float64))
-    frames = sorted({opening_frame, *images.spaced(range(len(plotted_frames)), FRAMES_PER_STRIP)})
+    frames = sorted(
+        {opening_frame, *images.sample_evenly(range(len(plotted_frames)), FRAMES_PER_STRIP)}
+    )
     thumbnails = [list(reader.encode_layers(plotted_frames[index])) for index in frames]
     layers = ["frame", "mask", *(["flow"] if reader.has_flow else [])]
     strip = {

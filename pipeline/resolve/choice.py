@@ -27,7 +27,7 @@ from vsodpipe.resolve.differences import (
 )
 from vsodpipe.store.reader import Store
 
-WITH_OWN_FLOW = frozenset(Kind) - OUTDATED - {Kind.LACKS}
+ACCEPTS_ANY_FLOW = frozenset(Kind) - OUTDATED - {Kind.LACKS}
 """`Need.accepts` for a caller that takes any flow, as long as frames and masks are right."""
 
 

@@ -106,7 +106,9 @@ def _locate_videos(split: Split, root: Path) -> dict[str, catalogue.VideoFiles]:
     }
     rows = list(map(ListRow, video_by_image))
     videos = group_rows(Path(split.dataset), rows, Reporter(quiet=True), are_stills=split.is_still)
-    return {video_by_image[row.img]: video.place for video in videos for row in video.rows.values()}
+    return {
+        video_by_image[row.img]: video.location for video in videos for row in video.rows.values()
+    }
 
 
 def has_vector_files(split: Split, root: str) -> bool:

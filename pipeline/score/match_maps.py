@@ -174,7 +174,7 @@ def _match_pattern(pattern: patterns.PathPattern, split: Split) -> Matched:
         if len(names) > 1 and not pattern.has("frame"):
             raise DataError(f"{pattern}: {video.name} has {len(names)} frames. Add {{frame}}.")
         entries = [entry._replace(frame=entry.frame or names[0]) for entry in files_of[video.name]]
-        match, frameless = matching.place_files(entries, names)
+        match, frameless = matching.assign_pattern_files(entries, names)
         unused += (entry.file for entry in frameless)
         files |= {(video.name, name): list(map(Path, match.files[name])) for name in match.files}
         ids |= {Path(file): number for file, number in match.object_ids.items()}

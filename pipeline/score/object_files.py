@@ -40,7 +40,7 @@ def choose_rules(folder: Folder, rules: Rules, reporter: Reporter) -> Rules:
 
 def _are_saliency_maps(files: Sequence[Path]) -> bool:
     """Return whether predictions are grey, with foreground in white or with soft edges."""
-    sample = images.spaced(files, mask_survey.SAMPLE_SIZE)
+    sample = images.sample_evenly(files, mask_survey.SAMPLE_SIZE)
     values = (array_files.decode_values(file, read_bytes(file)) for file in sample)
     is_bright = any(own.ndim == 2 and own.itemsize == 1 and own.max() >= CUT for own in values)
     return is_bright and array_files.detect_role(files) in ("mask", "scalar")

@@ -68,7 +68,9 @@ def run(options: StatsOptions, reporter: Reporter) -> Outcome:
         value["csv"] = str(options.csv)
         lines.append(f"wrote {options.csv}: {counted(len(table), 'row')}")
     if options.preview is not None:
-        notes = notes or [(row, "") for row in images.spaced(range(len(table)), WORST_FRAMES)]
+        notes = notes or [
+            (row, "") for row in images.sample_evenly(range(len(table)), WORST_FRAMES)
+        ]
         outputs.write_preview(options.preview, table, notes[:MAX_PREVIEW_ROWS])
         value["preview"] = str(options.preview)
         lines.append(f"wrote {options.preview}")

@@ -70,7 +70,7 @@ class SceneView:
     def __init__(self, reader: DatasetReader, video: Video) -> None:
         first = reader.read_image(video, len(video.frames) // 2)
         colour = bars.find_bar_colour(first)
-        frames = images.spaced(range(len(video.frames)), BAR_SAMPLES)
+        frames = images.sample_evenly(range(len(video.frames)), BAR_SAMPLES)
         samples = (reader.read_image(video, frame) for frame in frames)
         self._bars = None if colour is None else bars.find_bars(samples, colour)
         shares = np.divide(self.crop(first).shape[:2], first.shape[:2])

@@ -16,7 +16,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io.images import MAX_PIXELS
 from vsodpipe.io.text import read_toml
-from vsodpipe.manifest.schema import one_part, plain, valid
+from vsodpipe.manifest.schema import check_single_name, plain, valid
 from vsodpipe.store.shards import Codec
 
 SCHEMA = "vsodpipe-store"
@@ -178,7 +178,7 @@ def check_attributes(values: Any, where: str) -> Attributes:
         )
     try:
         for name in (about.dataset, *about.videos):
-            one_part(plain(name))
+            check_single_name(plain(name))
     except ValueError as error:  # names become folders in `unpack`
         raise corrupt(where, str(error)) from error
     for group in about.groups:

@@ -79,7 +79,7 @@ def test_a_check_names_what_has_changed(vsodpipe: Command, source: Source, tmp_p
     shard.write_bytes(data)
     code, _, err = vsodpipe("store", path, "--check", "--data", tmp_path / "none", "-q")
     assert code == 2 and "checksum mismatch in frame 00000" in err
-    assert "checking only the store" in err and "1 faults" in err
+    assert "checking only the store" in err and "1 fault." in err
 
 
 @pytest.mark.parametrize(

@@ -9,13 +9,13 @@ from pathlib import Path
 import numpy as np
 import pytest
 from PIL import Image
-
-import vsodpipe as vp
-from helpers.systems import needs_links
 from sequences import files, footage
 from sequences.edits import play_edits
 from sequences.journey import ENGINE, SHORT
 from sequences.shell import refuse, succeed
+
+import vsodpipe as vp
+from helpers.systems import needs_links
 from vsodpipe.io import fingerprints
 from vsodpipe.models import own_file
 from vsodpipe.provenance.video_comparison import VideoSources

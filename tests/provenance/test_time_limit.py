@@ -10,11 +10,11 @@ from unittest import mock
 
 import numpy as np
 import pytest
-
-import vsodpipe as vp
 from sequences import files
 from sequences.journey import SHORT
 from sequences.shell import succeed
+
+import vsodpipe as vp
 from vsodpipe import record_files
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.errors import DataError

@@ -177,7 +177,7 @@ def _sample_files(folder: Path, suffixes: Container[str]) -> list[str]:
         files += (os.path.join(parent, name) for name in matching_names)
         if len(files) >= MAX_EXAMINED_FILES:
             break
-    return images.spaced(files, MAX_EXAMINED_FILES)
+    return images.sample_evenly(files, MAX_EXAMINED_FILES)
 
 
 def list_doubts(videos: Sequence[FoundVideo]) -> Iterator[str]:

@@ -57,7 +57,7 @@ def _shows_masks(path: Path) -> bool:
     if path.suffix.lower() in images.VIDEO_SUFFIXES:
         frames = islice(video.frames(path), SAMPLE_SIZE)
     else:
-        files = images.spaced(sorted(folders.list_images(path)), SAMPLE_SIZE)
+        files = images.sample_evenly(sorted(folders.list_images(path)), SAMPLE_SIZE)
         frames = islice(map(images.read_image, files), SAMPLE_SIZE)
     try:
         counts = [pixel_measures.count_levels(frame) for frame in frames]

@@ -102,7 +102,7 @@ class Matcher:
         )
 
     def _match_pattern_files(self, names: Sequence[str]) -> FrameMatch:
-        match, extra = place_files(self.file_set.placed, names)
+        match, extra = assign_pattern_files(self.file_set.placed, names)
         if extra:
             file = shorten_location(self.file_set.origins.get(extra[0].file, extra[0].file))
             raise DataError(
@@ -236,7 +236,7 @@ def _name_frames(length: int, start: int = 0) -> list[str]:
     return [f"{number:05d}" for number in range(start, start + length)]
 
 
-def place_files(
+def assign_pattern_files(
     files: Sequence[PatternFile], names: Sequence[str]
 ) -> tuple[FrameMatch, list[PatternFile]]:
     """Assign the `files` of a pattern to the frames called `names`.
@@ -268,7 +268,7 @@ def place_files(
 
 def describe_pair(video: str, files_of: Mapping[str, Sequence[str]], file_set: FileSet) -> str:
     """Return a line that shows one frame of a video with its file, given the files by frame."""
-    (frame,) = images.spaced(sorted(files_of, key=images.natural_key), 1)
+    (frame,) = images.sample_evenly(sorted(files_of, key=images.natural_key), 1)
     file = file_set.origins.get(files_of[frame][0], files_of[frame][0])
     return f"frame {patterns.strip_zeros(frame)} of {video} <- {redact(shorten_location(file))}"
 

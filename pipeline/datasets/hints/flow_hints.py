@@ -214,7 +214,7 @@ def _list_flow_locations(folder: Path) -> Iterator[_FlowLocation]:
         silent.console.quiet = True
         frame_list = read_list(folder, None, silent)
         for listed_video in frame_list.videos:
-            files = listed_video.place
+            files = listed_video.location
             if files.is_flat:
                 yield _FlowLocation(files.flow_base, flat_video=files.flow_inner)
             else:

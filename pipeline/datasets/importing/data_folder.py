@@ -574,7 +574,7 @@ def write_record(
             removed = tuple(name for name in earlier.removed if name not in (call.videos or ()))
             calls.append(replace(earlier, removed=removed))
     if card is None:
-        source_record.record_places(folder, [*call.list_paths(), *map(str, files)])
+        source_record.record_source_paths(folder, [*call.list_paths(), *map(str, files)])
         source_record.forget_patterns(folder, (p for c in (*calls, call) for p in c.list_paths()))
     else:
         source_record.record_source_files(folder, files, {})

@@ -1,6 +1,8 @@
 """Record the state of an imported dataset's source files, to tell later when they have changed.
 
-`record_places` and `record_files` write the record, and `list_changed` compares it with the disk.
+`record_source_paths` and `record_source_files` write the record, and `list_changed` compares it
+with the disk.
+
 For each source folder, the record has a hash of the file names, and digests of the files that were
 converted. Linked files need no digest, because the dataset shows their current content. A pattern
 is recorded like a folder that holds its matches. A missing folder is not a change, since datasets
@@ -50,7 +52,7 @@ class _FolderState(BaseModel):
 _RECORD = TypeAdapter(dict[str, _FolderState])
 
 
-def record_places(dataset: Path, sources: Iterable[str]) -> None:
+def record_source_paths(dataset: Path, sources: Iterable[str]) -> None:
     """Record the files at `sources` (files, folders, globs, patterns) in the folder `dataset`."""
     files = []
     listed_folders = []

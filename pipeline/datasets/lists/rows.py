@@ -205,5 +205,7 @@ def _make_row_error(file: Path, line: _Line) -> DataError:
 
 
 def _sample_files(lines: Sequence[_Line], column: int, resolver: PathResolver) -> list[str]:
-    sampled_lines = images.spaced([line for line in lines if line.get_cell(column)], SAMPLED_FILES)
+    sampled_lines = images.sample_evenly(
+        [line for line in lines if line.get_cell(column)], SAMPLED_FILES
+    )
     return [resolver.find(line.cells[column], line.number) for line in sampled_lines]

@@ -33,7 +33,7 @@ MIN_STILL_SIZES = 3
 class VideoRows:
     """A video of a list."""
 
-    place: VideoFiles
+    location: VideoFiles
     """The video's name and flow folder, without frames."""
     folder: Path
     """The folder of its frames."""
@@ -65,7 +65,7 @@ class FrameList:
                 FrameFiles.from_files(name, {kind: Path(p) for kind, p in row.files().items()})
                 for name, row in video.rows.items()
             )
-            videos.append(replace(video.place, frames=frames, is_flat=bool(video.prefix)))
+            videos.append(replace(video.location, frames=frames, is_flat=bool(video.prefix)))
         return Dataset(self.name, Path(self.root), tuple(videos))
 
     def describe_whole(self) -> Dataset:
@@ -86,7 +86,7 @@ class FrameList:
             elif video.prefix:
                 files = _add_unlisted(files, list_shared(video.folder).get(video.prefix, []))
             frames = tuple(FrameFiles(name, img) for name, img in files.items())
-            videos.append(replace(video.place, frames=frames))
+            videos.append(replace(video.location, frames=frames))
         return Dataset(self.name, Path(self.root), tuple(videos))
 
 
@@ -140,7 +140,7 @@ def read_whole_videos(file: Path, data: Path, reporter: Reporter) -> Dataset:
         )
     for video in frame_list.videos:
         flow = next((row.flow for row in video.rows.values() if row.flow), None)
-        if flow and Path(flow).parent != video.place.flow_folder:
+        if flow and Path(flow).parent != video.location.flow_folder:
             reporter.warn(
                 f"{file}: names other flow, such as {flow}. For the new flow, remove that column."
             )
@@ -218,7 +218,7 @@ def _list_stills(folder: Path, rows: Mapping[str, Row]) -> list[VideoRows]:
 
 def _has_many_sizes(video: VideoRows) -> bool:
     with suppress(DataError):  # reported where its pixels are needed
-        sample = images.spaced(list(video.rows.values()), SAMPLED_SIZES)
+        sample = images.sample_evenly(list(video.rows.values()), SAMPLED_SIZES)
         return len({images.image_size(Path(row.img)) for row in sample}) >= MIN_STILL_SIZES
     return False
 
@@ -251,17 +251,17 @@ def _find_in_folder(
 
 def _name_videos(file: Path, videos: Sequence[VideoRows], reporter: Reporter) -> list[VideoRows]:
     """Return `videos` with unique names."""
-    name_counts = Counter(video.place.name for video in videos)
+    name_counts = Counter(video.location.name for video in videos)
     parent_counts = Counter(video.folder.parent.name for video in videos)
     video_paths = []
     for video in videos:
         folder = video.folder
         if video.prefix is not None:
-            video_paths.append(folder / video.place.name)
+            video_paths.append(folder / video.location.name)
             continue
-        is_inside_video = folder.name != video.place.name
+        is_inside_video = folder.name != video.location.name
         if (
-            not video.place.flow_inner
+            not video.location.flow_inner
             and folder.parent.name
             and parent_counts[folder.parent.name] == 1
         ):
@@ -278,13 +278,15 @@ def _name_videos(file: Path, videos: Sequence[VideoRows], reporter: Reporter) ->
     }
     for video in renamed_videos.values():
         # the flow of a flat folder is recorded under the name of its video
-        if video.place.is_flat or len(set(names)) < len(names):
+        if video.location.is_flat or len(set(names)) < len(names):
             raise DataError(
-                f"{file}: two videos are called {video.place.name}, one of them in {video.folder}. "
-                "Use two lists."
+                f"{file}: two videos are called {video.location.name}, one of them in "
+                f"{video.folder}. Use two lists."
             )
     if renamed_videos:
         reporter.say(
             f"note: {file}: videos of the same name are called {few(list(renamed_videos))}"
         )
-    return [replace(v, place=replace(v.place, name=n)) for v, n in zip(videos, names, strict=True)]
+    return [
+        replace(v, location=replace(v.location, name=n)) for v, n in zip(videos, names, strict=True)
+    ]

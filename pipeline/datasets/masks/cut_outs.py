@@ -113,5 +113,5 @@ def measure_threshold_iou(
 def _sample_pairs(
     files: Sequence[str | Path], frames: Sequence[str | Path]
 ) -> Sequence[tuple[str | Path, str | Path]]:
-    positions = images.spaced(range(len(files)), mask_values.CUT_OUT_SAMPLE_SIZE)
+    positions = images.sample_evenly(range(len(files)), mask_values.CUT_OUT_SAMPLE_SIZE)
     return [(files[position], frames[position]) for position in positions]

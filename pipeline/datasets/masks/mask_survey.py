@@ -206,9 +206,9 @@ def survey_masks(
     check_choice(choice)
     if not files:
         return Survey(WHITE_ON_BLACK, 0.0, 0, True)
-    stats = [compute_stats(file) for file in images.spaced(files, frames)]
+    stats = [compute_stats(file) for file in images.sample_evenly(files, frames)]
     if len(stats) < len(files) and all(len(file.values.codes) == 1 for file in stats):
-        stats = [compute_stats(file) for file in images.spaced(files, 4 * frames)]
+        stats = [compute_stats(file) for file in images.sample_evenly(files, 4 * frames)]
     is_expected = (
         expected is not None and choice is None and not _find_missed_files(stats, expected)
     )
@@ -256,7 +256,7 @@ def measure_masks(
 
     Unless the encoding `is_settled`, the survey also lists grey levels that may not be objects.
     """
-    stats = [compute_stats(file) for file in images.spaced(files, SAMPLE_SIZE)]
+    stats = [compute_stats(file) for file in images.sample_evenly(files, SAMPLE_SIZE)]
     codes = merge_histograms([file.get_histogram(encoding.by) for file in stats]).codes
     is_foreground = mask_decoding.values_to_levels(codes, encoding) > mask_decoding.THRESHOLD
     objects = int(is_foreground.sum()) if encoding.foreground is None else 0

@@ -103,7 +103,7 @@ class _SampledVideo:
         self.length = len(files.frames)
         inner_positions = range(1, self.length - 1)
         annotated_positions = [n for n in inner_positions if files.masks[n]]
-        self.probes = images.spaced(
+        self.probes = images.sample_evenly(
             annotated_positions if len(annotated_positions) >= PROBES else inner_positions, PROBES
         )
         self.positions = sorted({n + offset for n in self.probes for offset in (-1, 0, 1)})

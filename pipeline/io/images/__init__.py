@@ -68,7 +68,7 @@ def natural_key(text: str) -> list[tuple[int, str]]:
     return [(int(p), "") if p.isascii() and p.isdigit() else (-1, p) for p in parts]
 
 
-def spaced(items: Sequence[T], count: int) -> list[T]:
+def sample_evenly(items: Sequence[T], count: int) -> list[T]:
     """Return `count` evenly spaced `items`, or all if there are fewer.
 
     They are the centres of equal parts, as the first and last frame of a video often show little.

@@ -74,7 +74,7 @@ class LayoutReader:
             yield DatasetFiles(
                 values["set"],
                 {
-                    video.place.name: index_files(file, video, self.folder.as_posix())
+                    video.location.name: index_files(file, video, self.folder.as_posix())
                     for video in group_rows(file, rows, self.reporter, are_stills=not with_flow)
                 },
                 stills=not with_flow,

@@ -168,7 +168,7 @@ def _select_preview_frames(store: Store) -> list[tuple[int, int]]:
         labelled_frames = [frame for frame, has_mask in enumerate(annotated) if has_mask]
         frames = labelled_frames or range(len(annotated))
         candidates += [(video, frame) for frame in frames]
-    return images.spaced(candidates, PREVIEW_ROWS)
+    return images.sample_evenly(candidates, PREVIEW_ROWS)
 
 
 def _make_preview_row(store: Store, video: int, frame: int) -> manifest_preview.Row:

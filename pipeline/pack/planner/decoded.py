@@ -153,7 +153,7 @@ def _protect_from_list(context: PlanContext, target: Target, frame_list: FrameLi
         target.attributes.get("dataset") == frame_list.name
         and (context.root / frame_list.name).is_dir()
     ):
-        videos = [video.place.name for video in frame_list.videos]
+        videos = [video.location.name for video in frame_list.videos]
         frames = sum(len(video.rows) for video in frame_list.videos)
         part = parts.DatasetPart(context.options.name, videos, frames, ())
         parts.protect_whole(target.url, target.attributes, part)

@@ -13,7 +13,7 @@ from typing import Any
 from vsodpipe.flows import Engine, Image
 from vsodpipe.flows.timing import advice, trials
 from vsodpipe.flows.timing.trials import Workload
-from vsodpipe.io.images import spaced
+from vsodpipe.io.images import sample_evenly
 from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.sources.decoded.decode import ComputedRows
 from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
@@ -56,7 +56,7 @@ def describe_tasks(tasks: Sequence[ShardTask], layout: ShardLayout[Any]) -> Work
     for video in layout.videos:
         all_frames[video.size] += video.count
     ((usual_size, _),) = missing_frames.most_common(1)
-    sampled_readers = spaced(
+    sampled_readers = sample_evenly(
         [reader for size, reader in readers if size == usual_size], trials.MAX_CLIPS
     )
     shots = [partial(_read_longest_shot, reader) for reader in sampled_readers]

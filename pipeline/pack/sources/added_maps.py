@@ -299,7 +299,7 @@ class MappedSource:
                 all_frames
             )
         elif files.placed:  # the other files are those of frames that are left out
-            match, _ = matching.place_files(files.placed, video.list_names())
+            match, _ = matching.assign_pattern_files(files.placed, video.list_names())
         else:
             by_name = frame_names.match_files(video.list_names(), map(Path, files.files))
             by_name.check_numbers("map")

@@ -15,7 +15,7 @@ from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.provenance import remedies
-from vsodpipe.resolve.choice import WITH_OWN_FLOW, Candidate, Choice, describe_need, open_dataset
+from vsodpipe.resolve.choice import ACCEPTS_ANY_FLOW, Candidate, Choice, describe_need, open_dataset
 from vsodpipe.resolve.differences import INEXACT, OUTDATED, Kind, Need
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
@@ -109,7 +109,7 @@ def _open_with_flow(
     source: Source, split: Split, array: str, open_url: Callable[[str], Store] = Store
 ) -> Choice:
     """Choose a store that has `array`. Raises DataError if the store is damaged or outdated."""
-    choice = open_dataset(source, split, Need([array], accepts=WITH_OWN_FLOW), open_url)
+    choice = open_dataset(source, split, Need([array], accepts=ACCEPTS_ANY_FLOW), open_url)
     for candidate in choice.refused:
         if Kind.LACKS not in candidate.kinds:
             raise DataError(remedies.explain_refusal(candidate, source, split))

@@ -238,7 +238,9 @@ class StoreReader(Reader):
     def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
         store = self.store
         annotated = np.flatnonzero(store.has("gt"))
-        sampled_rows = annotated[images.spaced(range(len(annotated)), mask_survey.SAMPLE_SIZE)]
+        sampled_rows = annotated[
+            images.sample_evenly(range(len(annotated)), mask_survey.SAMPLE_SIZE)
+        ]
         videos = np.searchsorted(store.offsets, sampled_rows, "right") - 1
         frames = sampled_rows - store.offsets[videos]
         shares = []  # of foreground in each mask

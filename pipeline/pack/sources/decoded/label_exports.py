@@ -134,7 +134,7 @@ def _save_export(
     }
     export = next(iter(targets.values())).parents[1]
     watched = {path for _, masks in labelled_videos for path in masks.list_sources()}
-    source_record.record_places(export, sorted(watched))
+    source_record.record_source_paths(export, sorted(watched))
     version = source_record.hash_record(export)
     for video, masks in labelled_videos:
         folder = targets[video.url].parent
