@@ -21,7 +21,7 @@ MEASURED_FRAMES = 4
 
 @dataclass(frozen=True)
 class PackEstimate:
-    """What a pack would write into a new store."""
+    """The numbers of videos, frames, bytes and files that a new store would have."""
 
     videos: int
     frames: int
@@ -38,34 +38,43 @@ def estimate_pack(source: PackSource[Any]) -> PackEstimate:
     """Return what packing all of `source` would write, measured on its first frames."""
     settings = source.context.settings
     sample = _take_sample(source)
-    size = settings.choose_size(sample.size)
+    stored_size = settings.choose_size(sample.size)
+
+    # Encode the sample, and time it.
     segment = encode.Segment(source.dataset, sample.size, sample.readers)
     started = time.perf_counter()
-    with encode.open_encoder(source.context, [segment], [size]) as encoder:
-        pending = encoder.submit_segments([segment], size, lambda: None)
-    rows = pending.wait()
+    with encode.open_encoder(source.context, [segment], [stored_size]) as encoder:
+        pending = encoder.submit_segments([segment], stored_size, advance=lambda: None)
+    encoded_frames = pending.wait()
     pending.warn()
-    seconds_per_pixel = (time.perf_counter() - started) / len(rows) / math.prod(sample.size)
-    if source.context.get_engine is None:  # so few frames leave further threads idle
-        seconds_per_pixel *= min(1, len(rows) / encoder.threads)
+    seconds_per_pixel = (
+        (time.perf_counter() - started) / len(encoded_frames) / math.prod(sample.size)
+    )
+    if source.context.get_engine is None:
+        # Without flow, frames are encoded in parallel; but the sample may leave some threads idle.
+        seconds_per_pixel *= min(1, len(encoded_frames) / encoder.threads)
 
     sample_bytes = 0
     for array in add_soft_array(sample.arrays):
-        sample_bytes += _count_shard_bytes([row[array].data for row in rows if array in row])
-    frame_bytes = sample_bytes / len(rows)
+        sample_bytes += _count_shard_bytes(
+            [row[array].data for row in encoded_frames if array in row]
+        )
+    frame_bytes = sample_bytes / len(encoded_frames)
+
+    # Extrapolate to all frames. Each stored size has shards of its own.
     frames_by_stored_size: dict[Size, float] = defaultdict(float)
-    for native_size, frames in sample.frames.items():
-        frames_by_stored_size[settings.choose_size(native_size)] += frames
+    for native_size, frame_count in sample.frames.items():
+        frames_by_stored_size[settings.choose_size(native_size)] += frame_count
     total_bytes = 0.0
     file_count = 2 * len(schema.TABLES)  # each table has a file of metadata and one of values
-    for group_size, frames in frames_by_stored_size.items():
+    for group_size, frame_count in frames_by_stored_size.items():
         frames_per_shard = layout.choose_capacity(settings, sample.arrays, group_size)
-        shard_files = math.ceil(frames / frames_per_shard) * len(sample.arrays)
-        total_bytes += frames * frame_bytes * math.prod(group_size) / math.prod(size)
+        shard_files = math.ceil(frame_count / frames_per_shard) * len(sample.arrays)
+        total_bytes += frame_count * frame_bytes * math.prod(group_size) / math.prod(stored_size)
         total_bytes += shard_files * shards.count_index_bytes(frames_per_shard)
         file_count += shard_files
     native_pixels = sum(
-        frames * math.prod(native_size) for native_size, frames in sample.frames.items()
+        frame_count * math.prod(native_size) for native_size, frame_count in sample.frames.items()
     )
     return PackEstimate(
         videos=sample.videos,
@@ -74,19 +83,22 @@ def estimate_pack(source: PackSource[Any]) -> PackEstimate:
         bytes=round(total_bytes),
         files=1 if settings.container == "hdf5" else file_count,
         seconds=seconds_per_pixel * native_pixels,
-        measured=len(rows),
+        measured=len(encoded_frames),
     )
 
 
 def _take_sample(source: PackSource[Any]) -> SourceSample:
-    """Return a sample of `source` with the frames to measure."""
+    """Return the first frames of `source`; for `--compression video`, at least one H.264 group.
+
+    The length of a group depends on the frame size, which is known only after a first sample.
+    """
     settings = source.context.settings
     if settings.compression != "video":
         return source.take_sample(MEASURED_FRAMES)
-    frames = 2 * h264.GROUP_FRAMES
-    sample = source.take_sample(frames)
+    frame_count = 2 * h264.GROUP_FRAMES
+    sample = source.take_sample(frame_count)
     group_frames = h264.choose_group_frames(settings.choose_size(sample.size))
-    return source.take_sample(group_frames) if group_frames > frames else sample
+    return source.take_sample(group_frames) if group_frames > frame_count else sample
 
 
 def _count_shard_bytes(chunks: list[shards.Data]) -> int:

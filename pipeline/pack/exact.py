@@ -1,4 +1,7 @@
-"""The settings of an exact store, whose pixels are those of its source files."""
+"""Choosing the settings of an *exact* store, whose pixels equal those of its source files.
+
+`make_settings_exact` is the entry point. The reader of image files also uses `is_copyable_jpeg`.
+"""
 
 from dataclasses import replace
 
@@ -11,7 +14,7 @@ from vsodpipe.store.settings import PackSettings, Size
 
 
 def is_copyable_jpeg(data: bytes, size: Size) -> bool:
-    """Return whether the image file `data` can be a chunk of a JPEG array of `size` as it is."""
+    """Return whether a store of frames of `size` can hold the file `data` without re-encoding."""
     height, width = size
     fits_chunk = shards.is_plausible_length(len(data), "jpeg", 3 * height * width)
     return fits_chunk and images.jpeg_size(data) == size
@@ -22,8 +25,9 @@ def make_settings_exact(settings: PackSettings, split: Split, root: str) -> Pack
 
     The compression is `jpeg` if it would copy all images, and otherwise the larger `lossless`.
     """
+    # the kinds of files, such as `img`, that the compression `jpeg` stores as JPEG
     kinds = [kind for kind in split.list_kinds() if get_file_array(kind).codecs["jpeg"] == "jpeg"]
-    if settings.flow == "raw" and "flow" in kinds:
+    if settings.flow == "raw" and "flow" in kinds:  # the store gets no flow images
         kinds.remove("flow")
     for video in split.videos:
         paths = (frame.get_file(kind) for frame in video.frames for kind in kinds)

@@ -16,7 +16,10 @@ from vsodpipe.store.settings import PackSettings
 
 
 def choose_options(data: Data, split: Split | None = None) -> PackSettings:
-    """Return the size and the kind of flow with which a stage's data is packed."""
+    """Return the store settings that a stage needs: its size, and flow vectors or flow images.
+
+    If `split` consists of still images without flow, no vectors are asked for.
+    """
     has_no_motion = split is not None and split.is_still and split.flow is None
     has_vectors = data.needs_vectors and not has_no_motion
     return PackSettings(size=data.size, flow="raw" if has_vectors else "picture")
@@ -28,12 +31,14 @@ def select_training_splits(splits: tuple[Split, ...]) -> tuple[Split, ...]:
 
 
 def choose_target(source: Source, split: Split, data: Data, options: PackSettings) -> str:
-    """Return where to pack a dataset for a stage, without replacing a store for another purpose."""
+    """Return the path of the store that a stage reads.
+
+    The default is `NAME.zarr`. A name with the size in it is chosen for a URL, for a part of a
+    dataset, if only that store exists, or if `NAME.zarr` has other settings or further videos.
+    """
     default_url = f"{source.root}/{split.dataset}.zarr"
     sized_url = store_names.name_sized_store(store_names.locate_stem(source, split), data.size)
-    if "://" in default_url or store_names.is_part(
-        source, split
-    ):  # the usual name is for the whole
+    if "://" in default_url or store_names.is_part(source, split):
         return sized_url
     if not Path(default_url).exists():
         return sized_url if Path(sized_url).exists() else default_url
@@ -42,6 +47,6 @@ def choose_target(source: Source, split: Split, data: Data, options: PackSetting
         has_same_settings = parse_settings(store.attributes, default_url) == options
     except DataError:  # `pack` says what is wrong with it, or repairs it
         return default_url
-    # an earlier state of this dataset, not a larger one of which the manifest lists a part
+    # An update would drop the stored videos that the manifest does not list.
     has_only_listed_videos = set(store.videos) <= {video.name for video in split.videos}
     return default_url if has_same_settings and has_only_listed_videos else sized_url

@@ -46,7 +46,7 @@ class PackPlan:
     open_source: Callable[[], PackSource[Any]]
     """Computes the flow files that are missing, loads the engine, and returns the source."""
     open_sample: Callable[[], PackSource[Any]] | None = None
-    """Returns what a dry run measures instead, as long as flow files are missing."""
+    """Replaces `open_source` in a dry run if flow files are missing, so that none are written."""
     remove: Sequence[str] = ()
     """The videos to take out of the store, as `--remove` names them."""
     notes: Sequence[str] = ()
@@ -57,14 +57,14 @@ class PackPlan:
     weight: float | None = None
     """The sampling weight of the dataset in its manifest, which a store does not keep."""
     root: Path | None = None
-    """The data root; see `PackRequest.root`."""
+    """The data root. A video may be dropped from the store if its files are still there."""
     is_disposable: bool = False
-    """Whether the store only speeds up a training; see `PackRequest.is_disposable`."""
+    """Whether the store is only a cache for a training, so that an update may drop videos."""
     is_engine_new: bool = False
     """Whether the engine's options are still free: no flow exists that they have to match."""
 
     def format_lines(self) -> list[str]:
-        """Return the plan for people."""
+        """Return the lines that `pack` prints before it starts. Unset settings are left out."""
         descriptions = {
             key: f"{_format_setting(key, setting.value)} ({setting.origin})"
             for key, setting in self.settings.items()
@@ -92,24 +92,32 @@ def _format_setting(key: str, value: Any) -> str:
 
 
 def merge_layers(layers: Iterable[Layer]) -> dict[str, Setting]:
-    """Return each setting from the last of the `layers` that has it."""
+    """Merge layers of settings, where a later layer overrides the earlier ones.
+
+    `[(DEFAULT, {"flow": "picture"}), (OPTION, {"flow": "raw"})]` gives `{"flow": Setting("raw",
+    OPTION)}`.
+    """
     return {
         key: Setting(value, origin) for origin, values in layers for key, value in values.items()
     }
 
 
 def list_values(settings: Mapping[str, Setting]) -> dict[str, Any]:
-    """Return the values of settings, as `PackSettings` takes them."""
+    """Return the settings without their origins, as keyword arguments for `PackSettings`."""
     return {key: setting.value for key, setting in settings.items()}
 
 
-def list_stored(settings: PackSettings, keys: Iterable[str] | None = None) -> dict[str, Any]:
-    """Return some `keys` of `settings` as a dict; by default all that an update inherits."""
+def settings_to_dict(settings: PackSettings, keys: Iterable[str] | None = None) -> dict[str, Any]:
+    """Return fields of `settings` as a dict, for a layer.
+
+    `keys` selects the fields. The default is what an update inherits: all fields of `PackSettings`
+    except `container`.
+    """
     keys = keys or (key.name for key in fields(PackSettings) if key.name != "container")
     return {key: getattr(settings, key) for key in keys if hasattr(settings, key)}
 
 
-def list_given(options: PackOptions) -> dict[str, Any]:
+def read_given_settings(options: PackOptions) -> dict[str, Any]:
     """Return the settings that the user has given. Raises UsageError for an invalid size."""
     values: dict[str, Any] = {
         "container": options.container,
@@ -119,6 +127,7 @@ def list_given(options: PackOptions) -> dict[str, Any]:
         "occlusion": options.occlusion or None,
     }
     values = {key: value for key, value in values.items() if value is not None}
+    # From here on, None is a value that overrides the store's: native size, forward, all frames.
     if options.size is not None:
         values["size"] = parse_size(options.size)
     if options.direction is not None:

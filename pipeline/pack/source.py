@@ -78,6 +78,7 @@ class ListContext(Generic[V]):
     is_removed: Callable[[str], bool]
     """Returns whether the video of this name is to be left out."""
     journal: PackJournal
+    """The hidden folder in the store that lets an interrupted job resume."""
     files: Collection[str]
     """All files of the store and its journal."""
     cluster: Cluster
@@ -105,6 +106,7 @@ class Provenance:
     flow: Mapping[str, Any] | None
     """Metadata of the flow images, else of the vectors."""
     vectors: Mapping[str, Any] | None
+    """Metadata of the flow vectors; None if the store has none."""
     flow_error: float | None
     """Bound of the error of the vectors in stored pixels; None if they are exact."""
     is_colored_first: bool
@@ -128,6 +130,7 @@ class SourceSample:
     """What an estimate needs to know about a source."""
 
     videos: int
+    """The number of videos."""
     frames: Mapping[Size, float]
     """Approximate number of frames by native size."""
     arrays: tuple[str, ...]
@@ -150,9 +153,10 @@ class PackSource(Protocol[V]):
 
     @property
     def is_cheap(self) -> bool:
-        """Whether reading everything again costs little, as no flow is computed.
+        """Whether reading everything again is fast, because no flow is computed.
 
-        Then a damaged store is rebuilt unasked, and a job with bad input leaves no work behind.
+        If so, a damaged store is rebuilt without `--force`, and a job that fails on bad input
+        deletes its unfinished shards instead of keeping them for a retry.
         """
 
     def load_stored(self, url: str) -> list[V]:
@@ -173,13 +177,16 @@ class PackSource(Protocol[V]):
         """Return readers for some `arrays` of the stored frames `start` to `stop` - 1."""
 
     def check_unchanged(self, url: str) -> None:
-        """Raise DataError if files have changed in a way that their readers do not notice."""
+        """Raise DataError if source files have changed while the store at `url` was written.
+
+        A source whose readers already notice such changes does nothing here.
+        """
 
     def describe(self, listing: Listing[V]) -> Provenance:
-        """Return what the store of `listing` says about its source."""
+        """Return the metadata that the store records about this source."""
 
     def report_videos(self, videos: Sequence[V], reporter: Reporter) -> None:
-        """Say what was assumed about the `videos` of the finished store."""
+        """After packing, tell the user what was inferred, such as the encoding of the masks."""
 
     def take_sample(self, frames: int) -> SourceSample:
-        """Return the extent of the source, and readers for up to this many frames."""
+        """Return frame counts, and readers for at most `frames` frames, for a dry run."""

@@ -35,12 +35,15 @@ def summarize_estimate(url: str, estimate: PackEstimate) -> Summary:
 
 
 def summarize_result(result: PackResult, manifest: Path | None, reporter: Reporter) -> Summary:
-    """Return the summary of a finished pack, and warn of the videos that it skipped."""
+    """Return the summary of a written store, and warn of the videos that were skipped.
+
+    `manifest` is the manifest file that was written for the store, if any.
+    """
     layout = result.layout
     skipped = result.listing.skipped
     for bad in skipped[:LISTED_FAULTS]:
         reporter.warn(f"skipped: {bad.reason}")
-    cuts = sum(len(video.cuts or ()) for video in layout.videos)
+    cut_count = sum(len(video.cuts or ()) for video in layout.videos)
     sizes = few([format_size(group.size) for group, _ in layout.groups], 3)
     headline = (
         f"{result.path}: {counted(result.frames, 'frame')} at {sizes} of "
@@ -48,7 +51,7 @@ def summarize_result(result: PackResult, manifest: Path | None, reporter: Report
     )
     headline += " (already up to date); " if result.kept else f", {result.computed} of them new; "
     if result.attributes.get("has_cuts"):
-        headline += f"{counted(cuts, 'cut')}; "
+        headline += f"{counted(cut_count, 'cut')}; "
     headline += f"{result.bytes / 1e6:.0f} MB of {', '.join(result.attributes['arrays'])}"
     lines = [headline]
     lines += _describe_stretch(layout)
@@ -62,7 +65,7 @@ def summarize_result(result: PackResult, manifest: Path | None, reporter: Report
     if skipped:
         command = shell("vsodpipe", "store", result.path)
         lines.append(f"skipped {counted(len(skipped), 'bad video')}; {command} lists all")
-    value = {
+    store_json = {
         "path": result.path,
         "manifest": manifest,
         "videos": len(layout.videos),
@@ -70,13 +73,13 @@ def summarize_result(result: PackResult, manifest: Path | None, reporter: Report
         "sizes": {format_size(group.size): group.frames for group, _ in layout.groups},
         "shards": result.shards,
         "bytes": result.bytes,
-        "cuts": cuts,
+        "cuts": cut_count,
         "computed": result.computed,
         "removed": list(result.removed),
         "kept": result.kept,
         "skipped": [bad.as_record() for bad in skipped],
     }
-    return value, lines
+    return store_json, lines
 
 
 def _describe_stretch(layout: ShardLayout[Any]) -> list[str]:
@@ -86,7 +89,9 @@ def _describe_stretch(layout: ShardLayout[Any]) -> list[str]:
         return []
     stretched: Counter[tuple[int, int]] = Counter()
     for video in layout.videos:
-        stretch = size[0] * video.size[1] / (size[1] * video.size[0])
+        height, width = size
+        native_height, native_width = video.size
+        stretch = height * native_width / (width * native_height)
         if not 1 / MAX_STRETCH < stretch < MAX_STRETCH:
             stretched[video.size] += 1
     if not stretched:

@@ -166,7 +166,7 @@ def _list_store_options(source: Source, split: Split) -> list[str]:
     store = stores.open_store(source, split)
     assert store is not None
     settings = parse_settings(store.attributes, store.url)
-    values = plan.list_stored(settings, ("stride", "fps", "direction", "occlusion"))
+    values = plan.settings_to_dict(settings, ("stride", "fps", "direction", "occlusion"))
     values = {"size": format_size(settings.size), "compression": settings.compression, **values}
     if store.holds("flow"):
         values["flow"] = FLOW_WORDS[settings.flow]

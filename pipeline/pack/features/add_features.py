@@ -60,6 +60,7 @@ def add_features(
     device = compute.device if compute.cluster is None else "cpu"
     try:
         encoder.to(device).eval()
+        # One frame shows the shape of the features.
         (first_features,) = encoder_worker.encode_frames(encoder, store, frames[:1], data, device)
         encoder_description = {
             **frozen.describe_encoder(encoder),
@@ -74,15 +75,16 @@ def add_features(
         for frame in frames:
             frames_by_shard.setdefault(frame // layout.shard_frames, []).append(frame)
         shard_bytes = {
-            number: _count_bytes(layout, len(shard_frames))
+            number: _count_shard_bytes(layout, len(shard_frames))
             for number, shard_frames in frames_by_shard.items()
         }
         writer = encoder_worker.FeatureWriter(store, layout, encoder, data, device)
         is_local = "://" not in store.url
         with locks.hold_lock(Path(store.url), reporter.say) if is_local else nullcontext():
             output = OutputFolder(store.url)
+            # Reuse the features from before the last update of the store.
             outgrown_features.adopt_features(output, make_layout, len(store), frames_by_shard)
-            missing_shards = _find_missing(writer, frames_by_shard, shard_bytes, reporter)
+            missing_shards = _prune_and_list_missing(writer, frames_by_shard, shard_bytes, reporter)
             _write_shards(writer, missing_shards, len(frames), compute, reporter)
             register_array(output, layout.name, layout.encode_metadata())
     finally:
@@ -92,7 +94,10 @@ def add_features(
 
 
 def _select_frames(store: Store, data: Data) -> list[int]:
-    """Return the frames that need features: single frames are only read if they have a mask."""
+    """Return the indices of the frames that the stage reads, and that therefore need features.
+
+    A stage that trains on single frames reads only annotated frames. Any other reads all frames.
+    """
     if data.clip == 1 and not data.references and data.labels and store.has("gt").any():
         return [int(frame) for frame in np.flatnonzero(store.has("gt"))]
     return list(range(len(store)))
@@ -120,31 +125,31 @@ def _lay_out_features(
     return features.FeatureLayout(provenance, count, shape)
 
 
-def _count_bytes(layout: features.FeatureLayout, frames: int) -> int:
-    """Return the size of a shard that holds so many frames."""
-    chunk = layout.frame_bytes + shards.CRC_BYTES
-    return frames * chunk + shards.count_index_bytes(layout.shard_frames)
+def _count_shard_bytes(layout: features.FeatureLayout, frame_count: int) -> int:
+    """Return the file size of a shard with the features of `frame_count` frames."""
+    chunk_bytes = layout.frame_bytes + shards.CRC_BYTES
+    return frame_count * chunk_bytes + shards.count_index_bytes(layout.shard_frames)
 
 
-def _find_missing(
+def _prune_and_list_missing(
     writer: encoder_worker.FeatureWriter,
     frames_by_shard: dict[int, list[int]],
     shard_bytes: dict[int, int],
     reporter: Reporter,
 ) -> list[list[int]]:
-    """Return the frames of each shard that has to be written.
+    """Delete damaged and outdated shards, and return the frame indices of each missing shard.
 
-    The code of an encoder is not in the provenance, so one stored frame is computed again. If it
-    differs, all shards are deleted.
+    The name of the array does not cover the encoder's code. So one stored frame is computed again,
+    and all shards count as outdated if the result differs.
     """
     store = writer.store
     layout = writer.layout
     output = OutputFolder(store.url)
     files = set(output.list_files(layout.name))
     stored_shards = [number for number in frames_by_shard if layout.shard_file(number) in files]
-    if damaged := _find_damaged(
-        writer, {n: frames_by_shard[n] for n in stored_shards}, shard_bytes
-    ):
+    frames_by_stored_shard = {number: frames_by_shard[number] for number in stored_shards}
+    damaged = _find_damaged_shards(writer, frames_by_stored_shard, shard_bytes)
+    if damaged:
         reporter.say(f"note: {store.url} has {counted(len(damaged), 'damaged shard')} of features.")
         output.remove(map(layout.shard_file, damaged))
         stored_shards = [number for number in stored_shards if number not in damaged]
@@ -157,14 +162,14 @@ def _find_missing(
         Store(store.url).open_features(layout, shard_bytes).read_into(frames, cached)
         if np.linalg.norm(fresh - cached) > TOLERANCE * np.linalg.norm(fresh):
             reporter.say(f"{store.url}: the encoder gives other features than it did before.")
-            # the compared shard last, so that an interruption here is noticed in the same way
+            # The compared shard goes last, so that an interrupted job finds the difference again.
             output.remove([layout.shard_file(number) for number in stored_shards[1:]])
             output.remove([layout.shard_file(stored_shards[0])])
             stored_shards = []
     return [frames_by_shard[number] for number in sorted(frames_by_shard.keys() - stored_shards)]
 
 
-def _find_damaged(
+def _find_damaged_shards(
     writer: encoder_worker.FeatureWriter,
     frames_by_shard: dict[int, list[int]],
     shard_bytes: dict[int, int],
@@ -174,11 +179,11 @@ def _find_damaged(
         return set()
     output = OutputFolder(writer.store.url)
     if not output.is_local:
-        actual = output.measure_files()
+        file_sizes = output.measure_files()  # None where the server tells no size
         return {
             n
             for n in frames_by_shard
-            if actual[writer.layout.shard_file(n)] not in (None, shard_bytes[n])
+            if file_sizes[writer.layout.shard_file(n)] not in (None, shard_bytes[n])
         }
     array = Store(output.url).open_features(writer.layout, shard_bytes)
     return {number for number, frames in frames_by_shard.items() if not array.is_intact(frames)}
@@ -186,16 +191,17 @@ def _find_damaged(
 
 def _write_shards(
     writer: encoder_worker.FeatureWriter,
-    missing: list[list[int]],
-    total: int,
+    missing_shards: list[list[int]],
+    total_frames: int,
     compute: Compute,
     reporter: Reporter,
 ) -> None:
-    if not missing:
+    """Compute and write the missing shards, each of which is given as a list of frame indices."""
+    if not missing_shards:
         return
     store = writer.store
     layout = writer.layout
-    to_compute = sum(map(len, missing))
+    to_compute = sum(map(len, missing_shards))
     reporter.say(
         f"{store.url}: computing the features of the frozen encoder, once "
         f"({to_compute * layout.frame_bytes / 1e6:.0f} MB, on {compute.cluster or compute.device})"
@@ -210,9 +216,9 @@ def _write_shards(
             device=compute.device,
             threads=cluster.divide_cores(compute.cluster)[0],
         )
-    finished = total - to_compute
-    with reporter.task(f"features {store.dataset}", total, "frame", finished) as counter:
+    finished = total_frames - to_compute
+    with reporter.task(f"features {store.dataset}", total_frames, "frame", finished) as counter:
         for _ in cluster.map_unordered(
-            task, missing, compute.cluster, advance=counter.advance, say=reporter.say
+            task, missing_shards, compute.cluster, advance=counter.advance, say=reporter.say
         ):
             pass

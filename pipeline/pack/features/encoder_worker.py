@@ -1,4 +1,8 @@
-"""Computing one shard of features: read the frames, run the frozen encoder, write."""
+"""Computing one shard of features: read the frames, run the frozen encoder, and write the file.
+
+`add_features` calls a `FeatureWriter` for each shard, or a `RemoteFeatureWriter` on a cluster.
+`frames` are always indices into the store, and `data` is the data section of the recipe.
+"""
 
 import pickle
 import sys
@@ -62,22 +66,22 @@ class FeatureWriter:
 
     def __call__(self, frames: Sequence[int], advance: Callable[[], None]) -> None:
         """Write the shard of `frames`; `advance` is called for each of them."""
-        capacity = self.layout.shard_frames
-        chunks: list[bytes | None] = [None] * capacity
-        step = 1 if self.device == "cpu" else GPU_BATCH
-        for start in range(0, len(frames), step):
-            batch = frames[start : start + step]
+        frames_per_shard = self.layout.shard_frames
+        chunks: list[bytes | None] = [None] * frames_per_shard
+        batch_size = 1 if self.device == "cpu" else GPU_BATCH
+        for start in range(0, len(frames), batch_size):
+            batch = frames[start : start + batch_size]
             encoded = encode_frames(self.encoder, self.store, batch, self.data, self.device)
             for frame, values in zip(batch, encoded, strict=True):
-                chunks[frame % capacity] = features.encode_chunk(values)
+                chunks[frame % frames_per_shard] = features.encode_chunk(values)
                 advance()
-        file = self.layout.shard_file(frames[0] // capacity)
-        OutputFolder(self.store.url).write(file, shards.build_shard(chunks, capacity))
+        file = self.layout.shard_file(frames[0] // frames_per_shard)
+        OutputFolder(self.store.url).write(file, shards.build_shard(chunks, frames_per_shard))
 
 
 @dataclass(frozen=True)
 class RemoteFeatureWriter:
-    """A `FeatureWriter` for the workers of a cluster, each of which builds its own, once."""
+    """A picklable stand-in for a `FeatureWriter`, from which each worker builds the real one."""
 
     url: str
     layout: features.FeatureLayout
@@ -112,6 +116,7 @@ def serialize_encoder(encoder: nn.Module) -> bytes:
 
 @lru_cache(maxsize=1)
 def _build_writer(spec: RemoteFeatureWriter) -> FeatureWriter:
+    """Load the encoder onto this worker's device. The cache keeps it there between tasks."""
     device = choose_device(spec.device, spec.threads)
     encoder = pickle.loads(spec.encoder).to(device)  # from the client, like every task of dask
     return FeatureWriter(Store(spec.url), spec.layout, encoder, spec.data, device)

@@ -29,8 +29,9 @@ def fingerprint_images(checksums: NDArray[np.uint32]) -> str:
 
 
 def list_arrays(store: OutputFolder) -> dict[str, dict[str, Any]]:
-    """Return the zarr metadata of each finished feature array; empty if `store` is no zarr
-    store.
+    """Return name -> zarr metadata of each finished feature array.
+
+    The result is empty if `store` is no readable zarr store.
     """
     try:
         arrays = json.loads(store.read(METADATA) or b"")["consolidated_metadata"]["metadata"]
@@ -44,7 +45,7 @@ def list_arrays(store: OutputFolder) -> dict[str, dict[str, Any]]:
 
 
 def has_features(url: str) -> bool:
-    """Return whether a local store has a feature array, also an unfinished or outgrown one."""
+    """Return whether a local store has any feature array, even an incomplete one."""
     return any(Path(url).glob(f"{PREFIX}*"))
 
 
@@ -59,7 +60,11 @@ def register_array(store: OutputFolder, name: str, metadata: bytes) -> None:
 
 
 def register_kept_arrays(store: OutputFolder, earlier_arrays: Iterable[str]) -> None:
-    """After an update of the store, register the `earlier_arrays` that are still valid."""
+    """After an update of the store, register the feature arrays that are still valid.
+
+    `earlier_arrays` are the names from before the update, which has deleted the `zarr.json` of each
+    invalid array.
+    """
     for name in earlier_arrays:
         metadata = store.read(f"{name}/{METADATA}")
         if metadata is not None:

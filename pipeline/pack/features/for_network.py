@@ -1,4 +1,9 @@
-"""`vsodpipe pack --for NETWORK`: the stage whose data is packed, and its features."""
+"""The steps of `vsodpipe pack --for NETWORK` that need torch.
+
+That option packs a store as one training stage of the network reads it. `choose_stage` finds the
+stage, and `pack_features` caches the features of its frozen encoder. `list_stage_flags` serves the
+`train` command that is suggested afterwards.
+"""
 
 import torch
 
@@ -21,9 +26,13 @@ def choose_stage(network: str, stage: str | None, device: str) -> Stage:
 
 
 def list_stage_flags(network: str, stage: Stage) -> list[str]:
-    """Return the options of `train` that run `stage`, after the stages that it starts from."""
+    """Return the `--stage` options with which `train` runs `stage`.
+
+    If the stage continues from earlier stages, these come first: `--stage first --stage second`.
+    """
     model = own_file.register_network(network)
     names: tuple[str, ...] = (stage.name,)
+    # A chain is a sequence of stages: the network's default one, or the one for a CPU.
     for chain in (models.load(model).CHAIN, name_cpu_stages(model)):
         if stage.name in chain and not (stage.from_scratch or stage.pretrained):
             names = chain[: chain.index(stage.name) + 1]

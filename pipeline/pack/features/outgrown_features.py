@@ -41,7 +41,7 @@ class OutgrownArray:
     shape: Sequence[int] = ()
     provenance: Mapping[str, Any] = field(default_factory=dict)
     runs: Sequence[tuple[NonNegativeInt, NonNegativeInt, NonNegativeInt]] | None = None
-    """(first frame in the store, first row in the array, length) of each run of consecutive frames.
+    """Ranges of consecutive frames, as (first frame in the store, first row in the array, length).
 
     None if videos were only appended, so that frame i is row i.
     """
@@ -76,19 +76,20 @@ def plan_survival(
     feature_files = [name for name in files if name.startswith(PREFIX)]
     if old_store is None or not feature_files:
         return set(), {}
-    checksums = tables["stored_crc32c"][:, 0]
+    checksums = tables["stored_crc32c"][:, 0]  # the first column is `img`
     if np.array_equal(old_store.checksums("img"), checksums):
         return set(feature_files), {}
     old_indices = _find_old_indices(old_store, videos, tables["video_offset"], checksums)
     markers = {}
-    arrays = _read_arrays(output, feature_files, record_files.OUTGROWN_FEATURES) | _read_arrays(
-        output, feature_files, METADATA
-    )
-    for folder, array in arrays.items():
+    outgrown_arrays = _read_arrays(output, feature_files, record_files.OUTGROWN_FEATURES)
+    complete_arrays = _read_arrays(output, feature_files, METADATA)
+    for folder, array in (outgrown_arrays | complete_arrays).items():
+        # new frame index -> old frame index -> row in the array
         rows = np.where(old_indices < 0, -1, array.locate_rows(len(old_store))[old_indices])
-        if runs := _find_runs(rows):
+        if runs := _find_frame_ranges(rows):
             marker = json.dumps(asdict(replace(array, runs=runs)))
             markers[f"{folder}/{record_files.OUTGROWN_FEATURES}"] = marker.encode()
+    # zarr keeps the shards of an array in ARRAY/c/
     folders = tuple(f"{name.partition('/')[0]}/c/" for name in markers)
     return {name for name in feature_files if name.startswith(folders)}, markers
 
@@ -102,9 +103,8 @@ def _find_old_indices(
     """Return the index in `old_store` of each new frame; -1 if its video is new or changed."""
     old_indices = np.full(len(checksums), -1, np.int64)
     old_checksums = old_store.checksums("img")
-    spans = dict(
-        zip(old_store.videos, map(range, old_store.offsets, old_store.offsets[1:]), strict=True)
-    )
+    old_ranges = [range(start, stop) for start, stop in pairwise(old_store.offsets)]
+    spans = dict(zip(old_store.videos, old_ranges, strict=True))
     for name, start, stop in zip(videos, offsets, offsets[1:], strict=False):
         span = spans.get(name, range(0))
         if np.array_equal(old_checksums[span.start : span.stop], checksums[start:stop]):
@@ -112,8 +112,11 @@ def _find_old_indices(
     return old_indices
 
 
-def _find_runs(rows: NDArray[np.int64]) -> list[tuple[int, int, int]]:
-    """Return `OutgrownArray.runs`, given the row of each frame. This inverts `locate_rows`."""
+def _find_frame_ranges(rows: NDArray[np.int64]) -> list[tuple[int, int, int]]:
+    """Compress the row of each frame into ranges; this inverts `OutgrownArray.locate_rows`.
+
+    The rows `[5, 6, -1, 0]` give `[(0, 5, 2), (3, 0, 1)]`.
+    """
     # Within a run, row minus frame is constant. Frames without a row get an impossible shift.
     shifts = np.where(rows < 0, -2 * len(rows), rows - np.arange(len(rows)))
     run_starts = (np.flatnonzero(np.diff(shifts)) + 1).tolist()
@@ -158,11 +161,11 @@ def adopt_features(
                     and old_layout != new_layout
                 ):
                     output.move(old_layout.shard_file(number), new_layout.shard_file(number))
-        elif _describe_encoder(old_layout) == _describe_encoder(new_layout):
+        elif _identify_encoder(old_layout) == _identify_encoder(new_layout):
             _copy_shards(
                 output, old_layout, new_layout, array.locate_rows(frame_count), frames_by_shard
             )
-        else:
+        else:  # the features of another encoder
             continue
         marker = f"{folder}/{record_files.OUTGROWN_FEATURES}"
         if folder != new_layout.name:  # else the store has its earlier frames again
@@ -171,7 +174,8 @@ def adopt_features(
         output.remove_empty_folders()
 
 
-def _describe_encoder(layout: FeatureLayout) -> tuple[dict[str, Any], tuple[int, ...]]:
+def _identify_encoder(layout: FeatureLayout) -> tuple[dict[str, Any], tuple[int, ...]]:
+    """Return a value that is equal for two feature arrays of the same encoder and shape."""
     origin = {key: value for key, value in layout.provenance.items() if key not in _STORE_KEYS}
     return origin, tuple(layout.shape)
 
@@ -183,11 +187,15 @@ def _copy_shards(
     rows: NDArray[np.int64],
     frames_by_shard: Mapping[int, list[int]],
 ) -> None:
-    """Write each new shard whose frames all have features in the old array, at these `rows`."""
+    """Copy features from the old array into each new shard that they can fill completely.
+
+    `rows` has the old row of each frame of the store, or -1.
+    """
     capacity = new_layout.shard_frames
 
     @lru_cache(maxsize=2)
     def read_chunks(number: int) -> dict[int, bytes]:
+        """Return old row -> encoded features for one old shard; empty if it is damaged."""
         data = output.read(old_layout.shard_file(number)) or b""
         try:
             index = shards.parse_index(data[-shards.count_index_bytes(capacity) :], "", len(data))
@@ -210,16 +218,20 @@ def _copy_shards(
 
 
 def _read_arrays(
-    output: OutputFolder, files: Collection[str], name: str
+    output: OutputFolder, files: Collection[str], metadata_name: str
 ) -> dict[str, OutgrownArray]:
-    """Return each feature array that has a readable file `name`, by its folder."""
+    """Return folder -> description for the feature arrays among the store's `files`.
+
+    `metadata_name` is `zarr.json` for the complete arrays, or `outgrown.json` for the outgrown
+    ones. Arrays without a readable file of that name are left out.
+    """
     arrays = {}
     for file in sorted(files):
         folder, _, rest = file.partition("/")
-        if folder.startswith(PREFIX) and rest == name:
+        if folder.startswith(PREFIX) and rest == metadata_name:
             try:
                 values = json.loads(output.read(file) or b"")
-                if name == METADATA:
+                if metadata_name == METADATA:
                     frames, *shape = values["shape"]
                     provenance = values["attributes"]["provenance"]
                     values = {"frames": frames, "shape": shape, "provenance": provenance}

@@ -24,14 +24,14 @@ FRAMES_PER_TASK = 32
 
 @dataclass
 class CheckResult(SourceComparison):
-    """Result of a check."""
+    """The faults that `check_store` has found, and how many source files and chunks it has read."""
 
     chunks: int = 0
-    """Frames checked in the store, over all arrays."""
+    """The number of verified chunks. A chunk is one array of one frame."""
 
 
 @dataclass
-class _CheckedPart(CheckResult):
+class _TaskResult(CheckResult):
     """What one task has found."""
 
     frames: int = 0
@@ -48,26 +48,27 @@ def check_store(store: Store, root: Path, reporter: Reporter) -> tuple[CheckResu
     result = CheckResult()
     source_checker = None if store.is_from_arrays else SourceChecker(store, root, reporter)
     damaged: set[str] = set()
-    pixels = max(math.prod(store.size(number)) for number in range(len(store.videos)))
-    threads = choose_threads(THREAD_BYTES_PER_PIXEL * pixels)
+    max_frame_pixels = max(math.prod(store.size(number)) for number in range(len(store.videos)))
+    threads = choose_threads(THREAD_BYTES_PER_PIXEL * max_frame_pixels)
     with (
         reporter.task(f"check {store.url}", len(store), "frame") as counter,
-        map_in_threads(call, _list_tasks(store, source_checker), threads) as parts,
+        map_in_threads(call, _list_tasks(store, source_checker), threads) as task_results,
     ):
-        for part in parts:
-            result.sources += part.sources
-            result.chunks += part.chunks
-            result.faults += part.faults
-            damaged |= part.damaged
-            counter.advance(part.frames)
+        for task_result in task_results:
+            result.sources += task_result.sources
+            result.chunks += task_result.chunks
+            result.faults += task_result.faults
+            damaged |= task_result.damaged
+            counter.advance(task_result.frames)
     result.faults = list(dict.fromkeys(result.faults))  # the frames of a shard share its fault
-    return result, _prepare_repair(store, damaged, reporter) if result.faults else ""
+    remedy = _record_damage(store, damaged, reporter) if result.faults else ""
+    return result, remedy
 
 
 def _list_tasks(
     store: Store, source_checker: SourceChecker | None
-) -> Iterator[Callable[[], _CheckedPart]]:
-    """Yield the comparison of each video with its sources, and the checks of its frames."""
+) -> Iterator[Callable[[], _TaskResult]]:
+    """Yield functions for the thread pool: each checks a video's sources, or some stored frames."""
     for number in range(len(store.videos)):
         if source_checker is not None:
             yield partial(_compare_video, source_checker, number)
@@ -76,26 +77,30 @@ def _list_tasks(
             yield partial(_check_frames, store, indices[start : start + FRAMES_PER_TASK])
 
 
-def _compare_video(source_checker: SourceChecker, number: int) -> _CheckedPart:
-    part = _CheckedPart()
-    source_checker.compare_video(number, part)
-    return part
+def _compare_video(source_checker: SourceChecker, number: int) -> _TaskResult:
+    task_result = _TaskResult()
+    source_checker.compare_video(number, task_result)
+    return task_result
 
 
-def _check_frames(store: Store, indices: range) -> _CheckedPart:
-    part = _CheckedPart(frames=len(indices))
+def _check_frames(store: Store, indices: range) -> _TaskResult:
+    """Read all arrays of the frames at `indices`, which verifies their checksums."""
+    task_result = _TaskResult(frames=len(indices))
     for index in indices:
         for array in store.arrays:
             try:
-                part.chunks += store.chunk(index, array) is not None
+                task_result.chunks += store.chunk(index, array) is not None
             except DataError as error:
-                part.faults.append(str(error))
-                part.damaged.add(damage.name_shard_file(store, index, array))
-    return part
+                task_result.faults.append(str(error))
+                task_result.damaged.add(damage.name_shard_file(store, index, array))
+    return task_result
 
 
-def _prepare_repair(store: Store, damaged: set[str], reporter: Reporter) -> str:
-    """Note the `damaged` files in the store, and return the remedy for its faults."""
+def _record_damage(store: Store, damaged: set[str], reporter: Reporter) -> str:
+    """Record the `damaged` shard files for the next `pack`, and return the advice for the user.
+
+    Without damaged files, the faults lie in the sources. Only a writable zarr store is repairable.
+    """
     if not damaged:
         return "Run its vsodpipe pack command again: it updates the store."
     if store.container == "zarr" and not remote.is_web_url(store.url):

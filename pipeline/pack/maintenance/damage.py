@@ -1,7 +1,8 @@
-"""Finding the damaged shards of a zarr store, which the next job rebuilds from their sources.
+"""Finding the damaged shards of a zarr store, so that `pack` rebuilds them from their sources.
 
-A job cannot read a whole store. It verifies the shards that `store --check` has noted in the
-journal, and those that are missing or have another size than the store's metadata says.
+Reading a whole store would take too long. So `verify_shards` reads only the files that `store
+--check` has reported, and those that `find_wrong_sizes` returns. Damaged metadata needs no source:
+`restore_metadata` takes it from a spare copy in the store.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -75,35 +76,44 @@ def verify_shards(
     wrong_size_files: Collection[str],
     suspect_files: Collection[str],
 ) -> Damage:
-    """Read the doubtful shard files, and return their damage.
+    """Read some shard files of the store at `url`, and return their damage.
 
-    A file of the wrong size is always rewritten, and a suspect file only if a frame is unreadable.
-    Raises DataError if the metadata of the store is damaged.
+    Args:
+        url: The store.
+        layout: Which frames each of its shards holds.
+        wrong_size_files: Files that are rewritten in any case; their intact frames can be copied.
+        suspect_files: Files that are rewritten only if a frame is unreadable.
+
+    Raises:
+        DataError: If the metadata of the store is damaged.
     """
     if not wrong_size_files and not suspect_files:
         return Damage()
     store = Store(url, allow_damage=True)
-    keys = set()
-    frames: dict[str, set[int]] = {}
-    videos: dict[str, None] = {}
+    shard_keys = set()
+    indices_by_array: dict[str, set[int]] = {}
+    videos: dict[str, None] = {}  # an ordered set
     arrays = list_copied_arrays(store, layout.arrays)
     for shard in layout.shards:
         for array, file in zip(arrays, shard.name_files(arrays), strict=True):
             if file in wrong_size_files:
-                keys.add(shard.key)
+                shard_keys.add(shard.key)
             elif file not in suspect_files:
                 continue
             for video, indices in _find_unreadable(store, layout, shard, array):
-                keys.add(shard.key)
-                frames.setdefault("gt" if array == SOFT_MASKS else array, set()).update(indices)
+                shard_keys.add(shard.key)
+                # Soft masks (grey levels) are rebuilt together with `gt`.
+                indices_by_array.setdefault("gt" if array == SOFT_MASKS else array, set()).update(
+                    indices
+                )
                 videos[video] = None
-    return Damage(keys, frames, list(videos))
+    return Damage(shard_keys, indices_by_array, list(videos))
 
 
 def _find_unreadable(
     store: Store, layout: ShardLayout[Any], shard: Shard, array: str
 ) -> Iterator[tuple[str, range]]:
-    """Yield (video name, frame indices in the store) for each damaged span of `shard`."""
+    """Yield each video with an unreadable frame in `shard`, with all its frame indices there."""
     for span in shard.spans:
         offset = layout.offsets[span.video]
         indices = range(offset + span.start, offset + span.stop)

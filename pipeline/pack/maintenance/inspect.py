@@ -1,4 +1,8 @@
-"""The output of `vsodpipe store`: a description as JSON or text, and a contact sheet."""
+"""The output of `vsodpipe store`, which shows what a store holds.
+
+`describe` returns the values for `--json`, and `format_description` turns them into text.
+`write_preview` draws the contact sheet of `--preview`. `has_stored_secrets` finds leaked passwords.
+"""
 
 import json
 from contextlib import suppress
@@ -105,16 +109,16 @@ def format_description(description: StoreDescription) -> list[str]:
     ]
     for name, array in description["arrays"].items():
         missing = description["frames"] - array["frames"]
-        gaps = f", missing in {missing} frames" if missing else ""
+        remark = f", missing in {missing} frames" if missing else ""
         if name == SOFT_MASKS:
-            gaps = f", the grey levels of {counted(array['frames'], 'mask')}"
-        lines.append(f"  {name}: {array['codec']}{gaps}")
+            remark = f", the grey levels of {counted(array['frames'], 'mask')}"
+        lines.append(f"  {name}: {array['codec']}{remark}")
     if description["exact"]:
         lines.append("exact: its images and masks have the pixels of their source")
     else:
         lines.append(f"not exact: {'; '.join(description['changes'])}")
-    if (bound := description["flow_error"]) is not None:
-        lines.append(f"flow vectors are at most {bound:g} px from the computed ones")
+    if (max_error := description["flow_error"]) is not None:
+        lines.append(f"flow vectors are at most {max_error:g} px from the computed ones")
     if description["renders_flow_images"]:
         lines.append("flow images are rendered from the vectors")
     for name, array in description["features"].items():
@@ -123,8 +127,8 @@ def format_description(description: StoreDescription) -> list[str]:
     if description["cuts"]:
         lines.append(f"{counted(description['cuts'], 'cut')} between shots")
     lines += [f"skipped: {bad.get('reason')}" for bad in description["skipped"]]
-    per_frame = description["bytes"] / description["frames"] / 1000
-    size = f"{description['bytes'] / 1e6:.0f} MB, {per_frame:.0f} kB per frame"
+    kb_per_frame = description["bytes"] / description["frames"] / 1000
+    size = f"{description['bytes'] / 1e6:.0f} MB, {kb_per_frame:.0f} kB per frame"
     shards = f"{counted(description['shards'], 'shard')} per array"
     lines.append(f"{size}, {shards}, fingerprint {description['fingerprint']}")
     return lines
@@ -139,10 +143,10 @@ def has_stored_secrets(store: Store) -> bool:
         return False
     texts = [json.dumps(store.attributes["skipped"])]
     with suppress(DataError, ValueError, KeyError, TypeError):  # `pack` reports these
-        files = (ZipFiles if store.container == "zip" else Files)(store.url, None, 0)
-        videos = json.loads(bytes(files.read_whole([record_files.SOURCE_LIST])[0]))["attributes"][
-            "videos"
-        ]
+        files_class = ZipFiles if store.container == "zip" else Files
+        files = files_class(store.url, cache=None, cache_bytes=0)
+        (source_list,) = files.read_whole([record_files.SOURCE_LIST])
+        videos = json.loads(bytes(source_list))["attributes"]["videos"]
         texts += (f"{v.url} {v.labels.list_files()}" for v in VIDEOS.validate_python(videos))
     return any(map(has_secrets, texts))
 
@@ -172,6 +176,7 @@ def _select_preview_frames(store: Store) -> list[tuple[int, int]]:
 
 
 def _make_preview_row(store: Store, video: int, frame: int) -> manifest_preview.Row:
+    """Return one row of the contact sheet: a frame with its mask, flow and maps."""
     index = int(store.offsets[video]) + frame
     names = sort_names((*store.arrays, "flow_picture"))
     arrays = {name: store.read(video, frame, name) for name in names if store.has(name)[index]}
@@ -182,6 +187,7 @@ def _make_preview_row(store: Store, video: int, frame: int) -> manifest_preview.
         panels["backward flow"] = store.read(video, frame, schema.BACKWARD_IMAGES)
     if "occlusion" in arrays:
         panels["occlusion"] = arrays["occlusion"] == 1
+    # The vectors get a panel too, unless the flow image is rendered from them anyway.
     if "flow" in arrays and store.name_source("flow_picture") != "flow":
         # int16 (2, H, W) -> pixels (H, W, 2)
         flow = np.moveaxis(arrays["flow"], 0, -1).astype(np.float32) / np.float32(STEPS)

@@ -6,6 +6,9 @@ is the folder `.train/DATASET/` beside the stores, with these files:
     STORE.made          `train` has packed the store, and may replace or delete it
     STORE.superseded    as `.made`, but a later training has chosen a newer store
     STORE.TOKEN.run     the claim of a run that needs the store; locked while the run reads it
+
+`train` writes these files through `Ledger`. The functions below that class take the path of a
+store, and serve other commands too.
 """
 
 import glob
@@ -42,25 +45,31 @@ class Ledger:
 
     @contextmanager
     def hold(self, say: Callable[[str], None]) -> Iterator[None]:
-        """Keep other trainings from choosing, packing and deleting these stores."""
+        """Lock the ledger, so that no other training chooses, packs or deletes these stores."""
         self._ledger_dir.mkdir(parents=True, exist_ok=True)
         with locks.hold_lock(self._ledger_dir, say):
             yield
 
     def note_made(self, url: str) -> None:
-        """Note that `train` packs a store. The ledger has to be held."""
+        """Mark a store as packed by `train`. Call this inside `hold`."""
         (self._ledger_dir / f"{Path(url).name}.made").touch()
 
     @contextmanager
     def claim(self, url: str, run: Path, result: Path) -> Iterator[None]:
-        """Keep a store for `run` during the block, and until the run has written its `result`.
+        """Protect a store from deletion while a run needs it. Enter this inside `hold`.
 
-        The store supersedes the others of its name and size. The ledger has to be held on entry.
+        Other versions of the store, with the same dataset and size, become superseded.
+
+        Args:
+            url: The path of the store.
+            run: The folder of the run.
+            result: The file that marks the run as finished. Until it exists, the claim outlasts the
+                block, so that the run can resume.
         """
         name = Path(url).name
         for kind in _MARKS:
             for mark in list(self._ledger_dir.glob(f"*.{kind}")):
-                if _name_family(mark.stem) == _name_family(name):
+                if _strip_version(mark.stem) == _strip_version(name):
                     mark.replace(mark.with_suffix(".made" if mark.stem == name else ".superseded"))
         file = self._ledger_dir / f"{name}.{secrets.token_hex(8)}.run"
         paths = {"run": run, "result": result}
@@ -75,8 +84,9 @@ class Ledger:
                 self._remove_unneeded()
 
     def _remove_unneeded(self) -> None:
+        """Delete the claims of ended runs, and then the superseded stores without a claim."""
         for file in list(self._ledger_dir.glob("*.run")):
-            if not _is_held(file) and _find_unfinished_run(file) is None:
+            if not _is_locked(file) and _find_unfinished_run(file) is None:
                 file.unlink()
         for mark in list(self._ledger_dir.glob("*.superseded")):
             store = self._stores_dir / mark.stem
@@ -92,7 +102,7 @@ def is_made_by_train(url: str) -> bool:
 
 def is_read(url: str) -> bool:
     """Return whether a running training has claimed a store."""
-    return any(map(_is_held, _list_entries(url, "*.run")))
+    return any(map(_is_locked, _list_entries(url, "*.run")))
 
 
 def is_needed(url: str) -> bool:
@@ -102,7 +112,7 @@ def is_needed(url: str) -> bool:
 
 def check_unread(url: str) -> None:
     """Raise UsageError if a running training has claimed a store that is about to change."""
-    file = next(filter(_is_held, _list_entries(url, "*.run")), None)
+    file = next(filter(_is_locked, _list_entries(url, "*.run")), None)
     if file is not None:
         raise UsageError(
             f"{url}: {locks.describe_holder(file)} is training on it. Wait for that, or choose "
@@ -118,6 +128,7 @@ def disown(url: str) -> None:
 
 
 def _list_entries(url: str, pattern: str) -> list[Path]:
+    """Return the ledger files `STORE.pattern` of a store. A store at a URL has none."""
     if "://" in url:
         return []
     store = Path(os.path.abspath(url))
@@ -126,13 +137,13 @@ def _list_entries(url: str, pattern: str) -> list[Path]:
     )
 
 
-def _name_family(store: str) -> str:
+def _strip_version(store: str) -> str:
     """Return the part of a store's name that all its versions share: dataset and size."""
     match = SIZED_STORE.fullmatch(store)
     return match["family"] if match else store
 
 
-def _is_held(file: Path) -> bool:
+def _is_locked(file: Path) -> bool:
     try:
         with locks.hold_lock_or_raise(file, BlockingIOError):
             return False
@@ -143,7 +154,7 @@ def _is_held(file: Path) -> bool:
 
 
 def _find_unfinished_run(file: Path) -> Path | None:
-    """Return the run of a claim if it has started, and can be resumed."""
+    """Return the run folder that a `.run` file names, if the run can be resumed; else None."""
     with suppress(DataError, KeyError, TypeError):
         entry = read_json(file)
         run: Path = file.parent / entry["run"]

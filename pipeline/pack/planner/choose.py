@@ -88,7 +88,7 @@ def _find_store_to_update(context: PlanContext) -> Store | None:
 
 
 def _adds_folder_to_videos(context: PlanContext) -> bool:
-    """Return whether a folder of files updates a store of decoded videos."""
+    """Return whether the command is `pack FOLDER --out STORE`, and STORE was made by decoding."""
     options = context.options
     if options.out is None or options.force or not os.path.isdir(options.name):
         return False
@@ -98,7 +98,9 @@ def _adds_folder_to_videos(context: PlanContext) -> bool:
 
 
 def _has_only_update_options(options: PackOptions) -> bool:
-    """Return whether the options change no setting of a store."""
+    """Return whether no option is given besides `--remove`, `--cluster`, `--data` and
+    `--format`.
+    """
     plain = PackOptions(
         options.name, remove=options.remove, cluster=options.cluster, data=options.data
     )
@@ -115,6 +117,7 @@ def _plan_update(context: PlanContext, named_store: Store) -> PackPlan:
         )
     store = Store(named_store.url)  # with the name of its dataset, not of its file
     settings = parse_settings(store.attributes, store.url)
+    # The source adds no videos, and is of the kind that wrote the store: files, arrays or videos.
     source: PackSource[Any] = RemainderSource(store, ReadContext(settings))
     if isinstance(settings, MemorySettings):
         source = open_stored_arrays(store, settings)
@@ -132,7 +135,7 @@ def _plan_update(context: PlanContext, named_store: Store) -> PackPlan:
     return PackPlan(
         source=f"its videos without {few(options.remove)}" if options.remove else "its maps",
         url=store.url,
-        settings=plan.merge_layers([(plan.STORE, plan.list_stored(settings))]),
+        settings=plan.merge_layers([(plan.STORE, plan.settings_to_dict(settings))]),
         flow="",
         open_source=lambda: source,
         remove=options.remove,
@@ -152,9 +155,18 @@ def _plan_dataset(context: PlanContext) -> list[PackPlan]:
         return [plan_decoding(context)]
     if options.engine is None and not options.needs_engine:
         return plan_listed(context)
-    options, _ = choose_engine(context, None, target.url)
+    return [_plan_dataset_with_engine(context, target)]
+
+
+def _plan_dataset_with_engine(context: PlanContext, target: Target) -> PackPlan:
+    """Return the plan for `pack DATASET --engine E`.
+
+    Existing flow files of that engine are completed and copied. Otherwise a zarr store gets its
+    flow by decoding. HDF5 is always packed from files.
+    """
+    options, _ = choose_engine(context, stored_settings=None, url=target.url)
     flow_files = context.flow_files
-    settings = choose_file_settings(context, target, {}, lambda: True)  # the engine gives vectors
+    settings = choose_file_settings(context, target, source_settings={}, has_vectors=lambda: True)
     flow_kind = settings["flow"].value
     mismatch = None
     if flow_files.exists:
@@ -168,16 +180,13 @@ def _plan_dataset(context: PlanContext) -> list[PackPlan]:
                 "only. Remove --format hdf5, or the options of the engine."
             )
     elif not flow_files.exists:
-        return [plan_decoding(context)]
+        return plan_decoding(context)
     elif mismatch is not None:
-        return [_plan_recomputing(context, mismatch)]
+        return _plan_recomputing(context, mismatch)
     elif cut_videos := flow_files.find_cut_videos():
-        return [_plan_recomputing(context, f"cross the cuts of {few(cut_videos)}")]
-    return [
-        plan_with_completed_flow(
-            context, options, flow_files.plan_completion(flow_kind, to_flow_options(options))
-        )
-    ]
+        return _plan_recomputing(context, f"cross the cuts of {few(cut_videos)}")
+    completion = flow_files.plan_completion(flow_kind, to_flow_options(options))
+    return plan_with_completed_flow(context, options, completion)
 
 
 def _plan_recomputing(context: PlanContext, reason: str) -> PackPlan:
@@ -195,19 +204,19 @@ def _stays_decoded(context: PlanContext, target: Target) -> bool:
     if context.options.engine is not None:
         return True
     if context.stage is not None and not serves_stage(context, stored_settings):
-        return False
-    return not follows_flow_files(context, stored_settings) or _needs_more_than_files(
-        target.url, stored_settings
-    )
+        return False  # `--for` needs another store anyway
+    if not follows_flow_files(context, stored_settings):
+        return True  # the store keeps its own engine
+    return _would_copy_lose_content(target.url, stored_settings)
 
 
-def _needs_more_than_files(url: str, settings: DecodeSettings) -> bool:
+def _would_copy_lose_content(url: str, settings: DecodeSettings) -> bool:
     """Return whether a copy of the dataset's files would lack some content of a decoded store."""
-    if any(plan.list_stored(settings, DECODE_KEYS).values()):
+    if any(plan.settings_to_dict(settings, DECODE_KEYS).values()):  # such as a stride
         return True
     with suppress(DataError):  # packing reports a damaged list of sources
         for video in load_videos(url):
             has_external_masks = "gt" in video.labels.arrays and not video.labels.has_layout_masks
-            if has_external_masks or video.labels.is_filled:
+            if has_external_masks or video.labels.is_filled:  # --masks, or --unlabelled empty
                 return True
     return False

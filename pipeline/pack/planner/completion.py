@@ -22,9 +22,9 @@ from vsodpipe.pack.planner.inherit import (
     choose_file_settings,
 )
 from vsodpipe.pack.planner.listed import (
+    choose_manifest_argument,
     choose_target,
-    name_manifest,
-    warn_of_cuts,
+    list_cut_warnings,
     wrap_split,
 )
 from vsodpipe.pack.source import PackSource
@@ -40,16 +40,24 @@ from vsodpipe.store.settings import PackSettings
 def plan_with_completed_flow(
     context: PlanContext, options: PackOptions, completion: Completion
 ) -> PackPlan:
-    """Return the plan for the files of a dataset, once the engine has completed their flow."""
+    """Return the plan that computes the missing flow files of a dataset, and then packs all files.
+
+    Args:
+        context: The command.
+        options: Its options, with those of the engine filled in.
+        completion: The jobs of `vsodpipe flow` that write the missing files.
+    """
     dataset = context.screened.dataset
-    split = _outline_split(dataset)
+    split = _make_stub_split(dataset)
     source = wrap_split(split, context.root, options.name)
+    # A job with two formats writes both flow images and vectors.
     has_vectors = any(not job.is_flow_image or len(job.formats) > 1 for job in completion.jobs)
     target = inspect_target(choose_target(context, source, split, lambda: has_vectors))
     settings = choose_file_settings(context, target, {}, lambda: has_vectors)
     pack_settings = check_settings(context, PackSettings(**plan.list_values(settings)))
 
     def open_source() -> PackSource[Any]:
+        """Compute the missing flow, and list the dataset again with its new files."""
         if not options.dry_run:
             for job in completion.jobs:
                 flow_job.complete_flow(dataset, job, context.reporter)
@@ -90,14 +98,14 @@ def plan_with_completed_flow(
         open_sample=open_sample if completion.videos else None,
         remove=options.remove,
         notes=notes,
-        warnings=warn_of_cuts(context),
-        manifest=name_manifest(context, source, target, has_flow=True),
+        warnings=list_cut_warnings(context),
+        manifest=choose_manifest_argument(context, source, target, has_flow=True),
         root=Path(source.root),
         is_disposable=context.stage is not None and options.out is None,
     )
 
 
-def _outline_split(dataset: Dataset) -> Split:
+def _make_stub_split(dataset: Dataset) -> Split:
     """Return a stub of a dataset with only its video names, which decide the path of its store."""
     videos = tuple(Video.model_construct(name=video.name) for video in dataset.videos)
     return Split.model_construct(dataset=dataset.name, files="", videos=videos)

@@ -41,7 +41,7 @@ class PlanContext:
         self.stage = stage
         self.reporter = reporter
         self.root = catalogue.data_root(options.data)
-        self.given = plan.list_given(options)
+        self.given = plan.read_given_settings(options)
         """The store settings that the user has given as options."""
 
     @property
@@ -70,7 +70,7 @@ class PlanContext:
         return self.screen_folder(self.options.name, self.root)
 
     def screen_folder(self, name: str, root: Path) -> screening.ScreenedDataset:
-        """Return the videos of a dataset in `root`; with `--skip-bad`, the good ones."""
+        """List the dataset `name` in `root`, and with `--skip-bad` set its bad videos aside."""
         options = self.options
         if options.cluster is not None:  # its workers may have another working directory
             root = root.absolute()
@@ -100,10 +100,13 @@ class Target:
 
 
 def inspect_target(url: str) -> Target:
-    """Return what is at a path or URL. Raises DataError for a bad protocol or metadata."""
+    """Read the attributes and settings of the store at `url`, if there is one.
+
+    Raises DataError for an unsupported URL, or for damaged metadata.
+    """
     url = url.rstrip("/")
     if "://" in url:
-        remote.open_filesystem(url)
+        remote.open_filesystem(url)  # raises for an unsupported protocol
     else:
         spare_metadata.check_metadata(url)
     attributes = store_record.read_attributes(url) or {}

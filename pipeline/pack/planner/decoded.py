@@ -3,6 +3,8 @@
 `plan_decoding` serves video files, folders of frames, and datasets with options such as `--stride`.
 It chooses the target store, the engine and the settings. The search for videos is slow, so it runs
 at most once, and if possible only when the plan's `open_source` is called.
+
+A *frame list* is a txt or CSV file that names the frames to pack.
 """
 
 import os
@@ -26,7 +28,7 @@ from vsodpipe.pack import plan
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner import parts
 from vsodpipe.pack.planner.context import PlanContext, Target, inspect_target
-from vsodpipe.pack.planner.engine import attach_engine, choose_engine, warn_of_engine
+from vsodpipe.pack.planner.engine import attach_engine, choose_engine, list_engine_warnings
 from vsodpipe.pack.planner.inherit import (
     check_settings,
     choose_decode_settings,
@@ -48,14 +50,14 @@ from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import format_size
 
 UNPACKED = Path("unpacked")
-"""The data root into which a store is advised to be unpacked."""
+"""The folder that an error message suggests for `vsodpipe unpack --out`."""
 
 
 def plan_decoding(context: PlanContext) -> PackPlan:
     """Return the plan that decodes videos and computes their flow, without files in between."""
     _check_decoding(context)
     is_dataset = context.options.is_dataset
-    discover = cache(partial(_discover, context))
+    discover = cache(partial(_discover_videos, context))
     default_url = context.options.out or f"{context.root}/{_name_store(context, discover)}.zarr"
     target = _choose_decoded_target(context, default_url)
     stored_settings = target.settings if isinstance(target.settings, DecodeSettings) else None
@@ -71,39 +73,15 @@ def plan_decoding(context: PlanContext) -> PackPlan:
     frame_list = context.frame_list
     if frame_list is not None:
         dataset = frame_list.name
-        _protect_from_list(context, target, frame_list)
+        _refuse_partial_list(context, target, frame_list)
     elif is_dataset or stored_settings is None:  # other videos are added to a store of decoded ones
-        _protect_whole(context, target, discover)
-
-    names_all_videos = is_dataset or frame_list is not None
+        _refuse_partial_folders(context, target, discover)
 
     def open_source() -> PackSource[Any]:
-        is_official = names_all_videos and card.find_card(dataset, context.root) is not None
-        stored_choices = mask_choices.read_choices(target.url, target.attributes)
-        sources = [str(context.root / dataset)] if is_dataset else options.names
-        choice = mask_choices.inherit_choice(
-            stored_choices, sources, options.masks, options.unlabelled
-        )
-        videos = _find_masks(context, discover(), choice)
-        choices = mask_choices.add_choice(stored_choices, choice, videos)
-        watched_names = () if names_all_videos else options.names
-        source = WatchedSource(
-            dataset=dataset,
-            split=catalogue.group_in(card.load_cards(context.root), dataset)[1],
-            videos=listing.add_stamps(videos),
-            settings=decode_settings,
-            masks=MaskSettings(options.masks_as, is_official, choice.unlabelled),
-            keep_unlisted=not names_all_videos,
-            skip_bad=options.skip_bad,
-            unreadable=context.screened.unreadable if is_dataset else {},
-            default_url=target.url if options.out is None and not is_dataset else None,
-            arguments=merge_arguments(target.url, target.attributes, watched_names),
-            choices=choices,
-            has_new_choices=choices != stored_choices,
-        )
+        source = _build_source(context, target, dataset, decode_settings, discover)
         return attach_engine(source, options, context.reporter) if has_engine else source
 
-    if names_all_videos:
+    if is_dataset or frame_list is not None:
         description = f"the frames of {dataset}"
     else:
         description = f"the videos of {few(options.names, 3)}"
@@ -114,15 +92,59 @@ def plan_decoding(context: PlanContext) -> PackPlan:
         flow=f"computed by {options.engine} ({engine_origin})" if has_engine else "",
         open_source=open_source,
         remove=options.remove,
-        warnings=warn_of_engine(context, options, stored_settings, target.url)
-        + _warn_of_list(context, options),
+        warnings=list_engine_warnings(context, options, stored_settings, target.url)
+        + _list_frame_list_warnings(context, options),
         root=context.root,
         is_engine_new=has_engine and not target.has_flow and bool(context.options.engine_arguments),
     )
 
 
-def _protect_whole(context: PlanContext, target: Target, discover: Callable[[], Discovery]) -> None:
-    """Raise UsageError if a selection or some videos of a dataset are to replace its store."""
+def _build_source(
+    context: PlanContext,
+    target: Target,
+    dataset: str,
+    settings: DecodeSettings,
+    discover: Callable[[], Discovery],
+) -> WatchedSource:
+    """Find the videos and their masks, and return them as a source that has no engine yet."""
+    options = context.options
+    is_dataset = options.is_dataset
+    # A dataset or frame list is the whole content of its store. Other videos are added to a store.
+    names_all_videos = is_dataset or context.frame_list is not None
+    is_official = names_all_videos and card.find_card(dataset, context.root) is not None
+
+    # A choice is the `--masks` and `--unlabelled` of one command, which the store remembers.
+    stored_choices = mask_choices.read_choices(target.url, target.attributes)
+    sources = [str(context.root / dataset)] if is_dataset else options.names
+    choice = mask_choices.inherit_choice(stored_choices, sources, options.masks, options.unlabelled)
+    videos = _find_masks(context, discover(), choice)
+    choices = mask_choices.add_choice(stored_choices, choice, videos)
+
+    watched_names = () if names_all_videos else options.names
+    _, split_name = catalogue.group_in(card.load_cards(context.root), dataset)
+    return WatchedSource(
+        dataset=dataset,
+        split=split_name,
+        videos=listing.add_stamps(videos),
+        settings=settings,
+        masks=MaskSettings(options.masks_as, is_official, choice.unlabelled),
+        keep_unlisted=not names_all_videos,
+        skip_bad=options.skip_bad,
+        unreadable=context.screened.unreadable if is_dataset else {},
+        default_url=target.url if options.out is None and not is_dataset else None,
+        arguments=merge_arguments(target.url, target.attributes, watched_names),
+        choices=choices,
+        has_new_choices=choices != stored_choices,
+    )
+
+
+def _refuse_partial_folders(
+    context: PlanContext, target: Target, discover: Callable[[], Discovery]
+) -> None:
+    """Raise UsageError if folders with a part of a dataset would replace the store of the whole.
+
+    The arguments are a part if they lie inside the dataset, or hold the frames of a selection.
+    """
     options = context.options
     dataset = target.attributes.get("dataset")
     if not isinstance(dataset, str):
@@ -131,9 +153,8 @@ def _protect_whole(context: PlanContext, target: Target, discover: Callable[[], 
     paths = [Path(os.path.abspath(name)) for name in options.names]
     names_subfolders = not options.is_dataset and all(dataset_dir in path.parents for path in paths)
     has_dataset_name = len(paths) == 1 and paths[0].name == dataset
-    if not names_subfolders and not (
-        has_dataset_name and (options.is_dataset or paths[0].is_dir())
-    ):
+    names_dataset_folder = has_dataset_name and (options.is_dataset or paths[0].is_dir())
+    if not names_subfolders and not names_dataset_folder:
         return
     videos = discover().videos
     folders = dict.fromkeys(video.frames[0].img.parent for video in videos if video.frames)
@@ -144,11 +165,11 @@ def _protect_whole(context: PlanContext, target: Target, discover: Callable[[], 
         part = parts.DatasetPart(
             few(options.names, 3), [v.name for v in videos], frame_count, selections
         )
-        parts.protect_whole(target.url, target.attributes, part)
+        parts.refuse_replacing_whole(target.url, target.attributes, part)
 
 
-def _protect_from_list(context: PlanContext, target: Target, frame_list: FrameList) -> None:
-    """Raise UsageError if a list of a part of a dataset is to replace the store of the whole."""
+def _refuse_partial_list(context: PlanContext, target: Target, frame_list: FrameList) -> None:
+    """Raise UsageError if a frame list would replace the larger store of its whole dataset."""
     if (
         target.attributes.get("dataset") == frame_list.name
         and (context.root / frame_list.name).is_dir()
@@ -156,10 +177,10 @@ def _protect_from_list(context: PlanContext, target: Target, frame_list: FrameLi
         videos = [video.location.name for video in frame_list.videos]
         frames = sum(len(video.rows) for video in frame_list.videos)
         part = parts.DatasetPart(context.options.name, videos, frames, ())
-        parts.protect_whole(target.url, target.attributes, part)
+        parts.refuse_replacing_whole(target.url, target.attributes, part)
 
 
-def _warn_of_list(context: PlanContext, options: PackOptions) -> list[str]:
+def _list_frame_list_warnings(context: PlanContext, options: PackOptions) -> list[str]:
     """Return warnings if the flow for a list of frames will differ from `vsodpipe flow`."""
     frame_list = context.frame_list
     if frame_list is None:
@@ -183,7 +204,7 @@ def _warn_of_list(context: PlanContext, options: PackOptions) -> list[str]:
     return warnings
 
 
-def _discover(context: PlanContext) -> Discovery:
+def _discover_videos(context: PlanContext) -> Discovery:
     options = context.options
     if context.frame_list is not None:
         return Discovery(context.frame_list.describe_listed(), context.reporter)
@@ -197,7 +218,7 @@ def _discover(context: PlanContext) -> Discovery:
 def _find_masks(
     context: PlanContext, discovery: Discovery, choice: mask_choices.MaskChoice
 ) -> list[FoundVideo]:
-    """Return the videos with their masks, and say which options the store has supplied."""
+    """Return the videos with their masks, and print the mask options inherited from the store."""
     options = context.options
     inherited_options = []
     if options.masks is None and choice.pattern is not None:
@@ -241,6 +262,7 @@ def _check_decoding(context: PlanContext) -> None:
 
 
 def _is_manifest(name: str, root: Path) -> bool:
+    """Return whether an argument is a manifest or frame list, or NAME of `manifests/NAME.json`."""
     if name.endswith(MANIFEST_SUFFIXES):
         return not listing.is_video_argument(name)
     if not catalogue.is_bare(name) or os.path.exists(name) or names.is_in_data_root(name, root):
@@ -253,33 +275,40 @@ def _make_manifest_error(context: PlanContext, name: str) -> UsageError:
     options = context.options
     reason = f"{name}: a manifest is packed as it is."
     source = names.open_source(name, data=options.data)
-    rewrite = manifest_commands.format_rewrite(Path(source.file))
-    if not rewrite:
+    manifest_command = manifest_commands.format_rewrite(Path(source.file))
+    if not manifest_command:
         return UsageError(f"{reason} Name its dataset or list instead.")
     datasets = dict.fromkeys(split.original_name for split in source.manifest.datasets)
     if options.needs_decoding or "://" in source.root:
         return UsageError(
             f"{reason} Pack {few(list(datasets))} with these options, and select from that store."
         )
-    words = flow_hints.format_settings(options.engine_arguments)
-    flow = shell("vsodpipe", "flow", *datasets, *words, *catalogue.data_option(source.root))
-    unset = {key: getattr(PackOptions, key) for key in (*options.engine_arguments, "device")}
-    return UsageError(f"{reason} Run: {flow} && {rewrite} && {options.format_command(**unset)}")
+    engine_flags = flow_hints.format_settings(options.engine_arguments)
+    flow_command = shell(
+        "vsodpipe", "flow", *datasets, *engine_flags, *catalogue.data_option(source.root)
+    )
+    engine_defaults = {
+        key: getattr(PackOptions, key) for key in (*options.engine_arguments, "device")
+    }
+    pack_command = options.format_command(**engine_defaults)
+    return UsageError(f"{reason} Run: {flow_command} && {manifest_command} && {pack_command}")
 
 
 def _make_store_error(options: PackOptions, store: Store) -> UsageError:
     """Return the error for decoding options on a store, with commands that work instead."""
     stored_settings = parse_settings(store.attributes, store.url)
-    changed = replace(options, name=store.dataset, data=UNPACKED)
+    repack_options = replace(options, name=store.dataset, data=UNPACKED)
     if options.network is None:
         size = options.size or format_size(stored_settings.size)
-        changed = replace(
-            changed, size=size, compression=options.compression or stored_settings.compression
+        repack_options = replace(
+            repack_options,
+            size=size,
+            compression=options.compression or stored_settings.compression,
         )
-    unpack = shell("vsodpipe", "unpack", store.url, "--out", UNPACKED)
+    unpack_command = shell("vsodpipe", "unpack", store.url, "--out", UNPACKED)
     return UsageError(
         f"{options.name}: is a store, and these options need files. Name its videos instead, or "
-        f"run: {unpack} && {changed.format_command()}"
+        f"run: {unpack_command} && {repack_options.format_command()}"
     )
 
 
@@ -311,5 +340,5 @@ def _name_store(context: PlanContext, discover: Callable[[], Discovery]) -> str:
     else:
         paths = [video.url for video in discover().videos]
     folders = [PurePath(redact(path)).parent.parts for path in paths]
-    shared = os.path.commonprefix([min(folders), max(folders)])
-    return naming.clean_name(shared[-1] if len(shared) > 1 else "videos")
+    common_parts = os.path.commonprefix([min(folders), max(folders)])
+    return naming.clean_name(common_parts[-1] if len(common_parts) > 1 else "videos")

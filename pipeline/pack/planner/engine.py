@@ -2,6 +2,8 @@
 
 The engine comes from `--engine`, else from the existing store, else from the dataset's flow files.
 So an update computes the same kind of flow as before, without any option.
+
+`choose_engine` makes this choice while planning, and `attach_engine` loads the engine later.
 """
 
 from collections.abc import Mapping
@@ -82,16 +84,23 @@ def follows_flow_files(context: PlanContext, stored_settings: DecodeSettings) ->
 def _inherit_engine(
     options: PackOptions, fingerprint: Mapping[str, Any], owner: str
 ) -> PackOptions:
-    """Return `options`, completed from the engine `fingerprint` of the store or dataset `owner`.
+    """Fill in the engine options with which existing flow was computed.
 
-    Raises UsageError if the engine or its weights came from a file that the user has to name again.
+    Args:
+        options: The user's options, which take priority. Nothing is inherited if they select
+            another engine.
+        fingerprint: The recorded name and settings of the engine.
+        owner: The store or dataset that has this flow, for the error message.
+
+    Raises:
+        UsageError: If the engine or its weights came from a file that has to be named again.
     """
     recorded = flow_hints.read_engine(fingerprint)
     name = recorded.options.get("engine")
     if options.engine not in (None, name):
         return options
     if options.engine is None and "weights" not in recorded.options and options.weights:
-        return replace(options, engine=DEFAULT_ENGINE)  # which a file of weights replaces
+        return replace(options, engine=DEFAULT_ENGINE)  # the weights then select the network
     flags = {"engine": "--engine FILE.py", "weights": "--weights FILE"}
     missing_flags = [
         flags[key] for key in recorded.missing if key == "engine" or not options.weights
@@ -101,7 +110,7 @@ def _inherit_engine(
     return replace(options, **{**recorded.options, **options.engine_arguments})
 
 
-def warn_of_engine(
+def list_engine_warnings(
     context: PlanContext, options: PackOptions, stored_settings: DecodeSettings | None, url: str
 ) -> list[str]:
     """Return warnings if the store gets no flow, or other flow than the dataset's files have."""
@@ -109,19 +118,21 @@ def warn_of_engine(
         return [f"the store gets no flow. {_ADD_ENGINE}"]
     if not options.is_dataset:
         return []
-    files = context.flow_files
+    flow_files = context.flow_files
     warnings = []
-    if rules := files.list_flow_only_options():
-        words = shell(*flow_hints.format_settings(rules))
+    if unsupported_options := flow_files.list_flow_only_options():
+        words = shell(*flow_hints.format_settings(unsupported_options))
         warnings.append(f"the flow is computed without {words}, which the flow files have.")
     if stored_settings and stored_settings.engine and not context.options.engine_arguments:
         if follows_flow_files(context, stored_settings):
             warnings.append(f"{url}: gets the engine of the flow files instead of its own.")
-        elif files.has_other_images(stored_settings.engine):
-            plain = PackOptions(options.name, out=options.out, data=options.data, force=True)
+        elif flow_files.has_other_images(stored_settings.engine):
+            repack_options = PackOptions(
+                options.name, out=options.out, data=options.data, force=True
+            )
             warnings.append(
                 f"{url}: keeps its engine, though the flow files of {options.name} are of "
-                f"another. To store their flow: {plain.format_command()}"
+                f"another. To store their flow: {repack_options.format_command()}"
             )
     return warnings
 
@@ -139,11 +150,11 @@ def to_flow_options(options: PackOptions) -> flow_job.JobOptions:
 
 
 def attach_engine(source: S, options: PackOptions, reporter: Reporter) -> S:
-    """Return `source` with the engine's fingerprint, and a way for each worker to get it."""
+    """Load the engine, and return a copy of `source` that computes flow with it."""
     engine, spec = flow_job.create_job_engine(to_flow_options(options), reporter)
     fingerprint = dict(engine.fingerprint)
     source = replace(source, settings=replace(source.settings, engine=fingerprint), engine=engine)
-    if spec is None:
+    if spec is None:  # no cluster, whose workers would each load the engine from `spec`
         return replace(source, get_engine=lambda: engine)
     return replace(source, get_engine=partial(workers.require_engine, spec, fingerprint))
 

@@ -2,8 +2,7 @@
 
 From the lowest priority to the highest, a setting comes from: the default, the source (if that is a
 store), the existing store at the target (also under `--force`), the recipe of `--for`, and the
-option. `choose_settings` stacks these layers, and one function for each kind of source supplies
-them.
+option. There is one `choose_` function for each kind of source: files, a store, and decoded videos.
 
 The setting `flow` is `picture` for flow images, `raw` for vectors, or `both`.
 """
@@ -30,17 +29,24 @@ def choose_file_settings(
     source_settings: Mapping[str, Any],
     has_vectors: Callable[[], bool],
 ) -> dict[str, Setting]:
-    """Return the settings for listed files; `has_vectors` tells whether there are any to store."""
-    stored_settings = {} if target.settings is None else plan.list_stored(target.settings)
+    """Return the settings for a store of the files that a manifest lists.
+
+    Args:
+        context: The command.
+        target: The existing store, if any.
+        source_settings: The settings of the store that is copied; empty for plain files.
+        has_vectors: Returns whether the source has flow vectors. It may read files.
+    """
+    stored_settings = {} if target.settings is None else plan.settings_to_dict(target.settings)
     if isinstance(target.settings, DecodeSettings) and not has_vectors():
-        del stored_settings["flow"]
-    defaults = plan.list_stored(PackSettings())
-    return choose_settings(context, target, defaults, source_settings, stored_settings, has_vectors)
+        del stored_settings["flow"]  # it may ask for vectors, which the files cannot give
+    defaults = plan.settings_to_dict(PackSettings())
+    return _merge_settings(context, target, defaults, source_settings, stored_settings, has_vectors)
 
 
 def choose_copy_settings(context: PlanContext, target: Target, store: Store) -> dict[str, Setting]:
     """Return the settings for a copy of `store`."""
-    inherited = plan.list_stored(parse_settings(store.attributes, store.url))
+    inherited = plan.settings_to_dict(parse_settings(store.attributes, store.url))
     has_vectors = "flow" in store.arrays
     if not has_vectors:
         inherited["flow"] = "picture"
@@ -54,7 +60,7 @@ def choose_copy_settings(context: PlanContext, target: Target, store: Store) -> 
     )
     is_native_already = target.settings is not None and target.settings.size is None
     if settings["size"].value is None and not is_native_already:
-        settings["size"] = Setting(inherited["size"], plan.SOURCE)  # it has no larger frames
+        settings["size"] = Setting(inherited["size"], plan.SOURCE)  # a copy is not enlarged
     return settings
 
 
@@ -62,17 +68,17 @@ def choose_decode_settings(
     context: PlanContext, target: Target, has_flow: bool
 ) -> dict[str, Setting]:
     """Return the settings for decoded videos or arrays; `has_flow` says whether they get flow."""
-    inherited = {} if target.settings is None else plan.list_stored(target.settings)
+    inherited = {} if target.settings is None else plan.settings_to_dict(target.settings)
     if has_flow and not target.has_flow:
-        inherited.pop("flow", None)
+        inherited.pop("flow", None)  # the store's first flow gets the default kind
     if isinstance(target.settings, DecodeSettings):
-        inherited |= plan.list_stored(target.settings, DECODE_KEYS)
-    defaults = plan.list_stored(PackSettings(flow="both" if has_flow else "picture"))
-    settings = choose_settings(context, target, defaults, {}, inherited, lambda: has_flow)
-    return choose_direction(context, settings)
+        inherited |= plan.settings_to_dict(target.settings, DECODE_KEYS)
+    defaults = plan.settings_to_dict(PackSettings(flow="both" if has_flow else "picture"))
+    settings = _merge_settings(context, target, defaults, {}, inherited, lambda: has_flow)
+    return _add_backward_flow(context, settings)
 
 
-def choose_settings(
+def _merge_settings(
     context: PlanContext,
     target: Target,
     defaults: Mapping[str, Any],
@@ -90,20 +96,22 @@ def choose_settings(
         (plan.STORE, stored_settings),
     ]
     was_video = plan.merge_layers(layers)["compression"].value == "video"
+    # The recipe applies only if the existing store does not suit the stage already.
     if context.stage is not None and not (
         target.settings and serves_stage(context, target.settings)
     ):
         stage_settings = for_stage.choose_options(context.stage.data)
-        layers.append((plan.RECIPE, plan.list_stored(stage_settings, ("size", "flow"))))
+        layers.append((plan.RECIPE, plan.settings_to_dict(stage_settings, ("size", "flow"))))
     if context.options.compression == "video" and not was_video and has_vectors():
-        layers.append(("with --compression video", {"flow": "raw"}))  # images are rendered
+        # Store only the vectors; readers render the flow images from them.
+        layers.append(("with --compression video", {"flow": "raw"}))
     settings = plan.merge_layers([*layers, (plan.OPTION, context.given)])
     if settings["compression"].value != "video" and "flow_error" not in context.given:
         del settings["flow_error"]
     return settings
 
 
-def choose_direction(context: PlanContext, settings: Mapping[str, Setting]) -> dict[str, Setting]:
+def _add_backward_flow(context: PlanContext, settings: Mapping[str, Setting]) -> dict[str, Setting]:
     """Add backward flow to `settings` if the recipe needs it, and the vectors that hold it.
 
     Raises UsageError if backward flow is combined with `--flow images`.
@@ -128,9 +136,8 @@ def serves_stage(context: PlanContext, stored_settings: PackSettings) -> bool:
     if context.needs_backward_flow and isinstance(stored_settings, DecodeSettings):
         return stored_settings.size == stage_settings.size and stored_settings.direction is not None
     # flow images can be rendered from vectors
-    return stored_settings.size == stage_settings.size and (
-        stage_settings.flow == "picture" or stored_settings.flow != "picture"
-    )
+    has_needed_flow = stage_settings.flow == "picture" or stored_settings.flow != "picture"
+    return stored_settings.size == stage_settings.size and has_needed_flow
 
 
 def check_settings(context: PlanContext, settings: PackSettings) -> PackSettings:

@@ -1,7 +1,7 @@
 """The plans that copy what a manifest lists: image files, or the frames of another store.
 
 `plan_listed` resolves the argument of `pack` to a manifest, and returns one plan for each of its
-datasets. No flow is computed here.
+datasets. No flow is computed here. The other public functions are steps that `completion` shares.
 """
 
 import os
@@ -43,7 +43,7 @@ from vsodpipe.resolve.store_inputs import has_vector_files
 from vsodpipe.store.settings import PackSettings
 
 
-class _Member(NamedTuple):
+class _ListedDataset(NamedTuple):
     """One dataset of the manifest."""
 
     source: Source
@@ -53,31 +53,34 @@ class _Member(NamedTuple):
 
 
 def plan_listed(context: PlanContext) -> list[PackPlan]:
-    """Return a plan for each dataset that is named."""
+    """Return one plan for each dataset of the argument; with `--for`, for its training data."""
     options = context.options
     if options.device != "auto" and context.stage is None:
         raise make_device_error()
-    members = _list_members(context)
+    datasets = _list_datasets(context)
     if context.stage is not None:
-        splits = tuple(member.split for member in members)
+        splits = tuple(dataset.split for dataset in datasets)
         training_ids = set(map(id, for_stage.select_training_splits(splits)))
-        members = [member for member in members if id(member.split) in training_ids]
-    if options.out and len(members) > 1:
+        datasets = [dataset for dataset in datasets if id(dataset.split) in training_ids]
+    if options.out and len(datasets) > 1:
         raise UsageError(
-            f"--out names one store, but {options.name} has {len(members)} datasets: "
-            f"{few([split.dataset for _, split, _ in members])}. Pack them one by one; to select "
+            f"--out names one store, but {options.name} has {len(datasets)} datasets: "
+            f"{few([split.dataset for _, split, _ in datasets])}. Pack them one by one; to select "
             "one from a manifest, use vsodpipe manifest with --split and --name."
         )
-    plans = [_plan_member(context, *member) for member in members]
-    if options.remove and len(members) > 1:
-        return _assign_removals(context, plans, [split for _, split, _ in members])
+    plans = [_plan_dataset(context, *dataset) for dataset in datasets]
+    if options.remove and len(datasets) > 1:
+        return _assign_removals(context, plans, [split for _, split, _ in datasets])
     return plans
 
 
 def _assign_removals(
     context: PlanContext, plans: Sequence[PackPlan], splits: Sequence[Split]
 ) -> list[PackPlan]:
-    """Return `plans`, each with those patterns of `--remove` that match one of its videos."""
+    """Give each plan only the patterns of `--remove` that match a video of its store or dataset.
+
+    A pattern that matches no video at all is an error.
+    """
     patterns = context.options.remove
     assigned = []
     all_names: list[str] = []
@@ -96,32 +99,35 @@ def _assign_removals(
     return assigned
 
 
-def _list_members(context: PlanContext) -> list[_Member]:
-    """Return each dataset that is named, without the bad videos that cannot be listed."""
+def _list_datasets(context: PlanContext) -> list[_ListedDataset]:
+    """Open the datasets of the argument. With `--skip-bad`, set their bad videos aside."""
     options = context.options
-    if options.skip_bad and (folders := _list_folders(context)):
+    if options.skip_bad and (folders := _find_dataset_folders(context)):
         return [_open_folder(context, folder) for folder in folders]
     manifest_source = names.open_source(
         options.name, context.reporter, data=options.data, masks_as=options.masks_as
     )
     changes.warn_of_changes(manifest_source, None, context.reporter.warn)
-    members = []
+    datasets = []
     for split in manifest_source.manifest.datasets:
         source = manifest_source.of(split)
         screened = screening.screen_split(source, split) if options.skip_bad else (split, {})
-        members.append(_Member(source, *screened))
+        datasets.append(_ListedDataset(source, *screened))
     if str(manifest_source.file).endswith(".json"):
         readable = manifest_source.manifest.model_copy(
-            update={"datasets": [member.split for member in members]}
+            update={"datasets": [dataset.split for dataset in datasets]}
         )
         current.check_files_are_listed(
             replace(manifest_source, manifest=readable), context.reporter
         )
-    return members
+    return datasets
 
 
-def _list_folders(context: PlanContext) -> list[Path]:
-    """Return the folders that are named, if each is a dataset: one, or the splits of a group."""
+def _find_dataset_folders(context: PlanContext) -> list[Path]:
+    """Return the folder of the dataset that the argument names, or the folders of its splits.
+
+    The result is empty for any other argument, such as a manifest file or a store.
+    """
     name = context.options.name
     if context.options.is_dataset:
         return [context.root / name]
@@ -133,7 +139,7 @@ def _list_folders(context: PlanContext) -> list[Path]:
     return [path] if path.is_dir() and is_single_dataset(path, context.root) else []
 
 
-def _open_folder(context: PlanContext, folder: Path) -> _Member:
+def _open_folder(context: PlanContext, folder: Path) -> _ListedDataset:
     """Return a dataset folder without its bad videos, for `--skip-bad`."""
     options = context.options
     screened = context.screen_folder(folder.name, folder.parent)
@@ -143,18 +149,23 @@ def _open_folder(context: PlanContext, folder: Path) -> _Member:
         command = options.format_command(name=folder.name, data=folder.parent, **engine)
         raise DataError(f"{folder}: some of its good videos have no flow. Run: {command}")
     split = build.split_of(screened.dataset, folder.parent, context.reporter, options.masks_as)
-    return _Member(wrap_split(split, folder.parent, options.name), split, screened.unreadable)
+    return _ListedDataset(
+        wrap_split(split, folder.parent, options.name), split, screened.unreadable
+    )
 
 
 def wrap_split(split: Split, root: Path, name: str) -> Source:
-    """Return the manifest of one folder in `root`, which the user calls `name`."""
+    """Return an in-memory manifest with the single dataset `split`, whose files are below `root`.
+
+    `name` is the user's argument, which stands for the manifest's file in messages.
+    """
     manifest = Manifest.model_construct(
         name=split.dataset, root=os.path.realpath(root), datasets=(split,)
     )
     return Source(manifest, name, manifest.root, is_built=True)
 
 
-def _plan_member(
+def _plan_dataset(
     context: PlanContext, source: Source, split: Split, unreadable: dict[str, BadVideo]
 ) -> PackPlan:
     """Return the plan for one dataset of the manifest."""
@@ -163,26 +174,32 @@ def _plan_member(
     target = inspect_target(choose_target(context, source, split, has_vectors))
     if source.store and os.path.realpath(target.url) == os.path.realpath(source.store[0]):
         raise UsageError(f"{target.url}: is the store to read from. Name another one with --out.")
-    _protect_whole(context, source, split, target)
-    warnings = []
-    source_store = stores.open_store(source, split)
+    _refuse_partial_dataset(context, source, split, target)
+
+    source_store = stores.open_store(source, split)  # None if the dataset consists of files
     if source_store is None:
-        settings = choose_file_settings(context, target, {}, has_vectors)
+        settings = choose_file_settings(
+            context, target, source_settings={}, has_vectors=has_vectors
+        )
     else:
         settings = choose_copy_settings(context, target, source_store)
     if context.stage is not None and settings["flow"].origin == plan.RECIPE:
-        flow = for_stage.choose_options(context.stage.data, split).flow  # none for still images
+        # Ask again with the dataset, since still images need no vectors.
+        flow = for_stage.choose_options(context.stage.data, split).flow
         settings["flow"] = plan.Setting(flow, plan.RECIPE)
     pack_settings = check_settings(context, PackSettings(**plan.list_values(settings)))
+
+    warnings = []
     if split.flow is None and not pack_settings.has_vectors:
         remedy = flow_record.format_remedy(split.original_name, source.root, "", source.local_file)
         warnings.append(f"{split.dataset} has no flow, so its store has none. {remedy}")
     elif options.is_dataset:
-        warnings += warn_of_cuts(context)
-    warnings += _warn_of_decoded_store(target, split, pack_settings)
+        warnings += list_cut_warnings(context)
+    warnings += _list_replacement_warnings(target, split, pack_settings)
     notes = []
     if source_store is None and split.flow is None and pack_settings.flow == "both":
         notes.append(f"{split.dataset} has no flow images; readers render them from the vectors")
+
     description = f"the files of {split.dataset}" if source_store is None else source_store.url
     origin = name_origin(source, split, target.url)
     has_flow = split.flow is not None or pack_settings.has_vectors
@@ -204,20 +221,22 @@ def _plan_member(
         remove=options.remove,
         notes=notes,
         warnings=warnings,
-        manifest=name_manifest(context, source, target, split.flow is not None),
+        manifest=choose_manifest_argument(context, source, target, has_flow=split.flow is not None),
         weight=split.weight,
         root=None if "://" in source.root else Path(source.root),
         is_disposable=context.stage is not None and options.out is None,
     )
 
 
-def _warn_of_decoded_store(target: Target, split: Split, pack_settings: PackSettings) -> list[str]:
+def _list_replacement_warnings(
+    target: Target, split: Split, pack_settings: PackSettings
+) -> list[str]:
     """Return a warning of what a store of decoded videos loses if listed files replace it."""
     stored = target.settings
     if not isinstance(stored, DecodeSettings):
         return []
     decode_options = {
-        key: value for key, value in plan.list_stored(stored, DECODE_KEYS).items() if value
+        key: value for key, value in plan.settings_to_dict(stored, DECODE_KEYS).items() if value
     }
     lost = [shell(*flow_hints.format_settings(decode_options))] if decode_options else []
     if target.has_flow:
@@ -252,18 +271,20 @@ def choose_target(
     return url
 
 
-def _protect_whole(context: PlanContext, source: Source, split: Split, target: Target) -> None:
+def _refuse_partial_dataset(
+    context: PlanContext, source: Source, split: Split, target: Target
+) -> None:
     """Raise UsageError if a selection or split would replace the store of its whole dataset."""
     if target.attributes.get("dataset") != split.original_name:
         return
-    # a store or folder that was made from a selection is all there, and yet a part
+    # A store or folder that was made from a selection is a part, even if all of it is packed.
     if split.selections or split.origin or store_names.is_part(source, split):
         videos = [video.name for video in split.videos]
         part = parts.DatasetPart(context.options.name, videos, split.frames, split.selections or ())
-        parts.protect_whole(target.url, target.attributes, part)
+        parts.refuse_replacing_whole(target.url, target.attributes, part)
 
 
-def warn_of_cuts(context: PlanContext) -> list[str]:
+def list_cut_warnings(context: PlanContext) -> list[str]:
     """Return a warning if the flow files of the dataset cross cuts."""
     options = context.options
     files = context.flow_files
@@ -277,14 +298,17 @@ def warn_of_cuts(context: PlanContext) -> list[str]:
     return [f"clips will not span the cuts of {few(with_cuts)}, but their flow files do.{remedy}"]
 
 
-def name_manifest(context: PlanContext, source: Source, target: Target, has_flow: bool) -> str:
+def choose_manifest_argument(
+    context: PlanContext, source: Source, target: Target, has_flow: bool
+) -> str:
     """Return the value of `--manifest` for the training command that `pack` proposes."""
     options = context.options
     if options.out is not None or not (context.stage or has_flow):
         return target.url
     if not options.is_dataset:
         return options.name
-    group = catalogue.group_in(card.load_cards(context.root), options.name)[0]
+    # Prefer the dataset's manifest file to its name, if that file is up to date.
+    group, _ = catalogue.group_in(card.load_cards(context.root), options.name)
     file = manifest_commands.MANIFESTS / f"{group}.json"
     is_listed = manifest_commands.lists_any(file, [options.name], context.root)
     if is_listed and _is_up_to_date(file, options.name, has_flow):
@@ -295,7 +319,7 @@ def name_manifest(context: PlanContext, source: Source, target: Target, has_flow
 
 
 def _is_up_to_date(file: Path, dataset: str, has_flow: bool) -> bool:
-    """Return whether a manifest has `dataset` as it is now; it may be older than the flow."""
+    """Return whether the manifest `file` lists the current files of `dataset`, with its flow."""
     try:
         listed = read_manifest(file)
         splits = [split for split in listed.manifest.datasets if split.original_name == dataset]

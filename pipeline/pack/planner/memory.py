@@ -27,7 +27,10 @@ from vsodpipe.store.settings import check_video_count
 
 
 def plan_arrays(context: PlanContext, videos: Videos) -> PackPlan:
-    """Return the plan that writes `videos` to the store `out` of the options. Raises UsageError."""
+    """Return the plan that writes `videos` (name -> key -> frames) to the store `options.out`.
+
+    Raises UsageError for invalid names, and for options that contradict the given flow.
+    """
     options = context.options
     names = _list_names(videos)
     if not names and not options.remove:
@@ -39,7 +42,8 @@ def plan_arrays(context: PlanContext, videos: Videos) -> PackPlan:
     has_given_flow = bool(names) and "flow" in list_columns(videos, names[0])
     if has_given_flow and (options.engine is not None or options.needs_engine):
         raise make_two_flows_error(names[0])
-    if stored_settings is not None and not options.force:  # the source refuses videos that differ
+    if stored_settings is not None and not options.force:
+        # The existing store decides. `MemorySource` later refuses a video that does not fit.
         has_given_flow = stored_settings.has_given_flow
     options, engine_origin = choose_engine(
         context, None if has_given_flow else stored_settings, target.url
@@ -50,7 +54,7 @@ def plan_arrays(context: PlanContext, videos: Videos) -> PackPlan:
     settings = choose_decode_settings(context, target, has_flow)
     memory_settings = MemorySettings(
         **plan.list_values(settings),
-        engine={} if has_engine else None,
+        engine={} if has_engine else None,  # `attach_engine` fills in the fingerprint
         has_given_flow=has_given_flow,
     )
     check_settings(context, memory_settings)
@@ -62,9 +66,10 @@ def plan_arrays(context: PlanContext, videos: Videos) -> PackPlan:
     dataset = clean_name(PurePath(redact(target.url)).stem)
 
     def open_source() -> PackSource[Any]:
+        _, split_name = catalogue.group_in(card.load_cards(context.root), dataset)
         source = MemorySource(
             dataset=dataset,
-            split=catalogue.group_in(card.load_cards(context.root), dataset)[1],
+            split=split_name,
             videos=videos,
             settings=memory_settings,
             skip_bad=options.skip_bad,

@@ -22,13 +22,17 @@ class DatasetPart:
     """The argument of `pack` that names the part, for the error message."""
     videos: Collection[str]
     frames: int
+    """The number of frames."""
     selections: Sequence[Selection]
 
 
-def protect_whole(url: str, attributes: Mapping[str, Any], part: DatasetPart) -> None:
-    """Raise UsageError if `part` is to replace the store of its whole, also with `--force`.
+def refuse_replacing_whole(url: str, attributes: Mapping[str, Any], part: DatasetPart) -> None:
+    """Raise UsageError if `part` would replace the store of the whole dataset, even with `--force`.
 
-    The store at `url`, with these `attributes`, is of the same dataset.
+    Args:
+        url: An existing store of the same dataset.
+        attributes: The attributes of that store.
+        part: What the command would write there.
     """
     with suppress(DataError, KeyError, TypeError):  # a corrupt store can be replaced
         stored_part = inheritance.read_part(attributes, url)
@@ -37,12 +41,12 @@ def protect_whole(url: str, attributes: Mapping[str, Any], part: DatasetPart) ->
             return  # the store holds a part itself
         if stored_selections and part.selections and inheritance.is_only_rate(part.selections):
             return  # both are the whole dataset at a lower frame rate
-        if stored_selections:
-            frames = stored_selections[0].of_frames
+        if stored_selections:  # count the frames before `--stride` or `--fps`
+            whole_frame_count = stored_selections[0].of_frames
         else:
-            frames = sum(group["frames"] for group in attributes["groups"])
-        # earlier versions did not mark the store of a part, which that part may still update
-        if frames > part.frames or not set(attributes["videos"]) <= set(part.videos):
+            whole_frame_count = sum(group["frames"] for group in attributes["groups"])
+        # Earlier versions did not mark partial stores. So refuse only if the store is larger.
+        if whole_frame_count > part.frames or not set(attributes["videos"]) <= set(part.videos):
             raise UsageError(
                 f"{url}: holds more of {attributes['dataset']} than {part.name}, which must not "
                 "replace it. Choose another store with --out, or delete that one."

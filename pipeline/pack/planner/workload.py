@@ -27,20 +27,23 @@ SAMPLED_FRAMES = 64
 
 
 def get_raft(source: PackSource[Any]) -> Engine | None:
-    """Return the engine of `source` in this process, if it is RAFT."""
+    """Return the flow engine of `source` if it is RAFT; else None."""
     engine = source.engine if isinstance(source, (DecodedSource, MemorySource)) else None
     return engine if engine is not None and advice.is_raft(engine) else None
 
 
 def describe_source(source: PackSource[Any]) -> Workload:
-    """Return the flow of all of `source`, from the headers of a few videos. Raises DataError."""
+    """Return the workload of packing all of `source`, estimated from a sample. Raises DataError."""
     sample = source.take_sample(SAMPLED_FRAMES)
     shots = [reader.decode_frames for reader in sample.readers if isinstance(reader, ComputedRows)]
     return _make_workload(source.context.settings, sample.frames, {}, sample.size, shots)
 
 
 def describe_tasks(tasks: Sequence[ShardTask], layout: ShardLayout[Any]) -> Workload | None:
-    """Return the flow that `tasks`, the missing shards of `layout`, compute; None if none."""
+    """Return the workload of the missing shards; None if they need no flow.
+
+    `tasks` write these shards, and `layout` describes the whole store.
+    """
     readers: list[tuple[Size, ComputedRows]] = []
     for task in tasks:
         for segment in task.segments:
@@ -66,9 +69,11 @@ def describe_tasks(tasks: Sequence[ShardTask], layout: ShardLayout[Any]) -> Work
 
 
 def _read_longest_shot(reader: ComputedRows) -> Iterator[Image]:
-    lengths = [part.has_previous + part.count + part.has_next for part in reader.parts]
-    start = sum(lengths[: lengths.index(max(lengths))])
-    return islice(reader.decode_frames(), start, start + max(lengths))
+    """Return the frames of the longest shot among those that `reader` decodes."""
+    lengths = [part.decoded_count for part in reader.parts]
+    longest = lengths.index(max(lengths))
+    start = sum(lengths[:longest])
+    return islice(reader.decode_frames(), start, start + lengths[longest])
 
 
 def _make_workload(
@@ -78,6 +83,11 @@ def _make_workload(
     size: Size,
     shots: Sequence[Callable[[], Iterator[Image]]],
 ) -> Workload:
+    """Return a workload for a store with these `settings`.
+
+    `frames` and `finished` count the missing and the stored frames by native size. Each of the
+    `shots` is a function that decodes sample frames of `size`.
+    """
     has_reverse = {"occlusion", "flow_backward"} & set(settings.computed_arrays)
     return Workload(
         frames=frames,

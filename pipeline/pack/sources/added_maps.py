@@ -54,7 +54,15 @@ def add_maps(
     attributes: Mapping[str, Any],
     reporter: Reporter,
 ) -> PackSource[Any]:
-    """Return `source` with the `given` maps, and those of the store at `url`."""
+    """Wrap `source` so that its videos get maps. Without any map, return it unchanged.
+
+    Args:
+        source: The videos to pack.
+        given: The folder or pattern of each `--map` of this command.
+        url: The store.
+        attributes: The attributes of the existing store, which record its earlier maps.
+        reporter: Gets notes on how the files were matched.
+    """
     stored = read_stored_maps(attributes)
     if not given and not stored:
         return source
@@ -75,36 +83,37 @@ class _VideoMap:
 
 @dataclass(frozen=True, slots=True)
 class MappedVideo:
-    """A video of another source, with `maps` by array; a `PackVideo`."""
+    """A video of the wrapped source together with its maps; a `PackVideo`."""
 
     video: Any
-    """A `PackVideo` of the other source."""
+    """The `PackVideo` of the wrapped source."""
     maps: Mapping[str, _VideoMap]
+    """The maps of this video, by the names of their arrays."""
     keys: Collection[str]
     """The keys of all added maps. They replace what the other source has under such a key."""
 
     @property
     def name(self) -> str:
-        """See `PackVideo`."""
+        """The name of the video in the store."""
         return self.video.name
 
     @property
     def size(self) -> Size:
-        """See `PackVideo`."""
+        """The size of the frames before they are resized."""
         return self.video.size
 
     @property
     def count(self) -> int:
-        """See `PackVideo`."""
+        """The number of stored frames."""
         return self.video.count
 
     @property
     def cuts(self) -> Sequence[int] | None:
-        """See `PackVideo`."""
+        """The stored frames that begin a new shot; None if cuts were not searched for."""
         return self.video.cuts
 
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
-        """See `PackVideo`."""
+        """Return a hash for each array of the video, which changes if its content does."""
         hashes = self.video.hash_arrays(settings)
         inner_hashes = {
             name: hashes[name] for name in hashes if get_array(name).key not in self.keys
@@ -112,16 +121,19 @@ class MappedVideo:
         return inner_hashes | {name: video_map.content for name, video_map in self.maps.items()}
 
     def list_names(self) -> Sequence[str]:
-        """See `PackVideo`."""
+        """Return the name of each stored frame."""
         return self.video.list_names()
 
     def list_present(self, array: str) -> Sequence[bool]:
-        """See `PackVideo`."""
+        """Return for each stored frame whether it has `array`."""
         return self.maps[array].present if array in self.maps else self.video.list_present(array)
 
 
 class MappedSource:
-    """Another `source` with added maps; a `PackSource`, which explains the methods."""
+    """A `PackSource` that adds maps to the videos of another source.
+
+    The writer calls `list_videos` first, which collects what `describe` and `report_videos` use.
+    """
 
     def __init__(
         self,
@@ -135,28 +147,13 @@ class MappedSource:
         self._given_maps = given
         self._stored_maps = stored
         self._reporter = reporter
-        self._paths_by_map: dict[MapName, list[str]] = {}
-        """Where each map is looked for, in order."""
-        earlier_paths_by_key = {
-            get_array(name).key: list(map(relocator.locate_argument, entry.folders))
-            for name, entry in stored.items()
-        }
-        for name, folder in given.items():
-            earlier_paths = earlier_paths_by_key.pop(name.key, [])
-            if patterns.is_pattern(folder):  # a pattern replaces earlier readings of its folder
-                base = patterns.locate_base(str(folder))
-                earlier_paths = [
-                    path for path in earlier_paths if patterns.locate_base(path) != base
-                ]
-            folders = dict.fromkeys([str(folder), *earlier_paths])
-            self._paths_by_map[name.inherit_role(stored)] = list(folders)
-        self._paths_by_map |= {
-            MapName(key).inherit_role(stored): paths for key, paths in earlier_paths_by_key.items()
-        }
+        self._paths_by_map = _list_search_paths(given, stored, relocator)
         self._new_record: dict[str, StoredMap] = {}
+        """What the store will record about each map, by the name of its array."""
         self._example_pairs: dict[str, str] = {}
         """For the key of each map: a line that shows one frame with its file."""
         self._doubts: list[str] = []
+        """Warnings that files may be paired with the wrong frames."""
 
     @property
     def dataset(self) -> str:
@@ -171,11 +168,12 @@ class MappedSource:
         return self._source.is_cheap
 
     def load_stored(self, url: str) -> list[MappedVideo]:
+        """Return the videos of the existing store, with the maps that it has recorded."""
         store = Store(url, allow_damage=True)
         keys = {get_array(name).key for name in self._stored_maps}
         videos = []
         for number, video in enumerate(self._source.load_stored(url)):
-            rows = slice(*store.offsets[number : number + 2])
+            rows = slice(store.offsets[number], store.offsets[number + 1])
             maps = {
                 name: _VideoMap(entry.videos[video.name], store.has(name)[rows].tolist())
                 for name, entry in self._stored_maps.items()
@@ -185,6 +183,7 @@ class MappedSource:
         return videos
 
     def list_videos(self, context: ListContext[MappedVideo]) -> Listing[MappedVideo]:
+        """List the videos of the wrapped source, and match the files of each map to them."""
         inner_context = replace(context, stored=[video.video for video in context.stored])
         listing = self._source.list_videos(inner_context)
         stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
@@ -199,7 +198,7 @@ class MappedSource:
                 for path in paths
                 if path in given_paths or source_record.exists(path)
             ]
-            array, video_maps = self._find_map(name, folders, listing.videos, stored)
+            array, video_maps = self._match_all_videos(name, folders, listing.videos, stored)
             if array is None or not any(video_maps):
                 continue
             hashes = {}
@@ -227,7 +226,7 @@ class MappedSource:
             return fingerprint_folders(folders)
         return self._stored_maps[array.name].files if array.name in self._stored_maps else None
 
-    def _find_map(
+    def _match_all_videos(
         self,
         name: MapName,
         folders: Sequence[MapFolder],
@@ -241,10 +240,11 @@ class MappedSource:
         """
         is_given = any(given_name.key == name.key for given_name in self._given_maps)
         if is_given:
-            folders[0].require_files(self._reporter)
+            folders[0].require_files(self._reporter)  # this command's folder comes first
         stored_array = next(
             (a for a in map(get_array, self._stored_maps) if a.key == name.key), None
         )
+        # The first folder with files decides the type of the array.
         array = next((_choose_array(folder) for folder in folders if folder.files), stored_array)
         has_deleted_folder = len(folders) < len(self._paths_by_map[name])
         keeps_stored_maps = has_deleted_folder and array == stored_array
@@ -254,7 +254,9 @@ class MappedSource:
             stored_video = stored.get(video.name)
             if files is not None:
                 stored_map = stored_video.maps.get(array.name) if stored_video and array else None
-                video_maps.append(self._match_or_keep(name.key, video, files, stored_map))
+                video_maps.append(
+                    self._match_video_or_keep_stored(name.key, video, files, stored_map)
+                )
             elif (
                 array
                 and keeps_stored_maps
@@ -274,12 +276,16 @@ class MappedSource:
         hashes = {video.hash_arrays(self.context.settings)["img"] for video in (old, new)}
         return len(hashes) == 1 and old.list_names() == new.list_names()
 
-    def _match_or_keep(
+    def _match_video_or_keep_stored(
         self, key: str, video: PackVideo, files: FileSet, stored_map: _VideoMap | None
     ) -> _VideoMap | None:
-        """Match `files` to a video. If they fail because it was edited, keep the `stored_map`."""
+        """Match map files to a video, like `_match_video`.
+
+        If that fails and the source video was edited after packing, the files may belong to the
+        edited video. Then `stored_map` is kept, with a note.
+        """
         try:
-            return self._match_files(key, video, files)
+            return self._match_video(key, video, files)
         except DataError:
             is_outdated = isinstance(video, ScannedVideo) and VideoSources(video).has_other_frames()
             if stored_map is None or not is_outdated:
@@ -290,17 +296,18 @@ class MappedSource:
         )
         return stored_map
 
-    def _match_files(self, key: str, video: PackVideo, files: FileSet) -> _VideoMap | None:
-        """Match the `files` of a map to the frames of a video, as masks are."""
+    def _match_video(self, key: str, video: PackVideo, files: FileSet) -> _VideoMap | None:
+        """Match the files of the map `key` to the frames of a video; None if no frame gets one."""
         message_prefix = f"--map {key}, {video.name}"
         all_frames = self._source.list_whole_video(video)
         if isinstance(all_frames, int) or (all_frames is not None and not _has_gaps(all_frames)):
-            match = matching.Matcher(video.name, message_prefix, files, f"--map {key}=").match(
-                all_frames
-            )
-        elif files.placed:  # the other files are those of frames that are left out
+            # The whole video is known, by its length or its frame names: match as for masks.
+            matcher = matching.Matcher(video.name, message_prefix, files, f"--map {key}=")
+            match = matcher.match(all_frames)
+        elif files.placed:
+            # A pattern tells the frame of each file. Files of frames that are not stored stay over.
             match, _ = matching.assign_pattern_files(files.placed, video.list_names())
-        else:
+        else:  # a folder of files for a video with gaps: compare the names
             by_name = frame_names.match_files(video.list_names(), map(Path, files.files))
             by_name.check_numbers("map")
             match = matching.FrameMatch({n: tuple(map(str, f)) for n, f in by_name.files.items()})
@@ -324,6 +331,7 @@ class MappedSource:
     def plan_readers(
         self, video: MappedVideo, start: int, stop: int, arrays: Collection[str]
     ) -> list[RowReader]:
+        """Return a reader for the maps among `arrays`, after the wrapped source's for the rest."""
         files = {name: video.maps[name].files[start:stop] for name in arrays if name in video.maps}
         if maps_without_files := [name for name, paths in files.items() if not paths]:
             key = get_array(maps_without_files[0]).key
@@ -332,22 +340,19 @@ class MappedSource:
                 f"new place with --map {key}=FOLDER."
             )
         inner_arrays = [name for name in arrays if name not in files]
-        readers = (
-            self._source.plan_readers(video.video, start, stop, inner_arrays)
-            if inner_arrays
-            else []
-        )
+        readers: list[RowReader] = []
+        if inner_arrays:
+            readers += self._source.plan_readers(video.video, start, stop, inner_arrays)
         if files:
-            readers = [
-                *readers,
-                plan_file_rows([""] * (stop - start), files, video.size, WHITE_ON_BLACK),
-            ]
+            unused_names = [""] * (stop - start)  # only flow vectors are looked up by frame name
+            readers.append(plan_file_rows(unused_names, files, video.size, WHITE_ON_BLACK))
         return readers
 
     def check_unchanged(self, url: str) -> None:
         self._source.check_unchanged(url)
 
     def describe(self, listing: Listing[MappedVideo]) -> Provenance:
+        """Return the metadata of the wrapped source, plus the folders and hashes of the maps."""
         inner_listing = replace(listing, videos=[video.video for video in listing.videos])
         provenance = self._source.describe(inner_listing)
         details = {key: value for key, value in provenance.record.made.items() if key != RECORD_KEY}
@@ -359,6 +364,7 @@ class MappedSource:
         return replace(provenance, record=replace(provenance.record, made=details))
 
     def report_videos(self, videos: Sequence[MappedVideo], reporter: Reporter) -> None:
+        """Also show one matched file of each `--map`, and warn of doubtful matches."""
         self._source.report_videos([video.video for video in videos], reporter)
         for name in (name for name in self._given_maps if name.key in self._example_pairs):
             reporter.say(self._example_pairs[name.key])
@@ -366,6 +372,27 @@ class MappedSource:
 
     def take_sample(self, frames: int) -> SourceSample:
         return self._source.take_sample(frames)
+
+
+def _list_search_paths(
+    given: Mapping[MapName, Path], stored: Mapping[str, StoredMap], relocator: Relocator
+) -> dict[MapName, list[str]]:
+    """Return the folders or patterns of each map: first this command's, then the recorded ones."""
+    earlier_paths_by_key = {
+        get_array(name).key: list(map(relocator.locate_argument, entry.folders))
+        for name, entry in stored.items()
+    }
+    paths_by_map = {}
+    for name, folder in given.items():
+        earlier_paths = earlier_paths_by_key.pop(name.key, [])
+        if patterns.is_pattern(folder):  # a pattern replaces earlier paths with its base folder
+            base = patterns.locate_base(str(folder))
+            earlier_paths = [path for path in earlier_paths if patterns.locate_base(path) != base]
+        unique_paths = list(dict.fromkeys([str(folder), *earlier_paths]))
+        paths_by_map[name.inherit_role(stored)] = unique_paths
+    for key, paths in earlier_paths_by_key.items():  # stored maps that this command does not name
+        paths_by_map[MapName(key).inherit_role(stored)] = paths
+    return paths_by_map
 
 
 def _list_aliases(video: PackVideo) -> list[str]:

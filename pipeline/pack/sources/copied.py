@@ -2,7 +2,7 @@
 
 This serves `pack OLD.zarr --out NEW.zarr`. The copy records the same metadata as a store of image
 files. Frames that keep their size and codec are copied without decoding, so that lossy frames do
-not get worse.
+not get worse. `open_listed_source` chooses between this `CopiedSource` and a plain `FileSource`.
 """
 
 from collections import Counter
@@ -48,14 +48,17 @@ def open_listed_source(
     unreadable: Mapping[str, BadVideo] | None = None,
     origin: str | None = None,
 ) -> FileSource:
-    """Return the source of a dataset of a manifest, whose `root` is a folder, URL or store."""
+    """Return a `CopiedSource` if `root` is a store, and a `FileSource` if it is a folder or URL.
+
+    The arguments are the fields of `FileSource`.
+    """
     source_class = FileSource if parse_store_root(root) is None else CopiedSource
     return source_class(split, root, settings, skip_bad, unreadable or {}, origin)
 
 
 @dataclass(frozen=True)
 class CopiedSource(FileSource):
-    """A dataset of a manifest whose `root` is a store. Videos keep their native size on record."""
+    """Reads the frames of the dataset `split` from the store `root`, instead of from files."""
 
     @cached_property
     def _store(self) -> Store:
@@ -64,8 +67,8 @@ class CopiedSource(FileSource):
         return filesystem.open_store(*url_and_fingerprint)
 
     @cached_property
-    def _indices(self) -> dict[str, NDArray[np.int64]]:
-        """The frames of each video in the store."""
+    def _store_indices(self) -> dict[str, NDArray[np.int64]]:
+        """Video name -> the index in the old store of each frame to copy."""
         ends = np.cumsum([len(video.frames) for video in self.split.videos])
         parts = np.split(view.locate_frames(self._store, self.split), ends[:-1])
         return dict(zip(self._by_name, parts, strict=True))
@@ -93,13 +96,14 @@ class CopiedSource(FileSource):
         numbers = {name: number for number, name in enumerate(store.videos)}
         videos = []
         for video in self.split.videos:
-            rows = self._indices[video.name]
+            rows = self._store_indices[video.name]
             present = {array: store.has(array)[rows].tolist() for array in self._arrays}
             present = {array: flags for array, flags in present.items() if any(flags)}
             inputs = {
                 name_input(array): hash_stored_frames(store, array, rows) for array in present
             }
-            # frames are never enlarged to a native size that they no longer have
+            # `video.size` is the size in the old store, and `store.size` the original size. Without
+            # a size setting, the frames keep the former, and are not enlarged to the latter.
             size = video.size if self.settings.size is None else store.size(numbers[video.name])
             names = tuple(frame.name for frame in video.frames)
             videos.append(
@@ -108,8 +112,8 @@ class CopiedSource(FileSource):
         return videos
 
     @cached_property
-    def _scales(self) -> list[float]:
-        """The factors by which the sides of the frames grow."""
+    def _resize_factors(self) -> list[float]:
+        """New side / old side, for the heights and widths of all videos."""
         pairs = zip(self.videos, self.split.videos, strict=True)
         sizes = {
             (self.settings.choose_size(video.size), stored_video.size)
@@ -118,15 +122,15 @@ class CopiedSource(FileSource):
         return [new[axis] / old[axis] for new, old in sizes for axis in (0, 1)]
 
     @cached_property
-    def _keeps_vectors(self) -> bool:
-        """Whether the vectors need no encoding, which would add to their error."""
+    def _can_copy_vectors(self) -> bool:
+        """Whether the flow vectors keep their size and error bound, and so need no re-encoding."""
         error = parse_settings(self._store.attributes, self._store.url).flow_error
-        return error == self.settings.flow_error and set(self._scales) == {1}
+        return error == self.settings.flow_error and set(self._resize_factors) == {1}
 
     def plan_readers(
         self, video: FileVideo, start: int, stop: int, arrays: Collection[str]
     ) -> list[RowReader]:
-        """See `PackSource`."""
+        """Return readers for `arrays` of the stored frames `start` to `stop` - 1."""
         store = self._store
         arrays = list_copied_arrays(store, arrays)
         is_same_size = self.settings.choose_size(video.size) == self._by_name[video.name].size
@@ -136,13 +140,16 @@ class CopiedSource(FileSource):
             if is_same_size
             and array in store.arrays
             and store.codec(array) == self.settings.choose_codec(array)
-            and (array not in VECTOR_ARRAYS or self._keeps_vectors)
+            and (array not in VECTOR_ARRAYS or self._can_copy_vectors)
         )
-        indices = tuple(self._indices[video.name][start:stop].tolist())
+        indices = tuple(self._store_indices[video.name][start:stop].tolist())
         return [CopiedRows(store.url, store.fingerprint, indices, tuple(arrays), unchanged)]
 
     def check_unchanged(self, url: str) -> None:
-        """See `PackSource`. The readers compare the store's fingerprint."""
+        """Do nothing, since a changed source is noticed while it is read.
+
+        The readers compare the store's fingerprint.
+        """
 
     @property
     def _vector_record(self) -> dict[str, Any] | None:
@@ -153,11 +160,12 @@ class CopiedSource(FileSource):
         return flow_at_cuts.read_from_store(self._store)
 
     def describe(self, listing: Listing[FileVideo]) -> Provenance:
-        """See `PackSource`."""
+        """Return the metadata that the store records about this source."""
         store = self._store
         flow_error = store.flow_error
-        if not self._keeps_vectors:
-            scaled_error = (flow_error or 0) * max(self._scales)
+        if not self._can_copy_vectors:
+            # The old error grows with the frames, and encoding again adds the new error.
+            scaled_error = (flow_error or 0) * max(self._resize_factors)
             total_error = scaled_error + (self.settings.flow_error or 0)
             flow_error = total_error or None  # None stands for exact vectors
         provenance = super().describe(listing)
@@ -172,7 +180,7 @@ class CopiedSource(FileSource):
         )
 
     def take_sample(self, frames: int) -> SourceSample:
-        """See `PackSource`."""
+        """Return frame counts and readers of the first frames, for the estimate of a dry run."""
         counts: Counter[Size] = Counter()
         for video in self.videos:
             counts[video.size] += video.count
@@ -195,7 +203,7 @@ class CopiedRows(RowReader):
     def read_rows(
         self, context: ReadContext, size: Size, decoded: Iterator[Image]
     ) -> Iterator[LazyRow]:
-        """See `RowReader`."""
+        """Yield for each frame a function that returns its arrays at `size`."""
         store = filesystem.open_store(self.url, self.fingerprint)
         return (partial(self._read_row, store, index, size) for index in self.indices)
 
@@ -204,16 +212,19 @@ class CopiedRows(RowReader):
         return {array: self._read_cell(store, index, array, size) for array in arrays}
 
     def _read_cell(self, store: Store, index: int, array: str, size: Size) -> Cell:
+        """Return one array of one frame: its encoded bytes if it is unchanged, else its pixels."""
         if array in self.unchanged and (chunk := store.chunk(index, array)) is not None:
             # the checksum of the original file shows that a JPEG is still exact
             return Cell(chunk, int(store.source_crc32c[index, store.arrays.index(array)]))
         return Cell(self._read_pixels(store, index, array, size))
 
     def _read_pixels(self, store: Store, index: int, array: str, size: Size) -> NDArray[Any]:
+        """Decode one array of one frame, and resize it to `size`."""
         shape, dtype = store.frame_shape(array, index)
         pixels = np.empty((1, *shape), dtype)
         store.read_into([index], array, pixels)
         if array not in VECTOR_ARRAYS:
             return resize_frame(pixels[0], size, get_array(array).role.is_discrete)
+        # fixed-point (2, H, W) -> pixels (H, W, 2)
         flow = np.stack(pixels[0], axis=-1) / np.float32(STEPS)
         return scale_flow(resize_frame(flow.astype(np.float32), size), store.stored_size(index))

@@ -24,7 +24,7 @@ def warn_of_pixels(source: PackSource[Any], result: PackResult, reporter: Report
 
     A dataset is checked on its files, and decoded videos in their store, if that is local.
     """
-    if isinstance(source, MemorySource):  # no name has been interpreted
+    if isinstance(source, MemorySource):  # arrays have no file names that could mislead
         return
     if isinstance(source, FileSource):
         manifest_pixels.warn_of_files(source.split, source.root, reporter)
@@ -37,6 +37,7 @@ def warn_of_pixels(source: PackSource[Any], result: PackResult, reporter: Report
 
 
 def _open_video(store: Store, split: Split, number: int) -> pixel_check.CheckedVideo:
+    """Return video `number` of the store in the form that `pixel_check` reads."""
     video = split.videos[number]
     frames = list(video.frames)
     (height, width, _), _ = store.frame_shape("img", int(store.offsets[number]))

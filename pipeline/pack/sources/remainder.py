@@ -33,11 +33,11 @@ class RemainderSource:
         return self.store.dataset
 
     def load_stored(self, url: str) -> list[FileVideo]:
-        """See `PackSource`."""
+        """Return the videos of the existing store at `url`."""
         return file_source.load_file_videos(Store(url))
 
     def list_videos(self, context: ListContext[FileVideo]) -> Listing[FileVideo]:
-        """See `PackSource`."""
+        """Return the stored videos that `--remove` does not name."""
         videos = [video for video in context.stored if not context.is_removed(video.name)]
         skipped = [
             BadVideo(entry["video"], entry["reason"])
@@ -46,23 +46,26 @@ class RemainderSource:
         return Listing(videos, skipped, is_stored=len(videos) == len(context.stored))
 
     def list_whole_video(self, video: FileVideo) -> Sequence[str] | None:
-        """See `PackSource`."""
+        """Return the names of all frames of the original video; None if only a part is known."""
         return None if inheritance.ATTRIBUTE in self.store.attributes else video.names
 
     def plan_readers(
         self, video: FileVideo, start: int, stop: int, arrays: Collection[str]
     ) -> list[RowReader]:
-        """See `PackSource`. Only a damaged video cannot be copied from the store."""
+        """Raise DataError: the writer asks for readers only if stored frames are damaged."""
         raise DataError(
             f"{self.store.url}: {video.name} is damaged. Run its vsodpipe pack command again "
             "first: it rebuilds the damaged shards."
         )
 
     def check_unchanged(self, url: str) -> None:
-        """See `PackSource`. The readers compare the store's fingerprint."""
+        """Do nothing, since a changed source is noticed while it is read.
+
+        The readers compare the store's fingerprint.
+        """
 
     def describe(self, listing: Listing[FileVideo]) -> Provenance:
-        """See `PackSource`."""
+        """Return the store's present metadata, without the entries of the removed videos."""
         attributes = self.store.attributes
         record = derived.parse_record(attributes["packed_from"], self.store.url, schema.REPACK)
         part = inheritance.read_part(attributes, self.store.url)
@@ -81,8 +84,8 @@ class RemainderSource:
         )
 
     def report_videos(self, videos: Sequence[FileVideo], reporter: Reporter) -> None:
-        """See `PackSource`. Nothing was read."""
+        """Report nothing. Nothing was read."""
 
     def take_sample(self, frames: int) -> SourceSample:
-        """See `PackSource`."""
+        """Raise UsageError, since a removal has no dry run."""
         raise UsageError("--dry-run estimates what is added. Leave it out to remove videos.")

@@ -16,7 +16,7 @@ from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.build import split_of
 from vsodpipe.manifest.schema import Split
 from vsodpipe.pack.sources.dataset.file_source import FileSource
-from vsodpipe.pack.sources.decoded import mask_matching
+from vsodpipe.pack.sources.decoded import label_arrays
 from vsodpipe.provenance import source_checksums
 from vsodpipe.provenance.dataset_changes import format_commands, propose_update
 from vsodpipe.provenance.records import stored_maps
@@ -40,9 +40,10 @@ class SourceComparison:
 
 
 class SourceChecker:
-    """The sources of a `store` on this machine; `root` is the data root.
+    """Compares the videos of `store` with their source files. `root` is the data root.
 
-    Raises DataError if its dataset has other frames by now.
+    The constructor finds the sources. It raises DataError if the dataset has gained or lost frames
+    since packing.
     """
 
     def __init__(self, store: Store, root: Path, reporter: Reporter) -> None:
@@ -58,7 +59,7 @@ class SourceChecker:
             self._file_source = _find_file_source(store, root, reporter)
 
     def compare_video(self, number: int, result: SourceComparison) -> None:
-        """Compare the sources of a video of the store with their checksums."""
+        """Compare video `number` of the store with its sources, and add findings to `result`."""
         store = self._store
         name = store.videos[number]
         files: FrameSources = {}
@@ -68,7 +69,8 @@ class SourceChecker:
             files = {**files, **self._file_source.list_files(name)}
             files = {array: files[array] for array in files.keys() - self._added_maps}
         elif name in self._decoded_videos:
-            files = _compare_decoded_video(self._decoded_videos[name], result)
+            _compare_decoded_video(self._decoded_videos[name], result)
+            files = _list_local_labels(self._decoded_videos[name])
         _compare_frame_sources(store, number, files, result)
 
 
@@ -87,26 +89,32 @@ def _compare_frame_sources(
             except DataError as error:
                 result.faults.append(str(error))
                 continue
-            result.sources += crc != 0
+            if crc != 0:  # 0 stands for a frame without a file
+                result.sources += 1
             if crc != checksum:
                 frame_path = f"{store.dataset}/{store.videos[video]}/{name}"
                 result.faults.append(f"{frame_path}: {array} has changed since packing.")
 
 
-def _compare_decoded_video(video: ScannedVideo, result: SourceComparison) -> FrameSources:
-    """Compare a video file or its frames, and return the local label files still to compare."""
-    frames = [file for _, file in decompress(video.frames.files)] if video.frames.files else []
+def _compare_decoded_video(video: ScannedVideo, result: SourceComparison) -> None:
+    """Compare the hash of a video file, or of a folder of frames, with the recorded hash."""
+    frame_files = [file for _, file in decompress(video.frames.files)] if video.frames.files else []
     try:
-        if frames:
-            (content,) = compute_fingerprints([{str(n): file for n, file in enumerate(frames)}])
+        if frame_files:
+            files_by_position = {str(n): file for n, file in enumerate(frame_files)}
+            (content_hash,) = compute_fingerprints([files_by_position])
         else:
-            content = source_checksums.hash_file(video.url)
-        result.sources += len(frames) or 1
-        if content != video.frames.content:
+            content_hash = source_checksums.hash_file(video.url)
+        result.sources += len(frame_files) or 1
+        if content_hash != video.frames.content:
             result.faults.append(f"{video.url}: has changed since packing.")
     except DataError as error:
         result.faults.append(str(error))
-    sources = mask_matching.list_sources(video.labels)
+
+
+def _list_local_labels(video: ScannedVideo) -> FrameSources:
+    """Return the mask and map files of a video, except for arrays with files at a URL."""
+    sources = label_arrays.list_sources(video.labels)
     return {array: files for array, files in sources.items() if "://" not in str(files)}
 
 
@@ -124,7 +132,10 @@ def _find_decoded_videos(store: Store, reporter: Reporter) -> dict[str, ScannedV
 
 
 def _find_file_source(store: Store, root: Path, reporter: Reporter) -> FileSource | None:
-    """Return the source files of the store, None if they are not in the data root."""
+    """Return the dataset from which the store was packed; None, with a warning, if it is gone.
+
+    Raises DataError if the dataset's videos or frame names differ from the store's.
+    """
     settings = parse_settings(store.attributes, store.url)
     part = inheritance.read_part(store.attributes, store.url)
     try:
@@ -133,11 +144,11 @@ def _find_file_source(store: Store, root: Path, reporter: Reporter) -> FileSourc
         reporter.warn(f"checking only the store, without its source files: {error}")
         return None
     split = split_of(dataset, root, reporter)
-    if part.as_attribute():
+    if part.as_attribute():  # the store holds only a part of the dataset
         split = _select_stored_frames(split, store)
     source = FileSource(split, str(root.resolve()), settings)
     try:
-        source.list_files(split.videos[0].name)
+        source.list_files(split.videos[0].name)  # raises if flow vectors are missing
     except DataError as error:  # raw flow is often deleted after packing
         reporter.warn(f"checking only the store, without its source files: {error}")
         return None

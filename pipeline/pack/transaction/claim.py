@@ -25,6 +25,7 @@ class ClaimedFolder(OutputFolder):
     """A store or a folder in it, whose changes raise VsodpipeError once another job claims it."""
 
     store: str
+    """The path or URL of the store, which holds the file with the token."""
     token: bytes
 
     def check_claim(self) -> None:
@@ -36,22 +37,23 @@ class ClaimedFolder(OutputFolder):
             )
 
     def write(self, name: str, *parts: bytes | memoryview) -> None:
-        """See `OutputFolder`."""
+        """Write a file, if this job still owns the store."""
         self.check_claim()
         super().write(name, *parts)
 
     def _upload(self, name: str, data: bytes) -> None:
+        """Create a remote file. If it exists, delete it first, which checks the claim again."""
         while not remote.create_file(remote.join_url(self.url, name), data):
             self.remove([name])
 
     def remove(self, names: Iterable[str]) -> None:
-        """See `OutputFolder`."""
+        """Delete files, if this job still owns the store."""
         if names := list(names):
             self.check_claim()
             super().remove(names)
 
     def move(self, name: str, target: str) -> None:
-        """See `OutputFolder`."""
+        """Rename a file, if this job still owns the store."""
         self.check_claim()
         super().move(name, target)
 

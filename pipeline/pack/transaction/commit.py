@@ -5,7 +5,7 @@
 3. `commit.json` lists the staged files and the obsolete files. This is the point of no return.
 4. `finish_commit` moves the staged files, the root's metadata last, and deletes obsolete files.
 
-If step 4 is interrupted, the next job repeats it.
+If step 4 is interrupted, the next job repeats it. `abandon_work` undoes a job that will not commit.
 """
 
 import json
@@ -58,9 +58,9 @@ def commit_store(commit: Commit) -> None:
     stored = commit.stored
     old_store = None
     stored_rows = {}
-    if stored.layout.videos and stored.occupied:
+    if stored.layout.videos and stored.occupied:  # an existing zarr store is updated
         old_store = Store(stored.url, allow_damage=True)
-        stored_rows = _slice_unchanged(old_store, stored.layout, layout)
+        stored_rows = _read_unchanged_tables(old_store, stored.layout, layout)
     notes = _collect_notes(commit.journal, layout, stored, old_store)
     attributes, tables = metadata.describe_store(layout, commit.provenance, notes, stored_rows)
     if layout.settings.container == "hdf5":
@@ -87,7 +87,7 @@ def _commit_zarr(
     output = commit.journal.output
     layout = commit.layout
     stored = commit.stored
-    if old_store is None or commit.is_resumed or not _is_appended(stored.layout, layout):
+    if old_store is None or commit.is_resumed or not _only_appends_videos(stored.layout, layout):
         existing_files = output.list_files()
     else:  # no shard becomes obsolete, and listing a large store is slow
         existing_files = output.match_files(f"{features.PREFIX}*/*")
@@ -99,6 +99,7 @@ def _commit_zarr(
     new_files |= commit.provenance.files
     new_files[record_files.SPARE_METADATA] = spare_metadata.encode_files(new_files)
     new_files |= feature_markers
+    # If any mask has grey levels, each shard needs a file of soft masks, even an empty one.
     shards_to_fill = layout.shards
     if old_store is not None and SOFT_MASKS in old_store.arrays:  # old shards have their file
         shards_to_fill = [shard for shard in layout.shards if shard.key not in stored.shards]
@@ -129,14 +130,17 @@ def finish_commit(journal: PackJournal) -> None:
         return
     plan = json.loads(data)
     staged = set(journal.staging.list_files()) & set(plan["keep"])
-    for names in (staged - {ROOT}, staged & {ROOT}):
+    for names in (staged - {ROOT}, staged & {ROOT}):  # the root's metadata goes last
         output.move_many((f"{STAGED}/{name}", name) for name in sorted(names))
     output.remove([name for name in plan["delete"] if _is_store_file(name)])
     journal.discard()
 
 
 def abandon_work(journal: PackJournal, attributes: Mapping[str, Any]) -> None:
-    """Delete the journal, and the shards that the store with these `attributes` does not have."""
+    """Delete the journal and all uncommitted shards.
+
+    `attributes` describe the committed store, whose shards stay. They are empty for a new store.
+    """
     try:
         shards = {
             zarr_format.name_shard_file(group.named(array), number)
@@ -144,17 +148,17 @@ def abandon_work(journal: PackJournal, attributes: Mapping[str, Any]) -> None:
             for array in attributes["arrays"]
             for number in range(group.shards)
         }
-    except (ValueError, TypeError, KeyError):  # nothing tells which are the store's
+    except (ValueError, TypeError, KeyError):  # corrupt attributes: any shard may be needed
         journal.discard()
         return
     files = journal.output.list_files()
     journal.discard([name for name in files if _is_shard_file(name) and name not in shards])
 
 
-def _slice_unchanged(
+def _read_unchanged_tables(
     store: Store, old: ShardLayout[Any], new: ShardLayout[Any]
 ) -> dict[str, schema.Tables]:
-    """Return the rows in the tables of `store` of each video that both layouts have."""
+    """Return video name -> its per-frame metadata in `store`, for each unchanged video."""
     videos = {video.name: video for video in new.videos}
     return {
         video.name: store.slice_tables(number)
@@ -163,7 +167,7 @@ def _slice_unchanged(
     }
 
 
-def _is_appended(old: ShardLayout[Any], new: ShardLayout[Any]) -> bool:
+def _only_appends_videos(old: ShardLayout[Any], new: ShardLayout[Any]) -> bool:
     """Return whether `new` has all frames and arrays of `old` in the same places."""
     paths = {group.path for group, _ in new.groups}
     if old.arrays != new.arrays or any(group.path not in paths for group, _ in old.groups):
@@ -175,7 +179,11 @@ def _is_appended(old: ShardLayout[Any], new: ShardLayout[Any]) -> bool:
 
 
 def _is_store_file(name: str) -> bool:
-    """Return whether `pack` wrote a file in the store, other than its root and its journal."""
+    """Return whether a commit may delete this file of the store once it is obsolete.
+
+    That is true of arrays, tables, temporary files and the list of sources, but not of files that a
+    user has put there.
+    """
     if name == record_files.SOURCE_LIST:
         return True
     if name == record_files.LOCK:  # this job holds it
@@ -192,6 +200,7 @@ def _is_store_file(name: str) -> bool:
 
 
 def _is_shard_file(name: str) -> bool:
+    """Return whether `name` is a shard of pixels, with a path like `[GROUP/]ARRAY/c/...`."""
     array, has_chunks, _ = name.partition("/c/")
     return bool(has_chunks and _is_store_file(name) and find_array(array.rpartition("/")[2]))
 
@@ -218,8 +227,9 @@ def _collect_notes(
 
 def _restore_note(store: Store, layout: ShardLayout[Any], shard: Shard) -> Note:
     """Rebuild the note of an unchanged shard from the tables of its store."""
-    starts = [(layout.offsets[span.video], span) for span in shard.spans]
-    rows = np.concatenate([np.arange(first + s.start, first + s.stop) for first, s in starts])
+    rows = np.concatenate(
+        [layout.offsets[span.video] + np.arange(span.start, span.stop) for span in shard.spans]
+    )
     (group,) = (group for group in store.groups if group.path == shard.group.path)
     note: Note = {"bytes": {}, "stored": {}, "source": {}}
     note["soft_rows"] = np.flatnonzero(store.has(SOFT_MASKS)[rows]).tolist()

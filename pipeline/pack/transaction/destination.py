@@ -42,9 +42,10 @@ class Destination:
     """Where shards and journal are written."""
 
     def read_attributes(self, files: Collection[str]) -> dict[str, Any]:
-        """Return the attributes of the store, empty if it is new, given the journal's `files`.
+        """Return the attributes of the existing store; empty if there is no finished store yet.
 
-        Raises DataError if something else is there.
+        `files` is the result of `PackJournal.list_files`. Raises DataError if the path holds
+        something other than a store.
         """
         if self.url != self.output.url:  # an HDF5 file
             is_new = not os.path.lexists(self.url)
@@ -57,7 +58,10 @@ class Destination:
         return attributes
 
     def has_lost_root(self) -> bool:
-        """Return whether a folder without valid attributes has the tables of a store."""
+        """After `read_attributes` has failed, return whether the folder is a store all the same.
+
+        It is one if it has the tables of a store; then its root `zarr.json` is damaged.
+        """
         tables = ("video_offset", "stored_crc32c")
         return all(self.output.read(f"{table}/{ROOT}") is not None for table in tables)
 
@@ -75,35 +79,54 @@ def check_name(url: str, container: Container) -> None:
 def hold_destination(
     name: str, container: Container, say: Callable[[str], None]
 ) -> Iterator[Destination]:
-    """Lock the local store `name` during the block, and then put its finished draft in place."""
+    """Lock a store during the block, and yield where to write it.
+
+    Args:
+        name: The path or URL of the store. A URL cannot be locked; see `claim`.
+        container: `zarr` or `hdf5`.
+        say: Prints a note if another job holds the lock.
+    """
     check_name(name, container)
     if "://" in name:
         yield Destination(name, name, OutputFolder(name))
         return
-    path = Path(name) if Path(name).name else Path(os.path.abspath(name))
-    url = os.path.abspath(path)
+    path = Path(name) if Path(name).name else Path(os.path.abspath(name))  # "." has no name
+    hold = _hold_hdf5 if container == "hdf5" else _hold_zarr
     try:
-        if container == "hdf5":
-            if path.is_file() and not os.access(path.parent, os.W_OK):  # it may be up to date
-                yield Destination(name, url, OutputFolder(str(get_partial_path(Path(url)))))
-                return
-            with _hold_draft(path, say) as draft:
-                yield Destination(name, url, OutputFolder(str(draft)))
-                remove(draft)
-            return
-        if not path.is_dir() or is_being_made(path):
-            with _hold_draft(path, say) as draft:
-                if not os.path.lexists(path):
-                    yield Destination(name, str(draft), OutputFolder(str(draft)))
-                    replace_file(draft, path)
-                    return
-                remove(draft)  # another job has finished the store while this one waited
-        if not path.is_dir():
-            raise _make_occupied_error(name)
-        with locks.hold_lock(path, say):
-            yield Destination(name, url, OutputFolder(url))
+        with hold(name, path, say) as target:
+            yield target
     except OSError as error:
         raise unwritable(name, error) from error
+
+
+@contextmanager
+def _hold_hdf5(name: str, path: Path, say: Callable[[str], None]) -> Iterator[Destination]:
+    """Yield a draft folder for the shards from which the commit assembles the HDF5 file."""
+    url = os.path.abspath(path)
+    if path.is_file() and not os.access(path.parent, os.W_OK):
+        # A read-only folder allows no lock, but the file may be up to date and need no writing.
+        yield Destination(name, url, OutputFolder(str(get_partial_path(Path(url)))))
+        return
+    with _hold_draft(path, say) as draft:
+        yield Destination(name, url, OutputFolder(str(draft)))
+        remove(draft)
+
+
+@contextmanager
+def _hold_zarr(name: str, path: Path, say: Callable[[str], None]) -> Iterator[Destination]:
+    """Yield the existing zarr store, or a draft that becomes the store after the block."""
+    url = os.path.abspath(path)
+    if not path.is_dir() or is_being_made(path):
+        with _hold_draft(path, say) as draft:
+            if not os.path.lexists(path):
+                yield Destination(name, str(draft), OutputFolder(str(draft)))
+                replace_file(draft, path)
+                return
+            remove(draft)  # another job has finished the store while this one waited
+    if not path.is_dir():
+        raise _make_occupied_error(name)
+    with locks.hold_lock(path, say):
+        yield Destination(name, url, OutputFolder(url))
 
 
 @contextmanager

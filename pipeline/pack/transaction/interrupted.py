@@ -14,7 +14,12 @@ T = TypeVar("T")
 
 
 def open_after_finishing(open_stores: Callable[[], T], say: Callable[[str], None]) -> T:
-    """Call `open_stores` until it succeeds, and repair each store that makes it fail, once."""
+    """Return `open_stores()`, after repairing any store that makes it fail.
+
+    If it fails on an interrupted update or on damaged metadata, that store is repaired and the call
+    is repeated. The error is raised if the same store fails again, or is at a read-only web URL.
+    `say` prints what was repaired.
+    """
     repaired_urls = set()
     while True:
         try:

@@ -75,14 +75,17 @@ class PackJournal:
             return set()
 
     def save_scans(self, selection: str, data: bytes) -> None:
-        """Keep scanned videos; `selection` names the settings that they depend on."""
+        """Save the JSON `data` of scanned videos.
+
+        `selection` is a key for `--stride` and `--fps`.
+        """
         name = hashlib.sha256(data).hexdigest()[:16]
         self.output.write(f"{record_files.PACK_JOURNAL}/scans/{selection}/{name}.json", data)
 
     def load_scans(self, selection: str, files: Iterable[str]) -> Iterator[bytes]:
         """Yield what `save_scans` has kept; `files` are from `list_files`."""
         folder = f"{record_files.PACK_JOURNAL}/scans/{selection}/"
-        names = (file for file in files if file.startswith(folder) and _is_finished(file))
+        names = (file for file in files if file.startswith(folder) and _is_fully_written(file))
         return (data or b"" for data in self.output.read_many(names))
 
     def save_order(self, urls: Sequence[str]) -> None:
@@ -107,10 +110,10 @@ class PackJournal:
             yield None if data is None else json.loads(data)
 
     def discard(self, shards: Sequence[str] = ()) -> None:
-        """Delete the journal, and the files of `shards` that will not be committed.
+        """Delete the journal, and the uncommitted shard files `shards`.
 
-        Notes go first, as they mark shards as finished. The claim goes last, as it also marks the
-        folder as ours.
+        The order makes an interruption safe. Notes go first, so that no deleted shard counts as
+        finished. `owner` goes last, so that the folder is still recognised as an unfinished store.
         """
         files = sorted(filter(is_journal_file, self.list_files() - {OWNER}))
         self.output.remove([file for file in files if file.startswith(NOTES)])
@@ -127,5 +130,5 @@ def is_journal_file(name: str) -> bool:
     return name.startswith((f"{record_files.PACK_JOURNAL}/", *_EARLIER_JOURNAL))
 
 
-def _is_finished(file: str) -> bool:
+def _is_fully_written(file: str) -> bool:
     return not is_leftover(file.rpartition("/")[2])

@@ -3,6 +3,7 @@
 One thread decodes video frames ahead. The calling thread computes their flow. A pool of threads
 reads files, resizes and compresses. Use `open_encoder`, and then `Encoder.submit_segments` for each
 shard. With the compression `video`, images are encoded in *groups* of consecutive H.264 frames.
+A *row* is a dict with the arrays of one frame, and a *cell* is one of these arrays; see `rows`.
 """
 
 import math
@@ -70,7 +71,7 @@ class Segment:
 
 @dataclass(frozen=True, slots=True)
 class _Frame:
-    """A frame on its way into a shard."""
+    """The arrays of one frame: those that are `encoded`, and those still `waiting` for H.264."""
 
     encoded: EncodedRow = field(default_factory=dict)
     waiting: Row = field(default_factory=dict)
@@ -83,7 +84,9 @@ class PendingRows:
 
     frames: list[Future[_Frame]] = field(default_factory=list)
     groups: list[Future[None]] = field(default_factory=list)
+    """The H.264 tasks, which complete the `frames`."""
     limiters: list[MotionLimiter] = field(default_factory=list)
+    """One for each video. It shortens the flow vectors that are too long to be stored."""
 
     def wait(self) -> list[EncodedRow]:
         """Return the encoded frames, or raise the first error."""
@@ -105,6 +108,7 @@ class Encoder:
     context: ReadContext
     threads: int
     submit: Submit
+    """Runs a function in the thread pool, and returns its future."""
     decoded: Iterator[Image]
     """The decoded frames of all segments, which have to be submitted in their order."""
 
@@ -135,6 +139,10 @@ class Encoder:
         pending: PendingRows,
         advance: Callable[[], None],
     ) -> None:
+        """Submit the frames of one segment to the pool, and add their futures to `pending`.
+
+        Each of the `row_iterators` gives some of the arrays of the same frames.
+        """
         settings = self.context.settings
         limiter = MotionLimiter(video)
         pending.limiters.append(limiter)
@@ -148,7 +156,7 @@ class Encoder:
                 return
             pending.frames.extend(group)
             if settings.compression == "video":
-                # The pool takes its tasks in order, so these frames have started before it does.
+                # This task waits for its frames. That cannot deadlock, as tasks start in order.
                 pending.groups.append(self.submit(partial(_encode_group, group)))
 
 
@@ -177,10 +185,11 @@ def _decode_frames(segments: Iterable[Segment]) -> Generator[Image, None, None]:
 def _encode_frame(
     partial_rows: Iterable[LazyRow], settings: PackSettings, limiter: MotionLimiter
 ) -> _Frame:
+    """Read and encode all arrays of one frame, but leave H.264 arrays to `_encode_group`."""
     frame = _Frame()
     for read_part in partial_rows:
         for array, cell in read_part().items():
-            if isinstance(cell.value, bytes):
+            if isinstance(cell.value, bytes):  # encoded already
                 frame.encoded[array] = _make_chunk(cell.value, cell)
             elif settings.choose_codec(array) == "h264":
                 frame.waiting[array] = cell
@@ -197,6 +206,7 @@ def _make_chunk(data: shards.Data, cell: Cell) -> Chunk:
 def _encode_pixels(
     pixels: NDArray[Any], array: str, settings: PackSettings, limiter: MotionLimiter
 ) -> shards.Data:
+    """Compress one array of one frame. Flow (H, W, 2) is stored as (2, H, W)."""
     if array in VECTOR_ARRAYS:
         flow = limiter.limit(pixels)
         pixels = to_steps(flow, f"video {limiter.video}").transpose(2, 0, 1)  # also refuses NaN

@@ -43,7 +43,7 @@ class Shard:
         return sum(span.stop - span.start for span in self.spans)
 
     def name_files(self, arrays: Iterable[str]) -> list[str]:
-        """Return its file in each array."""
+        """Return the path of this shard's file for each of the `arrays`, relative to the store."""
         return [zarr_format.name_shard_file(self.group.named(a), self.number) for a in arrays]
 
 
@@ -55,7 +55,7 @@ def read_capacities(groups: Iterable[schema.SizeGroup]) -> dict[Size, int]:
 def choose_capacity(settings: PackSettings, arrays: tuple[str, ...], size: Size) -> int:
     """Return the frames per shard of a new group of frames that are stored at `size`."""
     frames = schema.shard_frames(arrays, size)
-    if settings.compression == "video":  # each shard begins a new group of frames
+    if settings.compression == "video":  # a shard should fit a whole H.264 group of pictures
         frames = max(frames, h264.choose_group_frames(size))
     return settings.limit_shard(frames)
 
@@ -101,6 +101,7 @@ class ShardLayout(Generic[V]):
         ]
 
     def _describe_group(self, size: Size, videos: list[int], is_alone: bool) -> schema.SizeGroup:
+        """Return the group of the videos with these numbers. A store's only group has no folder."""
         return schema.SizeGroup(
             path="" if is_alone else f"size_{size[0]}x{size[1]}",
             size=size,
@@ -109,32 +110,41 @@ class ShardLayout(Generic[V]):
             bytes={},
         )
 
-    def _fill_shards(self, videos: list[int], capacity: int) -> Iterator[tuple[Span, ...]]:
+    def _fill_shards(self, video_numbers: list[int], capacity: int) -> Iterator[tuple[Span, ...]]:
+        """Yield the spans of each shard, filling the shards with the videos in order.
+
+        Videos of 3 and 4 frames at a capacity of 5 give `(Span(0, 0, 3), Span(1, 0, 2))` and
+        `(Span(1, 2, 4),)`.
+        """
         spans: list[Span] = []
-        free = capacity
-        for number in videos:
+        free_frames = capacity
+        for number in video_numbers:
             start = 0
             count = self.videos[number].count
             while start < count:
-                stop = min(count, start + free)
+                stop = min(count, start + free_frames)
                 spans.append(Span(number, start, stop))
-                free -= stop - start
+                free_frames -= stop - start
                 start = stop
-                if not free:
+                if not free_frames:
                     yield tuple(spans)
                     spans = []
-                    free = capacity
+                    free_frames = capacity
         if spans:
             yield tuple(spans)
 
     def _hash_shard(
-        self, settings: str, group: schema.SizeGroup, number: int, spans: tuple[Span, ...]
+        self, settings_json: str, group: schema.SizeGroup, number: int, spans: tuple[Span, ...]
     ) -> str:
-        rows = []
+        """Return `Shard.key`."""
+        span_contents = []
         for span in spans:
             video = self.videos[span.video]
-            rows.append((video.hash_arrays(self.settings), video.size, (span.start, span.stop)))
+            span_contents.append(
+                (video.hash_arrays(self.settings), video.size, (span.start, span.stop))
+            )
         text = json.dumps(
-            [settings, group.path, group.size, group.shard, number, rows], sort_keys=True
+            [settings_json, group.path, group.size, group.shard, number, span_contents],
+            sort_keys=True,
         )
         return hashlib.sha256(text.encode()).hexdigest()[:24]

@@ -31,9 +31,7 @@ def write_manifest(url: str) -> Path:
     store = Store(url)
     name = store.dataset
     root = url if "://" in url else relative_root(Path(url), FOLDER)
-    stems = chain([name, f"{name}.zarr"], (f"{name}.{number}.zarr" for number in count(2)))
-    files = (FOLDER / f"{stem}.json" for stem in stems)
-    file = next(f for f in files if not f.exists() or _read_head(f).get("root") == root)
+    file = _choose_file(name, root)
     head = {"version": 1, "name": name, "root": root, "store": store.fingerprint}
     if _read_head(file) == head:
         return file
@@ -44,25 +42,34 @@ def write_manifest(url: str) -> Path:
         "masks": str(WHITE_ON_BLACK) if "gt" in store.arrays else None,
         "selections": store.attributes.get(inheritance.ATTRIBUTE, {}).get("selections"),
     }
-    # `[:-1]` leaves an object open, so that the videos can be appended one by one
+    # Both JSON objects stay open, so that the videos can be appended one by one.
+    open_head = json.dumps(head).removesuffix("}")
+    open_split = _dump_without_none(split).removesuffix("}")
     with (
         replace_atomically(file) as partial_file,
         open(partial_file, "w", encoding="utf-8", newline="") as stream,
     ):
-        stream.write(
-            f'{json.dumps(head)[:-1]},\n"datasets": [{_dump_json(split)[:-1]}, "videos": [\n'
-        )
+        stream.write(f'{open_head},\n"datasets": [{open_split}, "videos": [\n')
         for number, video in enumerate(stores.describe_videos(store)):
             stream.write((",\n" if number else "") + video.model_dump_json(exclude_none=True))
         stream.write("\n]}]}\n")
     return file
 
 
+def _choose_file(name: str, root: str) -> Path:
+    """Return the first manifest path that is free, or that already describes the store `root`."""
+    stems = chain([name, f"{name}.zarr"], (f"{name}.{number}.zarr" for number in count(2)))
+    files = (FOLDER / f"{stem}.json" for stem in stems)
+    return next(file for file in files if not file.exists() or _read_head(file).get("root") == root)
+
+
 def _read_head(file: Path) -> dict[str, Any]:
-    """Return what a manifest of a whole store has before its datasets; empty for other files."""
+    """Return the fields before `datasets` if `write_manifest` wrote the file; else an empty
+    dict.
+    """
     head = manifest_commands.read_head(file)
     return head if "store" in head and "made_by" not in head else {}
 
 
-def _dump_json(values: dict[str, Any]) -> str:
+def _dump_without_none(values: dict[str, Any]) -> str:
     return json.dumps({key: value for key, value in values.items() if value is not None})

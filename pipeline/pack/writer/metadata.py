@@ -37,11 +37,17 @@ def describe_store(
     notes: Iterable[Note],
     stored_rows: Mapping[str, schema.Tables],
 ) -> tuple[dict[str, Any], schema.Tables]:
-    """Return attributes and tables; `notes` are those of all shards, group by group.
+    """Return the attributes and the tables of a store whose shards are all written.
 
-    `stored_rows` has the result of `Store.slice_tables` for the videos that stay as they are.
+    Args:
+        layout: The videos, and their shards. Frames of one stored size form a *group*.
+        provenance: The metadata from the source.
+        notes: The note of each shard, in the order of `layout.shards`.
+        stored_rows: Video name -> its rows in the old tables, for the unchanged videos.
     """
-    tables = _tabulate_videos(layout, stored_rows)
+    tables = _build_store_tables(layout, stored_rows)
+
+    # Gather the notes. Only they show whether any mask is soft, that is, has grey levels.
     remaining_notes = iter(notes)
     offsets = layout.offsets
     arrays = soft_masks.add_soft_array(layout.arrays)
@@ -64,8 +70,9 @@ def describe_store(
                 stored_crcs[rows, column] = note["stored"][array]
                 source_crcs[rows, column] = note["source"][array]
                 shard_bytes[group.path, array].append(note["bytes"][array])
-        if group.path:
+        if group.path:  # one of several groups: record which frames of the store it holds
             tables[group.named("order")] = group_frames
+
     if is_soft.any():
         tables[f"has_{SOFT_MASKS}"] = is_soft
     else:  # no mask has grey levels, so the store gets no array for them
@@ -78,16 +85,17 @@ def describe_store(
     for group, _ in layout.groups:
         shard_sizes = {array: tuple(shard_bytes[group.path, array]) for array in arrays}
         groups.append(group.model_copy(update={"bytes": shard_sizes}))
-    return _list_attributes(layout, arrays, provenance, groups, tables), tables
+    return _build_attributes(layout, arrays, provenance, groups, tables), tables
 
 
-def _list_attributes(
+def _build_attributes(
     layout: ShardLayout[Any],
     arrays: Sequence[str],
     provenance: Provenance,
     groups: list[schema.SizeGroup],
     tables: schema.Tables,
 ) -> dict[str, Any]:
+    """Return the JSON attributes of the store, with its fingerprint."""
     vectors = provenance.vectors
     compression = layout.settings.compression
     flow_error = provenance.flow_error if "flow" in layout.arrays else None
@@ -144,7 +152,7 @@ def _hash_content(attributes: Mapping[str, Any], tables: schema.Tables) -> str:
 
 
 def _number_frames(names: Sequence[str]) -> list[int]:
-    """Return the frame numbers in the names, or 0, 1, ... if there are none or only times."""
+    """Return the number in each frame name; 0, 1, ... if numbers are missing or are timestamps."""
     if all(name.isascii() and name.isdigit() for name in names):  # a shortcut for video files
         numbers = {name: int(name) for name in names}
     else:
@@ -154,13 +162,16 @@ def _number_frames(names: Sequence[str]) -> list[int]:
     return [numbers[name] for name in names]
 
 
-def _tabulate_videos(
+def _build_store_tables(
     layout: ShardLayout[Any], stored_rows: Mapping[str, schema.Tables]
 ) -> schema.Tables:
-    """Return all tables except the checksums. Only one video's names are in memory as strings."""
+    """Return all tables except the checksums, by concatenating the tables of each video.
+
+    Frame names are rows of bytes, padded with zeros to the longest name.
+    """
     videos: Sequence[PackVideo] = layout.videos
     tables_by_video = [
-        stored_rows.get(video.name) or _tabulate_frames(video, layout) for video in videos
+        stored_rows.get(video.name) or _build_video_tables(video, layout) for video in videos
     ]
     frame_count = layout.offsets[-1]
     name_bytes = max(video_tables["frame_name"].shape[1] for video_tables in tables_by_video)
@@ -178,7 +189,7 @@ def _tabulate_videos(
         names[start:stop, : video_tables["frame_name"].shape[1]] = video_tables["frame_name"]
         for frame in video.cuts or ():
             cut[start + frame] = True
-    while not names[:, -1].any():  # the longest names were those of a video that is gone
+    while not names[:, -1].any():  # trim padding that only a removed video needed
         names = names[:, :-1]
     if any(video.cuts is not None for video in videos):
         tables["cut"] = cut
@@ -187,8 +198,8 @@ def _tabulate_videos(
     return {**tables, "frame_name": np.ascontiguousarray(names)}
 
 
-def _tabulate_frames(video: PackVideo, layout: ShardLayout[Any]) -> schema.Tables:
-    """Return the rows of a video in the tables of names, numbers, and arrays that it has."""
+def _build_video_tables(video: PackVideo, layout: ShardLayout[Any]) -> schema.Tables:
+    """Return for each frame of one video its name, its number, and which arrays it has."""
     names = list(video.list_names())
     arrays = video.hash_arrays(layout.settings).keys() - {"img"}
     return {

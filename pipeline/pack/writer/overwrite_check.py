@@ -3,6 +3,9 @@
 Users may delete their files after packing, so a store can hold the only copy. The writer calls
 these checks before it changes anything. `layout` is always the planned content, `attributes`
 describe the existing store, and `store` is its path for messages.
+
+For videos, it calls `find_dropped` and then `check_recoverable`. For arrays, it calls
+`check_arrays`, or under `--force`, `find_lost_arrays`.
 """
 
 import math
@@ -25,24 +28,25 @@ _FLOW = ("flow", "flow_picture")
 
 
 def describe_rewrite(
-    store: str, attributes: Mapping[str, Any], removed: Sequence[str], frames: int
+    store: str, attributes: Mapping[str, Any], removed: Sequence[str], rewritten_frames: int
 ) -> str:
-    """Return a note that `--remove` rewrites this many `frames`, with a cheaper alternative."""
+    """Return a note on how much data `--remove` rewrites, with a cheaper alternative."""
     groups = attributes["groups"]
-    size = sum(sum(sizes) for group in groups for sizes in group["bytes"].values())
-    total = sum(group["frames"] for group in groups)
-    where = " and ".join(f"video != {name!r}" for name in removed[:MAX_NAMED_VIDEOS])
-    command = shell("vsodpipe", "manifest", store, "--where", where, "--name", "selection")
-    some = f" (for the first {MAX_NAMED_VIDEOS})" if len(removed) > MAX_NAMED_VIDEOS else ""
+    store_bytes = sum(sum(sizes) for group in groups for sizes in group["bytes"].values())
+    total_frames = sum(group["frames"] for group in groups)
+    condition = " and ".join(f"video != {name!r}" for name in removed[:MAX_NAMED_VIDEOS])
+    command = shell("vsodpipe", "manifest", store, "--where", condition, "--name", "selection")
+    limit_note = f" (for the first {MAX_NAMED_VIDEOS})" if len(removed) > MAX_NAMED_VIDEOS else ""
+    megabytes = math.ceil(store_bytes * rewritten_frames / total_frames / 1e6)
     return (
-        f"{store}: --remove writes {frames} of {counted(total, 'frame')} again, about "
-        f"{math.ceil(size * frames / total / 1e6)} MB. To copy nothing, stop this and leave the "
-        f"videos out of a manifest{some}: {command}"
+        f"{store}: --remove writes {rewritten_frames} of {counted(total_frames, 'frame')} again, "
+        f"about {megabytes} MB. To copy nothing, stop this and leave the "
+        f"videos out of a manifest{limit_note}: {command}"
     )
 
 
 def list_stored_names(attributes: Mapping[str, Any]) -> list[str]:
-    """Return the names of the videos of a store, which may be corrupt."""
+    """Return the names of a store's videos; empty if its attributes are corrupt."""
     names = attributes.get("videos")
     return list(map(str, names)) if isinstance(names, list) else []
 
@@ -67,7 +71,10 @@ def find_dropped(
 
 
 def check_recoverable(store: str, dropped: Sequence[str], dataset: str, root: Path | None) -> None:
-    """Raise DataError unless `dataset` in the data root `root` still has the `dropped` videos."""
+    """Raise DataError if a dropped video could not be packed again from its files.
+
+    The files are looked for in `root/dataset`. If `root` is None, no video is recoverable.
+    """
     available: Collection[str] = ()
     if root is not None and catalogue.is_bare(dataset) and (root / dataset).is_dir():
         with suppress(DataError, UsageError):
@@ -86,14 +93,14 @@ def check_arrays(store: str, stored: ShardLayout[Any], layout: ShardLayout[Any])
     """Raise DataError if the videos that stay in a store would lose an array altogether."""
     names = {video.name for video in layout.videos}
     staying = ShardLayout([v for v in stored.videos if v.name in names], stored.settings)
-    if lost := _list_lost(staying.arrays, layout):
+    if lost := _list_unplanned_arrays(staying.arrays, layout):
         raise DataError(
             f"{store}: would lose all its {' and '.join(lost)}, whose files are gone. Restore "
             "them, or use --force to pack it without."
         )
 
 
-def _list_lost(names: Iterable[str], layout: ShardLayout[Any]) -> list[str]:
+def _list_unplanned_arrays(names: Iterable[str], layout: ShardLayout[Any]) -> list[str]:
     """Return the arrays among `names` that `layout` lacks."""
 
     def identify(array: Array) -> str:
@@ -130,7 +137,7 @@ def find_lost_arrays(
     label_arrays = [
         array.name for array in known_arrays if array.origin not in ("frames", "engine")
     ]
-    lost_arrays = _list_lost(label_arrays, layout)
+    lost_arrays = _list_unplanned_arrays(label_arrays, layout)
     has_flow = any(name in arrays for name in _FLOW)
     gets_flow = any(name in layout.arrays for name in _FLOW)
     if has_flow and not gets_flow and not has_computed_flow(attributes):

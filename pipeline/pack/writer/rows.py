@@ -46,7 +46,7 @@ class ReadContext:
 
 
 class RowReader:
-    """Reads some arrays of consecutive frames of a video. It travels to a worker."""
+    """Base class that reads some arrays of consecutive frames. It is pickled for the workers."""
 
     def decode_frames(self) -> Iterator[Image]:
         """Yield the video frames that `read_rows` needs.
@@ -67,7 +67,7 @@ class RowReader:
 
 @dataclass(frozen=True, slots=True)
 class StoredRows:
-    """Encoded frames that are copied from the store that is being replaced."""
+    """A request to copy `arrays` of the frames at `indices` from the existing store at `url`."""
 
     url: str
     fingerprint: str
@@ -77,25 +77,28 @@ class StoredRows:
 
 @dataclass(frozen=True, slots=True)
 class FetchedRows(RowReader):
-    """Rows that are in memory."""
+    """A reader of the rows that `fetch_stored_rows` has loaded into memory."""
 
     rows: Sequence[Row]
 
     def read_rows(
         self, context: ReadContext, size: Size, decoded: Iterator[Image]
     ) -> Iterator[LazyRow]:
-        """See `RowReader`."""
+        """Yield for each frame a function that returns its arrays at `size`."""
         return (row.copy for row in self.rows)
 
 
 def list_copied_arrays(store: Store, arrays: Collection[str]) -> tuple[str, ...]:
-    """Return what to read of `store` for a copy of `arrays`: masks come with their soft masks."""
+    """Return `arrays`, plus the masks' grey levels if `gt` is among them and `store` has any."""
     has_soft_masks = "gt" in arrays and SOFT_MASKS in store.arrays
     return (*arrays, SOFT_MASKS) if has_soft_masks else tuple(arrays)
 
 
 def fetch_stored_rows(parts: Sequence[StoredRows]) -> dict[StoredRows, FetchedRows]:
-    """Read `parts` of one store together, which takes few requests however short they are."""
+    """Load the encoded frames of all `parts`, and return a reader for each part.
+
+    The parts belong to one store, and are read together to save network requests.
+    """
     if not parts:
         return {}
     store = _open_store(parts[0].url, parts[0].fingerprint)
@@ -127,7 +130,11 @@ def _open_store(url: str, fingerprint: str) -> Store:
 
 
 def resize_frame(image: NDArray[Any], size: Size, is_discrete: bool = False) -> NDArray[Any]:
-    """Return an image, a map or flow (H, W, ...) at `size`; flow keeps its units."""
+    """Resize an image, a map or flow (H, W, ...) to `size`.
+
+    `is_discrete` selects nearest-neighbour interpolation, for masks and IDs. Flow vectors keep
+    their values; `scale_flow` adjusts them.
+    """
     if image.shape[:2] == size:
         return image
     smaller = size[0] <= image.shape[0] and size[1] <= image.shape[1]
@@ -138,7 +145,11 @@ def resize_frame(image: NDArray[Any], size: Size, is_discrete: bool = False) -> 
 
 
 def scale_flow(resized: Flow, native: Size) -> Flow:
-    """Convert the vectors of `resized` flow (H, W, 2) from `native` pixels to pixels of (H, W)."""
+    """Scale the vectors of flow (H, W, 2) that was resized from the size `native`.
+
+    For example, halving the width halves the horizontal component.
+    """
+    # reversed, because sizes are (height, width) and vectors are (x, y)
     scale = np.divide(resized.shape[:2], native, dtype=np.float64)[::-1].astype(np.float32)
     # a row at a time: broadcasting over the last axis of two is several times slower
     rows = resized.reshape(len(resized), -1) * np.tile(scale, resized.shape[1])

@@ -21,7 +21,7 @@ from vsodpipe.runtime.background import run_behind
 from vsodpipe.store import shards, zarr_format
 
 ENCODERS_PER_WRITER = 6
-"""Encoding threads for each thread that writes shards; for a raw store, that is 1/8 of the work."""
+"""Encoding threads per thread that writes shards. Writing is 1/8 of the work for a raw store."""
 MAX_WRITERS = 8
 """Maximum shards that are written at once. Each is in memory until then."""
 
@@ -44,20 +44,25 @@ class ShardWriter:
         segments = [segment for task in tasks for segment in task.segments]
         sizes = {task.group.size for task in tasks}
         with encode.open_encoder(self.context, segments, sizes) as encoder:
-            writers = min(math.ceil(encoder.threads / ENCODERS_PER_WRITER), MAX_WRITERS)
-            with run_behind(writers, writers) as upload:
+            writer_threads = min(math.ceil(encoder.threads / ENCODERS_PER_WRITER), MAX_WRITERS)
+            with run_behind(writer_threads, writer_threads) as submit_upload:
                 for task in tasks:
                     pending = encoder.submit_segments(task.segments, task.group.size, advance)
-                    # in this context, so that its warnings reach the client of a cluster
-                    upload(partial(copy_context().run, self._finish_shard, task, pending))
+                    # The thread needs our context variables, to send warnings to the client.
+                    submit_upload(partial(copy_context().run, self._finish_shard, task, pending))
 
     def _finish_shard(self, task: ShardTask, pending: PendingRows) -> None:
+        """Wait until a shard is encoded, write its files, and mark it as finished."""
         rows = pending.wait()
         pending.warn()
         self.journal.save_note(task.key, self.write_files(task, rows))
 
     def write_files(self, task: ShardTask, rows: Sequence[EncodedRow]) -> Note:
-        """Write the shard of each array; return their note."""
+        """Write one shard file for each array, and return their sizes and checksums.
+
+        `rows` has the encoded arrays of each frame. Soft masks (grey levels) get a file only if a
+        frame has one. An array that a frame lacks has the checksum 0.
+        """
         output = self.journal.staging if task.is_staged else self.journal.output
         note: Note = {"bytes": {}, "stored": {}, "source": {}}
         note["soft_rows"] = [number for number, row in enumerate(rows) if SOFT_MASKS in row]

@@ -1,9 +1,8 @@
-"""How the writer handles soft masks, the one array that no plan lists.
+"""Storing *soft masks*: the grey levels of mask files that are not purely black and white.
 
-Only decoding shows whether a mask file has grey levels, and packing decodes each file once. So the
-array `gt.soft` travels with `gt`: whatever reads or copies the mask of a frame also gives its soft
-mask, if it has one. A shard without soft masks writes no file for them. The commit adds the array
-to the store if any frame has it, and gives the remaining shards an empty file.
+They go into the array `gt.soft`, beside the binary `gt`. Only decoding shows whether a mask is
+soft, so this array cannot be planned. Instead, a worker writes its file only for a shard that has
+soft masks. If any shard has them, the commit gives the other shards an empty file.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -16,12 +15,16 @@ from vsodpipe.store import shards
 
 
 def add_soft_array(arrays: Collection[str]) -> tuple[str, ...]:
-    """Return the names of `arrays`, with the soft masks if the masks are among them."""
+    """Return the sorted array names, with `gt.soft` added if `gt` is among them."""
     return sort_names((*arrays, SOFT_MASKS) if "gt" in arrays else arrays)
 
 
 def complete_note(note: Note, capacity: int) -> Note:
-    """Return the note of a shard of `capacity` frames, with entries for soft masks in any case."""
+    """Return a shard's note (its sizes and checksums) with entries for `gt.soft`.
+
+    A shard without soft masks gets the entries of an empty file. `capacity` is the number of frames
+    per shard.
+    """
     if note.get("soft_rows"):
         return note
     empty_shard_bytes = shards.count_index_bytes(capacity)
@@ -35,15 +38,16 @@ def complete_note(note: Note, capacity: int) -> Note:
 def build_empty_files(
     attributes: Mapping[str, Any], candidates: Iterable[Shard]
 ) -> Iterator[tuple[str, bytes]]:
-    """Yield name and content of the file of soft masks for each of the `candidates` that has none.
+    """Yield (path, content) of an empty `gt.soft` file for each candidate without soft masks.
 
-    A store whose `attributes` list no soft masks needs no such files.
+    `attributes` describe the new store. If it has no soft masks at all, nothing is yielded.
     """
     if SOFT_MASKS not in attributes["arrays"]:
         return
     sizes = {group["path"]: group["bytes"][SOFT_MASKS] for group in attributes["groups"]}
     for shard in candidates:
         capacity = shard.group.shard
+        # An empty shard consists of its index alone.
         if sizes[shard.group.path][shard.number] == shards.count_index_bytes(capacity):
             (name,) = shard.name_files([SOFT_MASKS])
             yield name, shards.build_shard([], capacity)

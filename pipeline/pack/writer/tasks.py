@@ -23,11 +23,12 @@ MIN_TASKS = 256
 
 @dataclass(frozen=True, slots=True)
 class ShardTask:
-    """One shard of each array."""
+    """The work of writing one shard, which has one file for each array."""
 
     group: schema.SizeGroup
     number: int
     key: str
+    """The hash of the shard's content, under which the journal marks it as finished."""
     is_staged: bool
     """Whether it replaces a shard of the store, and so has to wait for the commit."""
     segments: tuple[Segment, ...]
@@ -43,12 +44,13 @@ class TaskPlanner(Generic[V]):
         self._layout = layout
         self._stored = stored
         self._offsets = {
-            (array, content, video.size, video.count): offset
+            (array, content_hash, video.size, video.count): offset
             for video, offset in zip(stored.layout.videos, stored.layout.offsets, strict=False)
-            for array, content in video.hash_arrays(layout.settings).items()
+            for array, content_hash in video.hash_arrays(layout.settings).items()
         }
-        """The first frame of each stored array of a video, by content, so renaming costs
-        nothing.
+        """(array, hash, size, length) of a stored video -> the index of its first frame.
+
+        The key has no name in it, so that a renamed video is copied too.
         """
 
     def plan_task(self, shard: Shard) -> ShardTask:
@@ -58,11 +60,12 @@ class TaskPlanner(Generic[V]):
         return ShardTask(shard.group, shard.number, shard.key, is_staged, segments)
 
     def _plan_segment(self, span: Span) -> Segment:
+        """Decide for each array of a range of one video's frames whether it is copied or read."""
         video = self._layout.videos[span.video]
         # The offset None collects the arrays that the store lacks, or has only damaged.
         arrays_by_offset: dict[int | None, list[str]] = {}
-        for array, content in video.hash_arrays(self._layout.settings).items():
-            offset = self._offsets.get((array, content, video.size, video.count))
+        for array, content_hash in video.hash_arrays(self._layout.settings).items():
+            offset = self._offsets.get((array, content_hash, video.size, video.count))
             if offset is not None:
                 indices = range(offset + span.start, offset + span.stop)
                 offset = None if self._stored.damage.has_frames(array, indices) else offset
@@ -80,6 +83,9 @@ class TaskPlanner(Generic[V]):
 
 
 def split_tasks(items: Sequence[T], max_items: int) -> list[Sequence[T]]:
-    """Split `items` into tasks of up to `max_items`, and into at least MIN_TASKS if possible."""
-    size = max(1, min(max_items, len(items) // MIN_TASKS))
-    return [items[start : start + size] for start in range(0, len(items), size)]
+    """Split `items` into batches of at most `max_items`, to send to workers.
+
+    The batches are smaller if there would otherwise be fewer than MIN_TASKS.
+    """
+    batch_size = max(1, min(max_items, len(items) // MIN_TASKS))
+    return [items[start : start + batch_size] for start in range(0, len(items), batch_size)]

@@ -54,7 +54,7 @@ class PackRequest(Generic[V]):
     root: Path | None = None
     """The data root. A video may be dropped from the store if its dataset there still has it."""
     is_disposable: bool = False
-    """Whether the store only speeds up a training, so that it may lose what its source lacks."""
+    """Whether the store is only a cache for a training, so that it may lose videos and arrays."""
     announce: Callable[[Sequence[ShardTask], ShardLayout[V]], None] | None = None
     """Called with the tasks of the missing shards before they start."""
     maps: Mapping[MapName, Path] = field(default_factory=dict)
@@ -124,7 +124,7 @@ class _StoreUpdate(Generic[V]):
         if COMMIT in self._files:
             commit.finish_commit(PackJournal(claim.claim_store(target.output)))
             self._files = self._journal.list_files()
-        if request.is_disposable:  # for other stores, the plan has seen to that
+        if request.is_disposable:  # other stores were repaired while they were planned
             damage.restore_metadata(target.output, reporter.say)
         self._attributes = self._read_attributes()
         self._source = add_maps(
@@ -133,36 +133,49 @@ class _StoreUpdate(Generic[V]):
         self._removal = overwrite_check.Removal(request.remove)
 
     def run(self) -> PackResult:
+        """Bring the store up to date with its source."""
         stored_videos, stored = self._load_stored()
         stored_names = overwrite_check.list_stored_names(self._attributes)
         removed = [name for name in stored_names if self._removal.is_removed(name)]
         listing = self._list_videos(stored_videos, is_rebuilt=not stored.layout.videos)
         self._removal.check_used(self._target.name, stored_names)
         layout = self._lay_out(listing, stored)
-        removed += self._check_dropped_data(
-            sorted(set(stored_names) - set(removed)), stored_videos, stored, layout
-        )
-        attributes = self._attributes
-        # Listing all shards takes many requests at a URL, which adding videos does without.
-        stored = self._find_damage(stored, listing.is_stored or self._target.output.is_local)
+
+        remaining_names = sorted(set(stored_names) - set(removed))
+        dropped = overwrite_check.find_dropped(remaining_names, stored_videos, layout)
+        if not self._request.is_disposable:
+            self._check_nothing_is_lost(dropped, stored_videos, stored, layout)
+        removed += dropped
+
+        # At a URL, listing all shards takes many requests; so do it only if no video has changed.
+        compare_sizes = listing.is_stored or self._target.output.is_local
+        stored = self._find_damage(stored, compare_sizes)
         has_all_arrays = layout.arrays == stored.layout.arrays  # older stores lack object IDs
         is_up_to_date = listing.is_stored and has_all_arrays and not stored.damage.shards
-        if not is_up_to_date:
-            ledger.check_unread(self._target.name)
+        if is_up_to_date:
+            attributes = self._attributes
+            self._remove_leftovers()
+        else:
+            ledger.check_unread(self._target.name)  # raises if a training is reading the store
             if self._request.remove:
                 self._report_rewrite(removed, stored, layout)
-            attributes = self._write_store(listing, layout, stored)
-        elif any(map(journal_files.is_journal_file, self._files)):  # of an interrupted job
-            commit.abandon_work(self._claim_store(), attributes)
-        elif self._target.url == self._target.output.url and self._target.output.is_local:
-            with suppress(OSError):  # that job may have left empty folders
-                self._journal.discard()
+            attributes = self._write_and_commit(listing, layout, stored)
+
         old_videos = {(v.name, v.hash_arrays(self._settings)["img"]) for v in stored.layout.videos}
         new_videos = {(v.name, v.hash_arrays(self._settings)["img"]) for v in layout.videos}
-        computed = len(new_videos - old_videos)
+        new_count = len(new_videos - old_videos)
         path = self._target.name
         self._source.report_videos(layout.videos, self._reporter)
-        return PackResult(path, attributes, layout, listing, computed, removed, is_up_to_date)
+        return PackResult(path, attributes, layout, listing, new_count, removed, is_up_to_date)
+
+    def _remove_leftovers(self) -> None:
+        """Delete the journal, shards and empty folders that an interrupted job has left."""
+        is_zarr = self._target.url == self._target.output.url
+        if any(map(journal_files.is_journal_file, self._files)):
+            commit.abandon_work(self._claim_store(), self._attributes)
+        elif is_zarr and self._target.output.is_local:
+            with suppress(OSError):
+                self._journal.discard()
 
     def _read_attributes(self) -> dict[str, Any]:
         """Return the attributes of the store; empty if it is new, or has lost them."""
@@ -221,7 +234,11 @@ class _StoreUpdate(Generic[V]):
         return videos, empty_state
 
     def _find_damage(self, stored: StoredState[V], compare_sizes: bool) -> StoredState[V]:
-        """Return `stored` with its damage; see the module `damage`."""
+        """Return `stored` with its damaged shards marked, and tell the user about them.
+
+        This verifies the shards that `store --check` has reported; with `compare_sizes`, also those
+        whose files are missing or have a wrong size.
+        """
         if not stored.shards:
             return stored
         wrong_size_files = set()
@@ -237,9 +254,12 @@ class _StoreUpdate(Generic[V]):
         return replace(stored, damage=faults)
 
     def _claim_store(self) -> PackJournal:
-        """Return the journal with a claim. Raises VsodpipeError if another job was faster."""
+        """Take ownership of the store, and return a journal that stops writing if that is lost.
+
+        Raises VsodpipeError if another job has changed the store since this job read it.
+        """
         journal = PackJournal(claim.claim_store(self._target.output))
-        if "://" in self._target.url:  # without a lock since this job has read the store
+        if "://" in self._target.url:  # a URL has no lock, so another job may have written there
             commit.finish_commit(journal)
             if (store_record.read_attributes(self._target.url) or {}) != self._attributes:
                 raise VsodpipeError(
@@ -261,6 +281,7 @@ class _StoreUpdate(Generic[V]):
         return self._source.list_videos(context)
 
     def _lay_out(self, listing: Listing[V], stored: StoredState[V]) -> ShardLayout[V]:
+        """Assign the frames to shards. Raises if there are no videos, or too many frames."""
         if not listing.videos:
             name = self._target.name
             if listing.skipped:
@@ -271,28 +292,29 @@ class _StoreUpdate(Generic[V]):
         check_frame_count(layout.offsets[-1])
         return layout
 
-    def _check_dropped_data(
+    def _check_nothing_is_lost(
         self,
-        names: list[str],
+        dropped: list[str],
         stored_videos: list[V],
         stored: StoredState[V],
         layout: ShardLayout[V],
-    ) -> list[str]:
-        """Return the videos among `names` that `layout` drops. Raises DataError if data is lost."""
-        request = self._request
-        dropped = overwrite_check.find_dropped(names, stored_videos, layout)
-        if not request.is_disposable:
-            dataset = str(self._attributes.get("dataset"))
-            if dropped:
-                root = request.root if request.force or dataset == self._source.dataset else None
-                overwrite_check.check_recoverable(self._target.name, dropped, dataset, root)
-            if request.force:
-                self._check_rebuilt_arrays(stored_videos, layout)
-            else:
-                overwrite_check.check_arrays(self._target.name, stored.layout, layout)
-        return dropped
+    ) -> None:
+        """Raise DataError if the update would delete the only copy of a video or an array.
 
-    def _check_rebuilt_arrays(self, stored_videos: list[V], layout: ShardLayout[V]) -> None:
+        `dropped` names the stored videos that `layout` lacks, except those of `--remove`.
+        """
+        request = self._request
+        if dropped:
+            dataset = str(self._attributes.get("dataset"))
+            # The videos of another dataset count as recoverable only with `--force`.
+            root = request.root if request.force or dataset == self._source.dataset else None
+            overwrite_check.check_recoverable(self._target.name, dropped, dataset, root)
+        if request.force:
+            self._check_forced_losses(stored_videos, layout)
+        else:
+            overwrite_check.check_arrays(self._target.name, stored.layout, layout)
+
+    def _check_forced_losses(self, stored_videos: list[V], layout: ShardLayout[V]) -> None:
         """Warn of the arrays that `--force` drops.
 
         Raises DataError instead if the settings change too: the user has then given `--force` for
@@ -315,14 +337,15 @@ class _StoreUpdate(Generic[V]):
             ) from None
         self._reporter.warn(f"{name}: loses {lost_content}.")
 
-    def _write_store(
+    def _write_and_commit(
         self, listing: Listing[V], layout: ShardLayout[V], stored: StoredState[V]
     ) -> dict[str, Any]:
         """Write the missing shards and commit them; return the new attributes."""
         output = self._target.output
         provenance = self._source.describe(listing)
         if "gt" in stored.layout.arrays and not self._attributes.get("keeps_soft_masks"):
-            provenance = replace(provenance, keeps_soft_masks=False)  # these masks are copied
+            # Masks are copied from an older store, which may have lost their grey levels.
+            provenance = replace(provenance, keeps_soft_masks=False)
         if stored.layout.videos:
             inputs = self._attributes["packed_from"]["inputs"]
             if changed := derived.list_changed_keys(inputs, provenance.record.inputs):
@@ -337,7 +360,7 @@ class _StoreUpdate(Generic[V]):
             self._write_shards(journal, layout, stored)
             self._source.check_unchanged(self._target.name)
         except DataError:
-            if self._source.is_cheap:
+            if self._source.is_cheap:  # no flow was computed, so the shards are not worth keeping
                 with suppress(VsodpipeError, OSError):
                     is_zarr = self._settings.container == "zarr"
                     commit.abandon_work(journal, self._attributes if is_zarr else {})
@@ -376,7 +399,8 @@ class _StoreUpdate(Generic[V]):
         finished_frames = total - sum(shard.frames for shard in missing)
         title = f"pack {self._source.dataset}"
         with self._reporter.task(title, total, "frame", finished_frames) as counter:
-            owner = f"{journal.output.url}/{claim.OWNER}"  # a local store has to be shared
+            # Workers must be able to read this file, so a local store has to be shared with them.
+            owner = f"{journal.output.url}/{claim.OWNER}"
             for _ in self._cluster.map_unordered(
                 writer, batches, advance=counter.advance, list_files=lambda _: [owner]
             ):

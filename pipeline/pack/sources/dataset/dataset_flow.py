@@ -46,6 +46,7 @@ class FlowFiles:
     """The flow of a dataset in one file format."""
 
     form: str
+    """The name of the file format, a key of `FLOW_FORMATS`."""
     records: list[dict[str, Any]]
     """The flow.json of each video that has one."""
 
@@ -67,22 +68,23 @@ class DatasetFlow:
         self._videos = dataset.videos
 
     @cached_property
-    def _record(self) -> dict[str, Any] | None:
+    def _first_record(self) -> dict[str, Any] | None:
+        """The flow.json of the first video that has one, which stands for all; else None."""
         files = self._find_files((*IMAGE_FORMATS, *VECTOR_FORMATS))
         return files.records[0] if files else None
 
     @property
     def engine(self) -> Mapping[str, Any] | None:
-        """The fingerprint of the engine; None if there is no flow, or another program computed
-        it.
-        """
-        engine = (self._record or {}).get("engine") or {}
+        """The recorded engine and its settings; None if vsodpipe has computed no flow here."""
+        engine = (self._first_record or {}).get("engine") or {}
         return None if engine.get("engine", "unknown") == "unknown" else engine
 
     @property
     def exists(self) -> bool:
         """Whether there is any flow, of whichever program."""
-        return self._record is not None or any(video.has_flow_images for video in self._videos)
+        return self._first_record is not None or any(
+            video.has_flow_images for video in self._videos
+        )
 
     @property
     def is_partial(self) -> bool:
@@ -91,11 +93,14 @@ class DatasetFlow:
 
     def list_flow_only_options(self) -> dict[str, Any]:
         """Return the non-default options of the flow files that `pack` cannot reproduce."""
-        values = _read_flow_only_options(self._record or {})
+        values = _read_flow_only_options(self._first_record or {})
         return {key: value for key, value in values.items() if value != getattr(FlowOptions, key)}
 
     def has_other_images(self, engine: Mapping[str, Any] | None) -> bool:
-        """Return whether there are flow images of another `engine` than this fingerprint."""
+        """Return whether there are flow images that the engine with this fingerprint did not make.
+
+        Flow images without a flow.json count as those of another engine.
+        """
         files = self._find_files(IMAGE_FORMATS)
         if files is None:
             return any(frame.flow for video in self._videos for frame in video.frames)
@@ -116,7 +121,12 @@ class DatasetFlow:
         return names
 
     def find_misfit(self, flow: Flow, engine: Mapping[str, Any]) -> Misfit | None:
-        """Return why the files cannot give a store `flow` of this `engine`; None if they can."""
+        """Return why the flow files cannot be copied into a store; None if they can.
+
+        Args:
+            flow: What the store needs: `picture` (flow images), `raw` (vectors) or `both`.
+            engine: The fingerprint of the engine that the user has asked for.
+        """
         for formats in reversed(NEEDED_FORMATS[flow]):
             files = self._find_files(formats)
             if files is None:
@@ -134,28 +144,28 @@ class DatasetFlow:
 
         Formats that hold the same flow share a job, so that the engine runs once.
         """
-        jobs: dict[tuple[int, str], flow_job.JobOptions] = {}
-        lacking = 0
+        jobs: dict[tuple[int, str], flow_job.JobOptions] = {}  # by `--gap` and `--tail`
+        videos_without_flow = 0
         for formats in NEEDED_FORMATS[flow]:
             files = self._find_files(formats) or FlowFiles(formats[0], [])
-            lacking = max(lacking, len(self._videos) - len(files.records))
+            videos_without_flow = max(videos_without_flow, len(self._videos) - len(files.records))
             flow_only_options = _read_flow_only_options(files.records[0] if files.records else {})
             job = replace(options, formats=(files.form,), **flow_only_options)
-            if shared := jobs.get((job.gap, job.tail)):
-                job = replace(shared, formats=(*shared.formats, files.form))
+            if same_flow_job := jobs.get((job.gap, job.tail)):
+                job = replace(same_flow_job, formats=(*same_flow_job.formats, files.form))
             jobs[job.gap, job.tail] = job
-        return Completion(tuple(jobs.values()), lacking)
+        return Completion(tuple(jobs.values()), videos_without_flow)
 
     def _find_files(self, formats: Sequence[str]) -> FlowFiles | None:
         """Return the flow in the first of `formats` that any video has."""
         for name in formats:
-            form = FLOW_FORMATS[name]
+            file_format = FLOW_FORMATS[name]
             records = []
             for video in self._videos:
-                folder = video.flow_beside(form.folder)
+                folder = video.flow_beside(file_format.folder)
                 if record := flow_record.read_metadata(folder, video.name):
                     records.append(record)
-            if any(record.get("format") == form.words for record in records):
+            if any(record.get("format") == file_format.words for record in records):
                 return FlowFiles(name, records)
         return None
 

@@ -43,13 +43,14 @@ class FileRows(RowReader):
     files: str
     """[frame names, array -> the `FrameFile` of each frame], compressed to keep tasks small."""
     native: Size
+    """The size that all files must have, before resizing."""
     reading: MaskEncoding
     """How masks are read."""
 
     def read_rows(
         self, context: ReadContext, size: Size, decoded: Iterator[Image]
     ) -> Iterator[LazyRow]:
-        """See `RowReader`."""
+        """Yield for each frame a function that returns its arrays at `size`."""
         names, files = decompress(self.files)
         vectors = VectorFiles(files.get("flow", ()))
         for number, name in enumerate(names):
@@ -64,6 +65,11 @@ class FileRows(RowReader):
         context: ReadContext,
         size: Size,
     ) -> Row:
+        """Read all arrays of the frame `name`.
+
+        `files` maps each array to its file; or, for an array that is derived from masks, to a dict
+        from mask file to object ID.
+        """
         row = {}
         joined_objects = None
         for array, file in files.items():
@@ -84,18 +90,21 @@ class FileRows(RowReader):
         return row
 
     def _read_mask(self, files: str | Sequence[str], size: Size) -> Row:
-        """Return the cell `gt` of a frame, and its soft mask if the `files` have grey levels."""
-        parts = []
+        """Return the binary mask `gt` of a frame, and also its grey levels if it has any.
+
+        Several `files`, one for each object, are merged by their maximum.
+        """
+        object_masks = []
         crcs = []
         for file in [files] if isinstance(files, str) else files:
             data = read_bytes(file)
-            part = mask_decoding.pixels_to_levels(
+            object_mask = mask_decoding.pixels_to_levels(
                 mask_decoding.decode_pixels(file, data), self.reading
             )
-            self._check_size(file, part)
-            parts.append(resize_frame(part, size, is_discrete=True))
+            self._check_size(file, object_mask)
+            object_masks.append(resize_frame(object_mask, size, is_discrete=True))
             crcs.append(shards.crc32c(data))
-        levels = reduce(np.maximum, parts)
+        levels = reduce(np.maximum, object_masks)
         mask = (levels > mask_decoding.THRESHOLD).view(np.uint8)
         crc = crcs[0] if isinstance(files, str) else shards.crc32c(np.array(crcs, "<u4"))
         row = {"gt": Cell(mask, crc)}
@@ -104,7 +113,11 @@ class FileRows(RowReader):
         return row
 
     def _read_image(self, file: str, array: str, size: Size, may_copy: bool) -> Cell:
-        """Return a resized image or map; with `may_copy`, the bytes of a JPEG file that fits."""
+        """Return an image or map at `size`.
+
+        With `may_copy`, a JPEG file that has this size already is returned as bytes, and so is not
+        encoded a second time.
+        """
         data = read_bytes(file)
         crc = shards.crc32c(data)
         if may_copy and size == self.native and is_copyable_jpeg(data, size):
@@ -125,5 +138,12 @@ def plan_file_rows(
     native: Size,
     reading: MaskEncoding,
 ) -> FileRows:
-    """Return a reader of the frames `names`. `files` maps each array to the file of each frame."""
+    """Return a reader for consecutive frames of a video.
+
+    Args:
+        names: The name of each frame, by which its flow vectors are looked up.
+        files: Array -> the file of each frame, or None for a frame without one.
+        native: The size that all files must have.
+        reading: Which pixel values of a mask are foreground.
+    """
     return FileRows(compress([names, files]), native, reading)

@@ -2,7 +2,8 @@
 
 The store records no paths. It records *inputs*: one fingerprint for each video and kind of file,
 under keys such as `bear/img`. An update compares these inputs, and reads only the changed files.
-`pack/source.py` explains the methods that the writer calls.
+`pack/source.py` explains the methods that the writer calls. The public functions at the end
+also serve the sources that read such a store: `copied` and `remainder`.
 """
 
 import hashlib
@@ -59,10 +60,11 @@ class FileVideo:
     size: Size
     cuts: tuple[int, ...] | None
     names: tuple[str, ...]
+    """The name of each frame."""
     present: Mapping[str, Sequence[bool]]
     """For each of its arrays, which frames have it."""
     inputs: Mapping[str, str]
-    """Fingerprints of its files, by `name_input`."""
+    """Kind of file, such as `img` -> the fingerprint of the video's files of that kind."""
     shared: Mapping[str, str]
     """The inputs that all videos share: the mask encoding and the fingerprint of the flow."""
 
@@ -96,10 +98,10 @@ class FileVideo:
 
 @dataclass(frozen=True)
 class FileSource:
-    """A dataset of a manifest, whose files are relative to `root`; a `PackSource`.
+    """The files of one dataset of a manifest, relative to `root`; a `PackSource`.
 
-    The store has its videos in the order of the manifest, and no others. Everything that looks at
-    the files raises DataError if vectors are asked for and missing.
+    The store gets exactly these videos, in this order. Methods raise DataError if the settings ask
+    for flow vectors and the dataset has none.
     """
 
     split: Split
@@ -107,7 +109,7 @@ class FileSource:
     settings: PackSettings
     skip_bad: bool = False
     unreadable: Mapping[str, BadVideo] = field(default_factory=dict)
-    """Videos of the dataset that `split` lacks as they could not even be listed, by name."""
+    """The videos that `--skip-bad` has already taken out of `split`, by name."""
     origin: str | None = None
     """The list, manifest or store that `split` is read from; see `origin_changes`."""
     is_cheap: bool = field(default=True, init=False)
@@ -156,6 +158,7 @@ class FileSource:
 
     @cached_property
     def _vectors(self) -> VectorFolders | None:
+        """The folders with each video's flow vectors; None if the store gets only flow images."""
         return None if self.settings.flow == "picture" else find_vectors(self.split, self.root)
 
     @property
@@ -169,7 +172,7 @@ class FileSource:
 
     @cached_property
     def _file_arrays(self) -> dict[str, Array]:
-        """The array of the store for each kind of file, and for what the masks say of objects."""
+        """Kind of file -> its array in the store. This includes maps derived from the masks."""
         array_by_kind = {kind: get_file_array(kind) for kind in self._kinds}
         for array in maps.list_maps(self.split, self._mask_reading).values():
             paths = (f.get_file(array.kind) for video in self.split.videos for f in video.frames)
@@ -178,6 +181,11 @@ class FileSource:
         return array_by_kind
 
     def _locate_file(self, frame: Frame, array: Array) -> FrameFile:
+        """Return the file from which `array` of a frame is read, or None.
+
+        An array that is derived from the mask, such as object IDs, gets `{mask file: 0}`. The 0
+        stands for a file that does not belong to one particular object.
+        """
         if path := frame.get_file(array.kind):
             return f"{self.root}/{path}"
         mask = maps.find_source(frame, array)
@@ -196,9 +204,10 @@ class FileSource:
         if vectors := self._vectors:
             suffix = FLOW_FORMATS[vectors.form].suffix
             folder = vectors.folders[name]
+            # A format without a suffix is read through the folder of the whole video.
             files["flow"] = [f"{folder}/{f.name}{suffix}" if suffix else folder for f in frames]
             if vectors.record.get("tail") == "none" and frames[-1] is video.frames[-1]:
-                files["flow"][-1] = None
+                files["flow"][-1] = None  # with `--tail none`, the last frame has no flow
         return {array: urls for array, urls in files.items() if any(urls)}
 
     def _fingerprint_files(self) -> dict[str, dict[str, str]]:
@@ -214,11 +223,14 @@ class FileSource:
         return inputs
 
     def load_stored(self, url: str) -> list[FileVideo]:
-        """See `PackSource`."""
+        """Return the videos of the existing store at `url`."""
         return load_file_videos(Store(url, allow_damage=True))
 
     def list_videos(self, context: ListContext[FileVideo]) -> Listing[FileVideo]:
-        """See `PackSource`. A stored video whose files have gone bad stays as it is."""
+        """Return the videos that the store is to have.
+
+        A stored video whose files have gone bad stays as it is.
+        """
         videos = [video for video in self.videos if not context.is_removed(video.name)]
         stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
         skipped = self._find_bad_videos(videos, stored, context) if self.skip_bad else {}
@@ -232,7 +244,7 @@ class FileSource:
         records = [bad.as_record() for bad in skipped.values()]
         is_stored = (
             not context.is_rebuilt
-            and self._describe_content(videos) == self._describe_content(context.stored)
+            and self._make_comparison_key(videos) == self._make_comparison_key(context.stored)
             and records == context.attributes.get("skipped", [])
             and self._part_attribute == context.attributes.get(inheritance.ATTRIBUTE)
         )
@@ -243,7 +255,7 @@ class FileSource:
         """The store attribute that marks a selection or split; None for a whole dataset."""
         return inheritance.describe_part(self.split).as_attribute()
 
-    def _describe_content(self, videos: Sequence[FileVideo]) -> list[object]:
+    def _make_comparison_key(self, videos: Sequence[FileVideo]) -> list[object]:
         """Return a value that is equal for two lists of videos if they give the same store."""
         return [list_inputs(videos), [video.cuts or () for video in videos]]
 
@@ -285,13 +297,13 @@ class FileSource:
         }
 
     def list_whole_video(self, video: FileVideo) -> Sequence[str] | None:
-        """See `PackSource`."""
+        """Return the names of all frames of the original video; None if only a part is known."""
         return None if self._part_attribute else video.names
 
     def plan_readers(
         self, video: FileVideo, start: int, stop: int, arrays: Collection[str]
     ) -> list[RowReader]:
-        """See `PackSource`."""
+        """Return readers for `arrays` of the stored frames `start` to `stop` - 1."""
         files = self.list_files(video.name, start, stop)
         requested_files = {array: urls for array, urls in files.items() if array in arrays}
         return [
@@ -299,12 +311,13 @@ class FileSource:
         ]
 
     def check_unchanged(self, url: str) -> None:
-        """See `PackSource`."""
+        """Raise DataError if a file has changed between listing the videos and now."""
         before = _flatten({video.name: video.inputs for video in self.videos})
         record = Record("vsodpipe pack", {}, before)
         derived.check_unchanged(url, record, lambda: _flatten(self._fingerprint_files()))
 
     def _read_flow_at_cuts(self) -> flow_record.FlowAtCuts:
+        """Return how the flow was computed at scene changes, for the store's record."""
         if vectors := self._vectors:
             return flow_at_cuts.read_from_files(
                 self.split, self.root, vectors.record, vectors.folders
@@ -312,7 +325,7 @@ class FileSource:
         return flow_at_cuts.read_from_files(self.split, self.root, self.split.flow)
 
     def describe(self, listing: Listing[FileVideo]) -> Provenance:
-        """See `PackSource`."""
+        """Return the metadata that the store records about this source."""
         vectors = self._vector_record
         settings = {"dataset": self.dataset, **self.settings.as_record()}
         at_cuts = self._read_flow_at_cuts().select_videos([video.name for video in listing.videos])
@@ -333,10 +346,10 @@ class FileSource:
         )
 
     def report_videos(self, videos: Sequence[FileVideo], reporter: Reporter) -> None:
-        """See `PackSource`. The manifest has said how the files are read."""
+        """Report nothing: how the masks are read was reported when the manifest was built."""
 
     def take_sample(self, frames: int) -> SourceSample:
-        """See `PackSource`."""
+        """Return frame counts and readers of the first frames, for the estimate of a dry run."""
         counts: Counter[Size] = Counter()
         present: set[str] = set()
         for video in self.split.videos:
@@ -363,7 +376,7 @@ class _FileChecker:
         for name, size, readers in batch:
             try:
                 for reader in readers:
-                    for read_row in reader.read_rows(self.context, size, iter(())):
+                    for read_row in reader.read_rows(self.context, size, decoded=iter(())):
                         check_cancelled()
                         read_row()
             except DataError as error:
@@ -402,7 +415,7 @@ def load_file_videos(store: Store) -> list[FileVideo]:
 
 
 def list_inputs(videos: Sequence[FileVideo]) -> dict[str, str]:
-    """Return `packed_from.inputs` for a store of `videos`, with the flow vectors last."""
+    """Return all fingerprints that a store of `videos` records, as its `packed_from.inputs`."""
     names = [(video.name, video.size, video.names) for video in videos]
     inputs = _flatten({video.name: video.inputs for video in videos})
     vector_keys = [key for key in inputs if key.endswith(name_input("flow"))]

@@ -18,20 +18,23 @@ from vsodpipe.pack.source import BadVideo
 
 @dataclass(frozen=True)
 class ScreenedDataset:
-    """The videos of a folder that can be used, and the others by name."""
+    """A `dataset` with only its good videos, and the `unreadable` videos by name."""
 
     dataset: Dataset
     unreadable: dict[str, BadVideo]
 
 
 def screen_folder(name: str, root: Path, *, skip_bad: bool, gets_flow: bool) -> ScreenedDataset:
-    """Return the dataset `name` of the data `root`; with `skip_bad`, without its bad videos.
+    """List a dataset folder, and set its bad videos aside.
 
-    If the dataset has flow, or `gets_flow` now, videos without flow are decoded completely: a
-    damaged frame may be why they have none.
+    Args:
+        name: The name of the dataset.
+        root: The data root.
+        skip_bad: Whether to look for bad videos. If False, the dataset is only listed.
+        gets_flow: Whether this command is going to compute flow.
 
     Raises:
-        DataError: For a bad video; with `skip_bad`, only if all videos are bad.
+        DataError: If a video cannot be listed; with `skip_bad`, only if all videos are bad.
     """
     if not skip_bad:
         return ScreenedDataset(catalogue.find(name, root), {})
@@ -45,22 +48,28 @@ def screen_folder(name: str, root: Path, *, skip_bad: bool, gets_flow: bool) -> 
         except DataError as error:
             faults[video.name] = str(error)
     videos = tuple(video for video in dataset.videos if video.name not in faults)
-    unreadable = _describe_faults(dataset.name, faults, has_good_videos=bool(videos))
+    unreadable = _collect_bad_videos(dataset.name, faults, has_good_videos=bool(videos))
     return ScreenedDataset(replace(dataset, videos=videos), unreadable)
 
 
 def _check_video(video: VideoFiles, gets_flow: bool) -> None:
+    """Raise DataError if the files of a video differ in size, or its flow cannot be computed."""
     size = images.image_size(video.frames[0].img)
     for file in (file for frame in video.frames for file in frame.files().values()):
         like = f"like the first frame of {video.name}"
         images.check_size(file, array_files.read_size(file), size, like, "Resize the file.")
     if gets_flow and not video.frames[0].flow:
+        # This decodes all frames, since a damaged frame may be why the video has no flow.
         if sum(1 for _ in video.images()) < 2:
             raise DataError(f"{video.frames[0].img.parent}: has one frame, too few for flow.")
 
 
 def screen_split(source: Source, split: Split) -> tuple[Split, dict[str, BadVideo]]:
-    """Return a manifest's dataset without the videos that lack local files, and these by name."""
+    """Take the videos with missing files out of a manifest's dataset. URLs are not checked.
+
+    Returns:
+        The remaining dataset, and the bad videos by name.
+    """
     faults = {}
     local_videos = () if "://" in source.root else split.videos
     for video in local_videos:
@@ -68,13 +77,14 @@ def screen_split(source: Source, split: Split) -> tuple[Split, dict[str, BadVide
         if missing := next((file for file in files if not os.path.isfile(file)), None):
             faults[video.name] = f"{missing}: no such file."
     videos = tuple(video for video in split.videos if video.name not in faults)
-    unreadable = _describe_faults(split.dataset, faults, has_good_videos=bool(videos))
+    unreadable = _collect_bad_videos(split.dataset, faults, has_good_videos=bool(videos))
     return split.model_copy(update={"videos": videos}), unreadable
 
 
-def _describe_faults(
+def _collect_bad_videos(
     dataset: str, faults: dict[str, str], has_good_videos: bool
 ) -> dict[str, BadVideo]:
+    """Turn video name -> error message into `BadVideo`s. Raises DataError if no video is good."""
     if not has_good_videos:
         count = counted(len(faults), "video")
         raise DataError(f"none of {count} can be packed: {next(iter(faults.values()))}")

@@ -3,6 +3,9 @@
 The `check_` functions stop an update that would lose masks, or give them to the wrong video. The
 `report_` functions only tell the user. Throughout, `videos` are the videos that the store is to
 have, and `stored_videos` are the videos that it has now.
+
+`video.labels` describes the masks of a video. `frames.content` and `labels.content` are hashes of
+its frames and masks, which stay the same when files are moved.
 """
 
 import re
@@ -13,7 +16,7 @@ from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.masks import mask_survey, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
-from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.provenance.records.scanned import Labels, ScannedVideo
 from vsodpipe.runtime.progress import Reporter
 
 MAX_NOTES = 10
@@ -21,31 +24,21 @@ MAX_NOTES = 10
 _SPLIT = re.compile(
     r"(?i)(?:.*[_-])?(train|val|test)(?:ing|id|idation)?(?:[_-]?(?:set|videos|\d+))?"
 )
-"""The name of a folder that holds a split."""
+"""Matches the folder of a split, such as `train`, `my_validation` or `test-set`.
+
+Group 1 is `train`, `val` or `test`.
+"""
 
 
 def check_masks(videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo]) -> None:
-    """Raise DataError if two different videos would share masks, or a video would lose its
-    masks.
-    """
+    """Raise DataError if a video would lose its masks, or share them with a different video."""
     stored_labels = {video.name: video.labels for video in stored_videos}
     has_new_masks = any(v.labels.arrays and stored_labels.get(v.name) != v.labels for v in videos)
     video_by_first_mask: dict[str, ScannedVideo] = {}
     for video in videos:
         labels = video.labels
         if "gt" not in labels.arrays:
-            old_labels = stored_labels.get(video.name)
-            had_layout_masks = old_labels is not None and old_labels.has_layout_masks
-            if (
-                old_labels
-                and "gt" in old_labels.arrays
-                and not had_layout_masks
-                and not labels.left_out
-            ):
-                raise DataError(
-                    f"{video.url}: its stored masks would be lost. Name their folder with --masks, "
-                    "or first take the video out with --remove."
-                )
+            _check_no_masks_lost(video, stored_labels.get(video.name))
             continue
         if not has_new_masks:
             continue
@@ -61,12 +54,27 @@ def check_masks(videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedV
             )
 
 
+def _check_no_masks_lost(video: ScannedVideo, old_labels: Labels | None) -> None:
+    """Raise DataError if a video that now has no masks was stored with masks.
+
+    That is allowed if the masks lay beside its frames, or if `--stride` or `--fps` skips them all.
+    """
+    if old_labels is None or "gt" not in old_labels.arrays:
+        return
+    if not old_labels.has_layout_masks and not video.labels.left_out:
+        raise DataError(
+            f"{video.url}: its stored masks would be lost. Name their folder with --masks, "
+            "or first take the video out with --remove."
+        )
+
+
 def check_moved_masks(
     videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo]
 ) -> None:
-    """Raise DataError if new masks of a video that has moved would displace stored ones.
+    """Raise DataError if a video has both moved and got new masks, and would lose stored masks.
 
-    The scan merges masks by a video's URL, as it does not know the content yet.
+    The scan adds new masks to the stored masks of the same URL, so it misses those of a moved
+    video.
     """
     stored_by_name = {video.name: video for video in stored_videos if "gt" in video.labels.arrays}
     for video in videos:
@@ -86,10 +94,10 @@ def check_moved_masks(
 def check_reused_names(
     videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedVideo], reporter: Reporter
 ) -> None:
-    """Warn if a video file has new content, but its masks are unchanged.
+    """Check each file name that now holds different frames, but still has the same masks.
 
-    The video may only have been encoded again, so this is no error. Raises DataError if the video
-    that these masks belong to is still in the store, under another file name.
+    Raises DataError if the original video is in the store under another file name, without these
+    masks. Otherwise it only warns, since the video may just have been encoded again.
     """
     by_url = {video.url: video for video in stored_videos if "gt" in video.labels.arrays}
     known_pairs = {(video.frames.content, video.labels.content) for video in stored_videos}
@@ -166,14 +174,17 @@ def report_changes(
 
 
 def _warn_of_splits(videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
-    examples: dict[str, str] = {}
+    """Warn if the videos lie in the folders of several splits, such as `train/` and `val/`."""
+    folder_by_split: dict[str, str] = {}
     for folder in dict.fromkeys(locations.to_path(video.url).parent for video in videos):
-        if match := next(filter(None, map(_SPLIT.fullmatch, reversed(folder.parts))), None):
-            examples.setdefault(match[1].lower(), str(folder))
-    if len(examples) > 1:
+        for name in reversed(folder.parts):  # the innermost match counts
+            if match := _SPLIT.fullmatch(name):
+                folder_by_split.setdefault(match[1].lower(), str(folder))
+                break
+    if len(folder_by_split) > 1:
         reporter.warn(
-            f"the store mixes videos of the splits {' and '.join(examples)} "
-            f"({few(list(examples.values()))}). Pack each split with an --out of its own."
+            f"the store mixes videos of the splits {' and '.join(folder_by_split)} "
+            f"({few(list(folder_by_split.values()))}). Pack each split with an --out of its own."
         )
 
 
@@ -194,8 +205,8 @@ def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporte
         mask_survey.Survey(
             MaskEncoding.parse(labels.reading),
             labels.foreground,
-            1,
-            False,
+            frames=1,
+            exact=False,
             doubtful_levels=labels.doubtful_levels,
         )
         for labels in all_labels
@@ -218,7 +229,11 @@ def report_pairing(
     unlabelled: str | None,
     reporter: Reporter,
 ) -> None:
-    """Show one frame with its mask, and warn of doubtful pairs, for the videos of this command."""
+    """Print one frame with its mask file, and warn of doubtful pairs and of overlapping objects.
+
+    Only the videos of this command count, which `discovered_by_url` holds. `unlabelled` is the
+    value of `--unlabelled`.
+    """
     labelled = []
     for video in videos:
         masks = discovered_by_url[video.url].masks if video.url in discovered_by_url else None

@@ -14,7 +14,7 @@ from vsodpipe.redaction import redact
 
 
 class Credentials:
-    """The secrets in the URLs of the listed `videos` and of their masks."""
+    """The passwords and signatures that this command has for its videos and masks."""
 
     def __init__(self, videos: Sequence[FoundVideo]) -> None:
         urls = [video.url for video in videos]
@@ -27,16 +27,18 @@ class Credentials:
         )
 
     def restore_url(self, url: str) -> str:
-        """Return a stored `url` as this job has it, or with this job's password for its server."""
+        """Put the secrets back into a URL that the store has recorded.
+
+        If this command names the same file, its URL is returned. If it names another file on the
+        same server, that user and password are inserted. Otherwise `url` stays as it is.
+        """
         redacted_url = redact(url)
         if redacted_url in self._url_by_redacted:
             return self._url_by_redacted[redacted_url]
         origin = _get_origin(redacted_url)
-        return (
-            self._origin_by_redacted[origin] + redacted_url[len(origin) :]
-            if origin in self._origin_by_redacted
-            else url
-        )
+        if origin in self._origin_by_redacted:
+            return self._origin_by_redacted[origin] + redacted_url.removeprefix(origin)
+        return url
 
     def restore_video(self, video: ScannedVideo) -> ScannedVideo:
         """Return a stored `video` with `restore_url` applied to it and to its masks."""
@@ -50,17 +52,19 @@ def redact_video(video: ScannedVideo) -> ScannedVideo:
 
 
 def _may_have_secrets(video: ScannedVideo) -> bool:
-    """Return whether one of its URLs has a user or a query; this does not look at each mask."""
+    """Return whether `@` or `?` occurs in the URLs of a video or its masks; a quick first test."""
     files = inflate(video.labels.files).decode() if video.labels.files else ""
     return any(sign in text for sign in "@?" for text in (video.url, files))
 
 
 def _get_origin(url: str) -> str:
-    """Return `url` up to its path."""
+    """Return the part of `url` before its path, such as `https://user:password@host`."""
     return "/".join(url.split("/", 3)[:3])
 
 
 def _map_urls(video: ScannedVideo, convert: Callable[[str], str]) -> ScannedVideo:
+    """Return `video` with `convert` applied to its URL, and to the URLs of its masks and maps."""
+
     def convert_all(value: Any) -> Any:
         if isinstance(value, list):
             return list(map(convert_all, value))

@@ -50,6 +50,11 @@ class ShotPart:
     has_next: bool
     """Whether the following frame is decoded too. False at the end of the shot."""
 
+    @property
+    def decoded_count(self) -> int:
+        """The number of frames to decode, including these neighbours."""
+        return self.has_previous + self.count + self.has_next
+
 
 @dataclass(frozen=True, slots=True)
 class ComputedRows(RowReader):
@@ -61,9 +66,9 @@ class ComputedRows(RowReader):
     def read_rows(
         self, context: ReadContext, size: Size, decoded: Iterator[Image]
     ) -> Iterator[LazyRow]:
-        """See `RowReader`."""
+        """Yield for each frame a function that returns its arrays at `size`."""
         for part in self.parts:
-            frames = islice(decoded, part.has_previous + part.count + part.has_next)
+            frames = islice(decoded, part.decoded_count)
             if context.get_engine is None or self.arrays == ("img",):
                 yield from (partial(self._make_row, image, None, size) for image in frames)
                 continue
@@ -78,6 +83,9 @@ class ComputedRows(RowReader):
             yield from (partial(self._make_row, image, flow, size) for image, flow in flows)
 
     def _make_row(self, image: Image, motion: FrameFlow | None, size: Size) -> Row:
+        """Return the requested arrays of one frame at `size`; only the image if `motion` is
+        None.
+        """
         row = {"img": Cell(resize_frame(image, size))} if "img" in self.arrays else {}
         if motion is None:
             return row
@@ -108,25 +116,24 @@ class DecodedRows(ComputedRows):
     frames: str
     """The numbers of the frames to decode, or the files of a folder of frames, compressed."""
     seek_point: SeekPoint | None
+    """Where decoding starts in a video file; None for its beginning."""
 
     def decode_frames(self) -> Iterator[Image]:
-        """See `RowReader`."""
-        numbers = decompress(self.frames)
-        if isinstance(numbers[0], str):
+        """Yield the RGB frames at their native size, with the neighbours that the flow needs."""
+        numbers_or_files = decompress(self.frames)
+        if isinstance(numbers_or_files[0], str):
             threads = choose_threads(DECODER_THREAD_BYTES)
-            with map_in_threads(images.read_image, numbers, threads) as frames:
+            with map_in_threads(images.read_image, numbers_or_files, threads) as frames:
                 yield from frames
             return
         if "://" not in self.url and locations.read_stamp(self.url) != self.stamp:
             raise DataError(f"{self.url}: has changed while it was packed. Run again.")
         location = locations.locate_file(self.url, self.stamp)
-        yield from video_index.read_frames(location, numbers, self.seek_point)
+        yield from video_index.read_frames(location, numbers_or_files, self.seek_point)
 
 
 def _restore_size(flow: Flow, native: Size, stored: Size) -> Flow:
-    """Upscale the flow of `--max-side` to the `native` size, unless the `stored` size is
-    smaller.
-    """
+    """Upscale flow that `--max-side` has shrunk, unless the store shrinks the frames anyway."""
     is_shrunk = stored[0] < native[0] or stored[1] < native[1]
     return flow if is_shrunk else upscale_flow(flow, native)
 
@@ -134,10 +141,16 @@ def _restore_size(flow: Flow, native: Size, stored: Size) -> Flow:
 def plan_decoding(
     video: ScannedVideo, start: int, stop: int, arrays: Collection[str]
 ) -> DecodedRows:
-    """Return the reader of computed `arrays` of the stored frames `start` to `stop` - 1."""
+    """Return a reader for the stored frames `start` to `stop` - 1 of a video.
+
+    `arrays` names what to produce: `img`, and arrays that follow from the flow.
+    """
     frames = video.frames
     parts = plan_shots(frames.cuts, frames.count, start, stop, arrays)
-    to_decode = _list_frames(frames)[start - parts[0].has_previous : stop + parts[-1].has_next]
+    decode_start = start - 1 if parts[0].has_previous else start
+    decode_stop = stop + 1 if parts[-1].has_next else stop
+    to_decode = _list_frames(frames)[decode_start:decode_stop]
+    # Start at the last seek point that is not after the first frame.
     earlier_points = 0
     if frames.seek_points:
         earlier_points = bisect_right(
@@ -150,24 +163,29 @@ def plan_decoding(
 
 
 def plan_shots(
-    cuts: Sequence[int], count: int, start: int, stop: int, arrays: Collection[str]
+    cuts: Sequence[int], video_length: int, start: int, stop: int, arrays: Collection[str]
 ) -> tuple[ShotPart, ...]:
-    """Split the frames `start` to `stop` - 1 of `count`, so that no flow crosses the `cuts`."""
+    """Split the frames `start` to `stop` - 1 at the `cuts`, so that no flow crosses a cut.
+
+    With a cut at 5, the frames 3 to 7 give parts of 2 and 3 frames. If `arrays` is only `img`, no
+    flow is computed, and the frames stay in one part.
+    """
     if set(arrays) == {"img"}:
         return (ShotPart(stop - start, has_previous=False, has_next=False),)
     with_backward = "flow_backward" in arrays
-    edges = (0, *cuts, count)
+    shot_bounds = (0, *cuts, video_length)
     parts = []
-    for shot in range(bisect_right(edges, start) - 1, bisect_left(edges, stop)):
-        first = max(edges[shot], start)
-        end = min(edges[shot + 1], stop)
+    for shot in range(bisect_right(shot_bounds, start) - 1, bisect_left(shot_bounds, stop)):
+        first = max(shot_bounds[shot], start)
+        end = min(shot_bounds[shot + 1], stop)
         # The last frame of a shot has no next frame, and gets its flow to the previous one.
-        is_lone_last = first == edges[shot + 1] - 1
-        has_previous = first > edges[shot] and (with_backward or is_lone_last)
-        parts.append(ShotPart(end - first, has_previous, has_next=end < edges[shot + 1]))
+        is_lone_last = first == shot_bounds[shot + 1] - 1
+        has_previous = first > shot_bounds[shot] and (with_backward or is_lone_last)
+        parts.append(ShotPart(end - first, has_previous, has_next=end < shot_bounds[shot + 1]))
     return tuple(parts)
 
 
 @lru_cache(maxsize=1)  # the tasks of a long video follow each other
 def _list_frames(frames: Frames) -> Sequence[int] | Sequence[str]:
+    """Return the image file of each stored frame, or its number in the video file."""
     return [file for _, file in decompress(frames.files)] if frames.files else frames.list_numbers()

@@ -31,8 +31,8 @@ from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.sources.decoded import (
     checks,
     decode,
+    label_arrays,
     listing,
-    mask_matching,
     mask_rows,
     naming,
     scan,
@@ -64,9 +64,9 @@ class DecodedSource:
     videos: Sequence[FoundVideo]
     settings: DecodeSettings
     get_engine: Callable[[], Engine] | None = None
-    """See `ReadContext`."""
+    """Returns the flow engine of the calling process or worker; None if no flow is computed."""
     engine: Engine | None = None
-    """The engine of this process, which on a cluster only stands in for those of the workers."""
+    """The engine of the main process, which is timed for the advice on speed."""
     masks: MaskSettings = MaskSettings()
     keep_unlisted: bool = True
     """Whether to keep videos of the store that are not among the `videos`."""
@@ -87,31 +87,30 @@ class DecodedSource:
         return Credentials(self.videos)
 
     def load_stored(self, url: str) -> list[ScannedVideo]:
-        """See `PackSource`."""
+        """Return the videos of the existing store at `url`."""
         return source_list.load_videos(url)
 
     def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
-        """See `PackSource`. A stored video whose file has gone bad stays as it is."""
+        """Return the videos that the store is to have.
+
+        A stored video whose file has gone bad stays as it is.
+        """
         # Earlier versions recorded the passwords of URLs, which an update removes.
         has_secrets = any(redact_video(video) != video for video in context.stored)
         context = replace(
             context, stored=list(map(self._credentials.restore_video, context.stored))
         )
+
         removed_urls = {video.url for video in context.stored if context.is_removed(video.name)}
         named_videos = [video for video in self.videos if video.url not in removed_urls]
         scanned_videos, skipped = self._scan_videos(named_videos, context, self.skip_bad)
         skipped += self.unreadable.values()
         if self.default_url is not None:
             checks.check_related(self.default_url, scanned_videos, context.stored)
-        videos = naming.merge_videos(context.stored, scanned_videos, self.keep_unlisted)
-        if not self.keep_unlisted and not context.is_rebuilt:
-            bad_urls = {bad.url for bad in skipped}
-            videos += [v for v in context.stored if v.url in bad_urls or v.name in self.unreadable]
-        videos = [video for video in videos if not context.is_removed(video.name)]
-        if context.is_rebuilt:
-            videos = self._rescan_unlisted(videos, context)
+        videos = self._merge_with_stored(scanned_videos, skipped, context)
         check_video_count(len(videos))
-        videos = mask_matching.complete_arrays(videos)
+        videos = label_arrays.complete_arrays(videos)
+
         if not self.videos and not self.unreadable:  # `pack STORE --remove` keeps the old list
             skipped = [
                 BadVideo(entry["video"], entry["reason"]) for entry in context.attributes["skipped"]
@@ -123,6 +122,7 @@ class DecodedSource:
             and videos == context.stored
             and [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
         )
+
         checks.report_left_out(videos, context.reporter)
         if videos and not is_stored:
             checks.check_masks(videos, context.stored)
@@ -133,6 +133,21 @@ class DecodedSource:
         listed_urls = {video.url for video in self.videos}
         unlisted_count = sum(video.url not in listed_urls for video in videos)
         return Listing(videos, skipped, is_stored, unlisted_count if self.videos else 0)
+
+    def _merge_with_stored(
+        self,
+        scanned_videos: Sequence[ScannedVideo],
+        skipped: Sequence[BadVideo],
+        context: ListContext[ScannedVideo],
+    ) -> list[ScannedVideo]:
+        """Return the videos of this command together with the stored videos that stay."""
+        videos = naming.merge_videos(context.stored, scanned_videos, self.keep_unlisted)
+        if not self.keep_unlisted and not context.is_rebuilt:
+            # A video that has gone bad was not scanned, but keeps its stored version.
+            bad_urls = {bad.url for bad in skipped}
+            videos += [v for v in context.stored if v.url in bad_urls or v.name in self.unreadable]
+        videos = [video for video in videos if not context.is_removed(video.name)]
+        return self._rescan_unlisted(videos, context) if context.is_rebuilt else videos
 
     def _scan_videos(
         self, videos: Sequence[FoundVideo], context: ListContext[ScannedVideo], skip_bad: bool
@@ -175,7 +190,11 @@ class DecodedSource:
     def _plan_scans(
         self, videos: Sequence[FoundVideo], context: ListContext[ScannedVideo]
     ) -> tuple[dict[str, ScannedVideo], list[scan.ScanRequest]]:
-        """Return the earlier scans that are still valid, by URL, and requests for the others."""
+        """Decide which videos need a scan, given the scans of the store and of an interrupted job.
+
+        Returns:
+            The earlier scans that are still valid, by URL; and a request for each other video.
+        """
         scans_by_url: dict[str, list[ScannedVideo]] = {}
         journal_scans = scan.load_scans(context.journal, self.settings, context.files)
         for scanned in map(self._credentials.restore_video, journal_scans):
@@ -231,7 +250,7 @@ class DecodedSource:
         return {video.url: video for video in self.videos}
 
     def list_whole_video(self, video: ScannedVideo) -> Sequence[str] | int | None:
-        """See `PackSource`."""
+        """Return the length of a video file, or all frame names of a folder; None if unknown."""
         if not video.frames.files:
             return video.frames.total
         listed = self._by_url.get(video.url)
@@ -240,19 +259,22 @@ class DecodedSource:
     def plan_readers(
         self, video: ScannedVideo, start: int, stop: int, arrays: Collection[str]
     ) -> list[RowReader]:
-        """See `PackSource`."""
+        """Return readers for `arrays` of the stored frames `start` to `stop` - 1."""
         readers: list[RowReader] = []
         if computed := [array for array in arrays if array not in video.labels.arrays]:
             readers.append(decode.plan_decoding(video, start, stop, computed))
         if len(computed) < len(arrays):
-            readers += _plan_labels(video, start, stop, arrays)
+            readers += _plan_label_readers(video, start, stop, arrays)
         return readers
 
     def check_unchanged(self, url: str) -> None:
-        """See `PackSource`. The readers compare each video file with its scan."""
+        """Do nothing, since a changed source is noticed while it is read.
+
+        The readers compare each video file with its scan.
+        """
 
     def describe(self, listing: Listing[ScannedVideo]) -> Provenance:
-        """See `PackSource`."""
+        """Return the metadata that the store records about this source."""
         settings = self.settings
         arrays = settings.computed_arrays
         vectors = settings.describe_flow("raw") if "flow" in arrays else None
@@ -270,7 +292,7 @@ class DecodedSource:
             vectors=vectors,
             flow_error=settings.flow_error,
             is_colored_first=False,
-            part=_describe_part(listing.videos, settings).as_attribute(),
+            part=_describe_selection(listing.videos, settings).as_attribute(),
             record=Record(
                 "vsodpipe pack", {"dataset": self.dataset, **settings.as_record()}, inputs
             ),
@@ -283,12 +305,15 @@ class DecodedSource:
         )
 
     def report_videos(self, videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
-        """See `PackSource`."""
+        """Tell the user how the masks were read, and how they were paired with the frames."""
         checks.report_masks(self.dataset, videos, reporter)
         checks.report_pairing(videos, self._by_url, self.masks.unlabelled, reporter)
 
     def take_sample(self, frames: int) -> SourceSample:
-        """See `PackSource`. It reads the headers of a few videos, and leaves out masks."""
+        """Return frame counts and readers of the first frames, for the estimate of a dry run.
+
+        It reads the headers of a few videos, and leaves out masks.
+        """
         step = math.ceil(len(self.videos) / MEASURED_VIDEOS)
         sample = self.videos[::step]
         counts: dict[Size, float] = defaultdict(float)
@@ -310,8 +335,13 @@ class DecodedSource:
         size, reader = measured[0]
         return SourceSample(videos, counts, self.settings.computed_arrays, size, [reader])
 
-    def _measure_video(self, video: FoundVideo, frames: int) -> tuple[float, Size, RowReader]:
-        """Return about how many frames are stored, their native size, and a reader of the first."""
+    def _measure_video(self, video: FoundVideo, max_frames: int) -> tuple[float, Size, RowReader]:
+        """Look at the header of a video, without scanning it.
+
+        Returns:
+            The approximate number of frames to store, their native size, and a reader for the first
+            `max_frames` of them.
+        """
         settings = self.settings
         step: float = settings.stride or 1
         stamp = video.stamp or locations.read_stamp(video.url)
@@ -324,16 +354,20 @@ class DecodedSource:
             size = video_files.size(location)
             if settings.fps:
                 step = max(1, video_files.rate(location) / settings.fps)
-        # a header may promise more frames than there are
-        numbers = range(0, max(1, length // 2), round(step))[:frames]
-        first = [str(video.frames[n].img) for n in numbers] if video.frames else list(numbers)
-        part = decode.ShotPart(len(first), has_previous=False, has_next=False)
+        # Stay in the first half, since a header may promise more frames than there are.
+        numbers = range(0, max(1, length // 2), round(step))[:max_frames]
+        first_frames = (
+            [str(video.frames[n].img) for n in numbers] if video.frames else list(numbers)
+        )
+        part = decode.ShotPart(len(first_frames), has_previous=False, has_next=False)
         arrays = settings.computed_arrays
-        reader = decode.DecodedRows(arrays, (part,), video.url, stamp, compress(first), None)
+        reader = decode.DecodedRows(
+            arrays, (part,), video.url, stamp, compress(first_frames), seek_point=None
+        )
         return length / step, size, reader
 
 
-def _plan_labels(
+def _plan_label_readers(
     video: ScannedVideo, start: int, stop: int, arrays: Collection[str]
 ) -> list[RowReader]:
     """Return the readers of the masks and maps among `arrays`, for the frames `start` to `stop`."""
@@ -343,19 +377,19 @@ def _plan_labels(
     encoding = MaskEncoding.parse(reading) if reading else WHITE_ON_BLACK
     mask_arrays = tuple(name for name in files if get_array(name).origin in ("masks", "objects"))
     readers: list[RowReader] = []
-    if mask_arrays and video.labels.is_filled:
+    if mask_arrays and video.labels.is_filled:  # --unlabelled empty
         is_missing = {name: [not file for file in files[name]] for name in mask_arrays}
         readers.append(mask_rows.EmptyRows(is_missing))
-    if mask_arrays and cut_outs.is_lossy(encoding):
+    if mask_arrays and cut_outs.is_lossy(encoding):  # such masks are compared with their frames
         frames = decode.plan_decoding(video, start, stop, ["img"])
-        masks = mask_matching.number_masks(video.labels)[start:stop]
+        masks = label_arrays.number_masks(video.labels)[start:stop]
         readers.append(mask_rows.CutOutRows(frames, masks, mask_arrays, encoding))
         files = {name: urls for name, urls in files.items() if name not in mask_arrays}
     # only vectors are looked up by the name of their frame
     return [*readers, plan_file_rows([""] * (stop - start), files, video.size, encoding)]
 
 
-def _describe_part(
+def _describe_selection(
     videos: Sequence[ScannedVideo], settings: DecodeSettings
 ) -> inheritance.StoredPart:
     """Return which frames of the original videos the store leaves out.
@@ -380,4 +414,4 @@ def _describe_part(
 
 
 # The tasks of a video follow each other, so one cached video is enough.
-_list_sources = lru_cache(maxsize=1)(mask_matching.list_sources)
+_list_sources = lru_cache(maxsize=1)(label_arrays.list_sources)

@@ -67,26 +67,30 @@ def find_lasting_masks(
         videos = discovery.find_masks(MaskRequest(source, work, unpack, is_required=is_required))
         by_source: dict[str, list[tuple[FoundVideo, FileSet]]] = {}
         for video in videos:
-            if video.masks is not None and _needs_folder(video.masks):
+            if video.masks is not None and _must_be_saved(video.masks):
                 by_source.setdefault(video.masks.source, []).append((video, video.masks))
         saved_masks: dict[str, FileSet] = {}
         for export, labelled_videos in by_source.items():
-            saved_masks |= _save_export(export, labelled_videos, root)
+            saved_masks |= _save_source_masks(export, labelled_videos, root)
     if source is None:
         _note_nearby_masks(videos, discovery.reporter)
     _warn_of_vanished_masks(videos, by_source, root, discovery.reporter)
     return [replace(v, masks=saved_masks[v.url]) if v.url in saved_masks else v for v in videos]
 
 
-def _needs_folder(masks: FileSet) -> bool:
-    """Return whether masks are converted, or were picked from a folder that other videos share."""
-    if masks.origins:
+def _must_be_saved(masks: FileSet) -> bool:
+    """Return whether the masks of a video need a folder of their own in the data root.
+
+    That is so for converted masks, and for local masks in a folder that other videos share.
+    """
+    if masks.origins:  # converted file -> the file that it was converted from
         return True
     is_local = bool(masks.source) and "://" not in masks.source
     return is_local and masks.folder is None and not patterns.is_pattern(masks.source)
 
 
 def _note_nearby_masks(videos: Sequence[FoundVideo], reporter: Reporter) -> None:
+    """Tell the user where masks were found without `--masks`."""
     counts = Counter(video.masks.source for video in videos if video.masks and video.masks.source)
     if counts:
         sources = few(list(map(shorten_location, counts)), 2)
@@ -102,15 +106,14 @@ def _warn_of_vanished_masks(
     """Warn of videos for which an earlier command has converted masks, but this one finds none."""
     if not (root / CONVERTED_FOLDER).is_dir():
         return
-    shared = list(sources) if len(sources) == 1 else []
-    emptied = [
-        video.name
-        for video in videos
-        if video.masks is None
-        and any(
-            _locate_mask_folder(source, video, root).is_dir() for source in (video.url, *shared)
-        )
-    ]
+    # Earlier masks came from the video itself, or from the one source that all videos share.
+    shared_sources = list(sources) if len(sources) == 1 else []
+    emptied = []
+    for video in videos:
+        if video.masks is None:
+            candidates = (video.url, *shared_sources)
+            if any(_locate_mask_folder(source, video, root).is_dir() for source in candidates):
+                emptied.append(video.name)
     if emptied:
         reporter.warn(
             f"the labels no longer have masks of {few(emptied)}. A store keeps those that it has; "
@@ -119,23 +122,27 @@ def _warn_of_vanished_masks(
 
 
 def _locate_mask_folder(source: str, video: FoundVideo, root: Path) -> Path:
-    """Return the folder for the masks that a `video` has from a `source` of labels."""
+    """Return where a video's masks are saved: `CONVERTED_FOLDER/SOURCE_HASH/VIDEO_HASH/NAME`."""
     export = root / CONVERTED_FOLDER / _hash_path(source, root)
     return Path(os.path.abspath(export / _hash_path(video.url, root) / video.name))
 
 
-def _save_export(
+def _save_source_masks(
     source: str, labelled_videos: Sequence[tuple[FoundVideo, FileSet]], root: Path
 ) -> dict[str, FileSet]:
-    """Save the masks from one `source` of labels with their origin; return them by video URL."""
+    """Save the masks that videos have from one `source`, such as a labelling tool's export.
+
+    Records beside the masks name the source, so that later commands notice when it changes. Returns
+    the saved masks by the URL of their video.
+    """
     targets = {video.url: _locate_mask_folder(source, video, root) for video, _ in labelled_videos}
     saved_masks = {
         video.url: _save_video_masks(masks, targets[video.url]) for video, masks in labelled_videos
     }
-    export = next(iter(targets.values())).parents[1]
-    watched = {path for _, masks in labelled_videos for path in masks.list_sources()}
-    source_record.record_source_paths(export, sorted(watched))
-    version = source_record.hash_record(export)
+    source_folder = next(iter(targets.values())).parents[1]  # SOURCE_HASH
+    source_paths = {path for _, masks in labelled_videos for path in masks.list_sources()}
+    source_record.record_source_paths(source_folder, sorted(source_paths))
+    version = source_record.hash_record(source_folder)
     for video, masks in labelled_videos:
         folder = targets[video.url].parent
         origin = LabelOrigin(
@@ -152,9 +159,9 @@ def _save_video_masks(masks: FileSet, folder: Path) -> FileSet:
     stems = {file: Path(file).stem for file in masks.list_files()}
     if len(set(stems.values())) < len(stems):  # objects have folders of their own
         stems = {file: f"{stem}_{Path(file).parent.name}" for file, stem in stems.items()}
-    for entry in masks.placed:
+    for entry in masks.placed:  # files whose frame and object are known already
         stems[entry.file] = f"{entry.frame}_{entry.object}" if entry.object else entry.frame
-    copies = _write_masks(folder, stems, converted=masks.origins)
+    copies = _sync_mask_folder(folder, stems, converted=masks.origins)
     origins = {copy: masks.origins.get(file, file) for file, copy in copies.items()}
     if masks.placed and patterns.is_pattern(masks.source):
         placed = tuple(entry._replace(file=copies[entry.file]) for entry in masks.placed)
@@ -171,13 +178,17 @@ def _hash_path(path: str | Path, root: Path) -> str:
     return hashlib.sha256(os.fsencode(_make_portable(str(path), root))).hexdigest()[:12]
 
 
-def _write_masks(
+def _sync_mask_folder(
     folder: Path, stems: Mapping[str, str], converted: Collection[str]
 ) -> dict[str, str]:
-    """Fill `folder` with the masks of `stems` (source file -> new stem), and delete other images.
+    """Make `folder` hold exactly these masks, and return source file -> new path.
 
-    The `converted` masks are copied, and the others are linked. Unchanged files are left alone, so
-    that a store does not read them again. Returns source file -> new path.
+    Unchanged files are left alone, so that a store does not read them again.
+
+    Args:
+        folder: The mask folder of one video. Other images in it are deleted.
+        stems: Source file -> its new name without the suffix.
+        converted: The source files that are temporary, and so are copied instead of linked.
     """
     folder.mkdir(parents=True, exist_ok=True)
     stale = set(folders.list_images(folder))

@@ -1,7 +1,9 @@
-"""Recognising the video arguments of `pack`, and preparing discovered videos for their scan.
+"""Helpers that `pack` needs before it scans videos.
 
-The scan skips a video whose *stamp* is unchanged. The stamp of a video file is its size and time,
-and `add_stamps` gives a folder of frames the fingerprint of its images.
+- `is_video_argument` tells video files from datasets and manifests.
+- `find_again` and `add_dataset_masks` look up the current files of stored videos.
+- `add_stamps` gives each folder of frames a *stamp*, the fingerprint of its images. The scan skips
+  a video whose stamp is unchanged; a video file has its size and time as its stamp.
 """
 
 import glob
@@ -38,7 +40,7 @@ def is_video_argument(name: str) -> bool:
         return is_obvious or _is_remote_video_folder(name)
     path = Path(name)
     if path.is_dir():
-        if roboflow.list_frames(path):
+        if roboflow.list_frames(path):  # video frames in an export of Roboflow
             return True
         is_dataset = catalogue.has_videos(path) or bool(folders.list_images(path))
         return not is_dataset and local_videos.has_video_files(path, depth=2)
@@ -57,21 +59,27 @@ def _is_remote_video_folder(url: str) -> bool:
 
 
 def find_again(videos: Sequence[ScannedVideo]) -> Iterator[FoundVideo]:
-    """Yield stored videos as if they were named again, except those whose frames are gone."""
+    """Yield each stored video in the form that a scan takes, as if the user had named it again.
+
+    Folders of frames are listed anew, and left out if they are gone.
+    """
 
     @cache
     def index_videos(argument: str) -> dict[str, FoundVideo]:
         return {video.url: video for video in add_stamps(rediscover(argument))}
 
     for video in videos:
-        if not video.frames.files:
+        if not video.frames.files:  # a video file
             yield FoundVideo(video.url, video.name, pattern=video.pattern)
         elif listed := index_videos(locate_argument(video.url, video.pattern)).get(video.url):
             yield listed
 
 
 def add_dataset_masks(video: FoundVideo) -> FoundVideo:
-    """Return a folder of frames with the masks that it has as a video of its dataset, if any."""
+    """Give a folder of frames the masks of the dataset in which it lies.
+
+    The video is returned unchanged if it lies in no dataset, or the dataset lists other frames.
+    """
     layout_position = catalogue.locate_in_layout(Path(video.url))
     if layout_position is None:
         return video

@@ -8,6 +8,8 @@ This runs on a worker, as a part of the scan. A video can have masks from three 
 
 New masks replace layout masks. A folder of new masks is added to the earlier masks, whereas a
 pattern replaces them. No file is decoded if all stamps (sizes and times) are unchanged.
+
+The result is a `Labels` record, which `label_arrays` turns into the arrays of the store.
 """
 
 import hashlib
@@ -23,7 +25,7 @@ from typing import Any
 
 import numpy as np
 
-from vsodpipe.arrays import get_array, get_file_array, sort_names
+from vsodpipe.arrays import get_file_array, sort_names
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets.discovery import locations, patterns
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
@@ -37,8 +39,8 @@ from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.pack.sources.decoded import mask_rows
-from vsodpipe.provenance.records.scanned import Frames, Labels, ScannedVideo, compress, decompress
-from vsodpipe.provenance.source_checksums import FrameFile
+from vsodpipe.pack.sources.decoded.label_arrays import number_masks, to_file_list
+from vsodpipe.provenance.records.scanned import Frames, Labels, ScannedVideo, compress
 from vsodpipe.redaction import redact
 
 
@@ -75,30 +77,31 @@ def scan_labels(
             deleted so that the store would lose them.
     """
     stored_labels = stored_video.labels if stored_video else Labels()
+    # whether frames without a mask get an empty one
     is_filled = settings.unlabelled == "empty" if settings.unlabelled else stored_labels.is_filled
 
     # 1. Choose among layout masks, new masks and earlier masks.
     files = _list_layout_files(source)
-    earlier_masks = _list_matched_masks(stored_video)
-    new_masks = _choose_masks(source, stored_labels, earlier_masks)
+    earlier_masks = _list_earlier_masks(stored_video)
+    new_masks = _choose_new_masks(source, stored_labels, earlier_masks)
     new_stamps = new_masks.read_stamps()
-    if new_stamps:
+    if new_stamps:  # new masks replace layout masks
         files["gt"] = {}
-    elif files["gt"]:
+    elif files["gt"]:  # layout masks replace earlier masks
         earlier_masks = {}
     layout_urls = [url for url_by_frame in files.values() for url in url_by_frame.values()]
     layout_stamps = {url: locations.read_stamp(url) for url in layout_urls}
-    if not layout_stamps and not new_stamps:
+    if not layout_stamps and not new_stamps:  # this command brings no files
         if not earlier_masks:
             return Labels()
         has_same_frames = stored_video is not None and stored_video.frames.numbers == frames.numbers
         if has_same_frames and stored_labels.stamp and stored_labels.is_filled == is_filled:
             return stored_labels
     if stored_video and stored_labels.pattern and earlier_masks and not new_stamps:
-        new_masks = _recall_pattern(stored_video, frames)
+        new_masks = _restore_pattern_masks(stored_video, frames)
         new_stamps = new_masks.read_stamps()
     pattern = redact(new_masks.source) if patterns.is_pattern(new_masks.source) else ""
-    if pattern or stored_labels.pattern:
+    if pattern or stored_labels.pattern:  # the masks of a pattern are never merged with others
         earlier_masks = {}
 
     # 2. Reuse an earlier result if no file and no setting has changed.
@@ -115,17 +118,17 @@ def scan_labels(
         return cached_labels
 
     # 3. Match the masks to the frames, and decode them to check them.
-    if not new_masks.placed:  # so that its folder is not listed again
+    if not new_masks.placed:  # a plain folder: pass its files, so that it is not listed again
         new_masks = replace(new_masks, folder=None, files=tuple(new_stamps))
-    match = _match_with_earlier(source, frames, new_masks, earlier_masks, earlier_listings)
-    dropped = _list_matched_masks(stored_video).keys() - match.files.keys()
+    match = _merge_new_and_earlier_masks(source, frames, new_masks, earlier_masks, earlier_listings)
+    dropped = _list_earlier_masks(stored_video).keys() - match.files.keys()
     if dropped and pattern != stored_labels.pattern:
         match.notes.append(f"{counted(len(dropped), 'frame')} lost the mask of earlier --masks")
     files["gt"] |= {name: list(urls) for name, urls in match.files.items()}
     video = ScannedVideo(source.url, source.name, source.stamp or "", frames)
-    labels = _read_labels(files, video, settings, is_matched=bool(mask_stamps))
+    labels = _read_labels(files, video, settings, has_layout_masks=not mask_stamps)
     if "gt" in labels.arrays:
-        labels = _complete_masks(labels, frames, match.object_ids, is_filled)
+        labels = _add_mask_details(labels, frames, match.object_ids, is_filled)
     note = "; ".join(match.notes)
     return replace(labels, stamp=stamp, note=note, doubt=match.doubt, pattern=pattern)
 
@@ -161,7 +164,7 @@ class _LabelInputs:
     is_filled: bool
 
     def compute_stamp(self, masks_as: str | None, *, is_legacy: bool = False) -> str:
-        """Return `Labels.stamp`. Legacy stores have no patterns and no `--unlabelled`."""
+        """Return a hash of these inputs; with `is_legacy`, as earlier versions computed it."""
         values: list[object] = [self.layout_stamps, self.mask_stamps, masks_as]
         values += [self.frames.numbers, self.frames.size]
         if not is_legacy:
@@ -172,9 +175,10 @@ class _LabelInputs:
 def _compare_with_stored(
     inputs: _LabelInputs, stored_labels: Labels, settings: MaskSettings
 ) -> tuple[bool, MaskSettings]:
-    """Return whether the stored labels are still valid, and the settings for a new reading.
+    """Return whether the stored labels are still valid, and the settings to read them with if not.
 
-    Only the stamp records the earlier `--masks-as`. Without that option, each value is tried.
+    The store has its `--masks-as` only inside a hash. So if this command lacks that option, the
+    hash is compared for each possible value.
     """
     choices = [settings.choice] if settings.choice else [None, *mask_survey.CHOICES]
     for choice in choices:
@@ -192,7 +196,7 @@ def _may_be_misread(labels: Labels) -> bool:
     return any(isinstance(mask, list) or not mask.lower().endswith(LOSSLESS) for mask in masks)
 
 
-def _match_with_earlier(
+def _merge_new_and_earlier_masks(
     source: FoundVideo,
     frames: Frames,
     masks: FileSet,
@@ -229,7 +233,7 @@ def _make_loss_error(video: str, mask: str) -> DataError:
     )
 
 
-def _recall_pattern(stored: ScannedVideo, frames: Frames) -> FileSet:
+def _restore_pattern_masks(stored: ScannedVideo, frames: Frames) -> FileSet:
     """Return the masks that a pattern gave a `stored` video. Raises DataError if some are gone."""
     labels = stored.labels
     if labels.left_out and stored.frames.numbers != frames.numbers:
@@ -246,11 +250,14 @@ def _recall_pattern(stored: ScannedVideo, frames: Frames) -> FileSet:
     return FileSet(placed=tuple(placed), source=labels.pattern)
 
 
-def _complete_masks(
+def _add_mask_details(
     labels: Labels, frames: Frames, object_ids: Mapping[str, int], is_filled: bool
 ) -> Labels:
-    """Return `labels` with what their files alone do not tell: IDs, overlaps and empty frames."""
-    masks = [_to_list(files or ()) for files in labels.list_files()["gt"]]
+    """Add to `labels` the object ID of each mask file, and whether objects overlap.
+
+    With `is_filled` (`--unlabelled empty`), all frames count as annotated.
+    """
+    masks = [to_file_list(files or ()) for files in labels.list_files()["gt"]]
     encoding = MaskEncoding.parse(labels.reading)
     has_overlap = any(
         objects.have_overlap([np.flatnonzero(read_mask(file, encoding)) for file in files])
@@ -275,12 +282,15 @@ def _complete_masks(
     )
 
 
-def _survey_masks(
+def _detect_mask_encoding(
     files: Sequence[str | list[str] | None], video: ScannedVideo, settings: MaskSettings
 ) -> mask_survey.Survey:
-    """Detect the encoding of the masks of each stored frame, which may be cut out of that frame."""
+    """Detect which pixel values are foreground, given the mask files of each stored frame.
+
+    Frames are decoded on demand, to recognise masks that are frames with a painted background.
+    """
     positions = {
-        url: position for position, urls in enumerate(files) for url in _to_list(urls or ())
+        url: position for position, urls in enumerate(files) for url in to_file_list(urls or ())
     }
     with tempfile.TemporaryDirectory(prefix="vsodpipe-frames-") as folder:
         return mask_survey.survey_masks(
@@ -296,12 +306,12 @@ def _read_labels(
     files: Mapping[str, Mapping[str, Any]],
     video: ScannedVideo,
     settings: MaskSettings,
-    is_matched: bool,
+    has_layout_masks: bool,
 ) -> Labels:
-    """Decode and check the label files of the stored frames, and return their description.
+    """Decode and check the masks and maps of the stored frames, and return their record.
 
-    `files` maps array -> frame name -> a file, or a list of masks. `is_matched` is False if the
-    masks are layout masks.
+    `files` maps array -> frame name -> a file, or a list with one mask for each object. Only files
+    that lie beside the frames get fingerprints: maps, and masks if `has_layout_masks`.
     """
     frames = video.frames
     names = frames.list_names()
@@ -310,21 +320,24 @@ def _read_labels(
     }
     stored_files = {array: urls for array, urls in stored_files.items() if any(urls)}
     mask_files = [file for file in stored_files.get("gt", ()) if file]
-    survey = _survey_masks(stored_files.get("gt", ()), video, settings)
+    survey = _detect_mask_encoding(stored_files.get("gt", ()), video, settings)
     checksums: dict[str, list[Any]] = {array: [] for array in stored_files}
     layout_files = {}
     for array, urls in stored_files.items():
         for entry in urls:
             crcs = [
-                _check_file(url, array, frames, survey.reading) for url in _to_list(entry or ())
+                _verify_and_checksum(url, array, frames, survey.reading)
+                for url in to_file_list(entry or ())
             ]
             checksums[array].append(_unpack_single(crcs) if entry else entry)
-        if array != "gt" or not is_matched:
+        if array != "gt" or has_layout_masks:
             layout_files[array] = {str(position): url for position, url in enumerate(urls) if url}
 
     # `--stride` and `--fps` may skip frames that have masks.
     left_out = len(files["gt"]) - len(mask_files)
-    skipped_masks = [_to_list(files["gt"][name]) for name in files["gt"].keys() - set(names)]
+    skipped_masks = [to_file_list(files["gt"][name]) for name in files["gt"].keys() - set(names)]
+    has_object_files = any(len(frame_masks) > 1 for frame_masks in skipped_masks)
+    # Evaluation protocols skip the first and last annotated frame, so record them if stored.
     annotated = sorted(files["gt"], key=images.natural_key)
     ends = tuple(name for name in annotated[:1] + annotated[-1:] if name in names)
     return Labels(
@@ -337,80 +350,10 @@ def _read_labels(
             zip(layout_files, compute_fingerprints(layout_files.values()), strict=True)
         ),
         left_out=left_out,
-        left_out_files=sum(map(len, skipped_masks))
-        if any(len(frame_masks) > 1 for frame_masks in skipped_masks)
-        else None,
+        left_out_files=sum(map(len, skipped_masks)) if has_object_files else None,
         ends=ends if left_out else None,
         doubtful_levels=survey.doubtful_levels,
     )
-
-
-def complete_arrays(videos: Sequence[ScannedVideo]) -> list[ScannedVideo]:
-    """Return `videos` with the label arrays that they need to share one store.
-
-    If one video has masks with object IDs, all videos with masks get object IDs. If one video has
-    depth images in colour, all depth is stored in colour. A video whose files are gone is
-    unchanged.
-    """
-    readable_videos = [
-        video for video in videos if video.labels.arrays and _has_files(video.labels)
-    ]
-    store_arrays = {name for video in videos for name in video.labels.arrays}
-    for labels in (video.labels for video in readable_videos):
-        if "gt" in labels.arrays:
-            if labels.object_ids or any(isinstance(f, list) for f in labels.list_files()["gt"]):
-                store_arrays.add("object_ids")  # a file for each object
-            store_arrays.update(objects.list_arrays(MaskEncoding.parse(labels.reading)))
-        for kind in set(labels.arrays) - {"gt"}:
-            files = (str(file) for file in labels.list_files().get(kind, ()) if file)
-            store_arrays.add(array_files.choose_stored_array(get_array(kind), files).name)
-    by_kind = {array.kind: array for array in map(get_array, sort_names(store_arrays))}
-    from_masks = [array.name for array in by_kind.values() if array.origin == "objects"]
-    completed = {}
-    for video in readable_videos:
-        video_arrays = [by_kind[get_array(name).kind].name for name in video.labels.arrays]
-        names = sort_names([*video_arrays, *(from_masks if "gt" in video_arrays else ())])
-        completed[id(video)] = replace(video, labels=replace(video.labels, arrays=names))
-    return [completed.get(id(video), video) for video in videos]
-
-
-def _has_files(labels: Labels) -> bool:
-    """Return whether the first file of a video's labels is still there, or at a URL."""
-    files = next(iter(labels.list_files().values()))
-    first = _to_list(next(filter(None, files)))[0]
-    return "://" in first or os.path.exists(first)
-
-
-def number_masks(labels: Labels) -> list[dict[str, int] | None]:
-    """Return the masks of each stored frame with the IDs of their objects; see `join_objects`."""
-    masks = [_to_list(files or ()) for files in labels.list_files().get("gt", ())]
-    if labels.object_ids:
-        ids = decompress(labels.object_ids)
-    else:
-        paths = [list(map(locations.to_path, files)) for files in masks]
-        id_of = objects.number_files(paths) if any(len(files) > 1 for files in masks) else {}
-        ids = [[id_of.get(path, 0) for path in files] for files in paths]
-    return [dict(zip(*pair, strict=True)) or None for pair in zip(masks, ids, strict=True)]
-
-
-def list_sources(labels: Labels) -> dict[str, list[FrameFile]]:
-    """Return the file of each stored frame, for each array of the `labels`."""
-    files = labels.list_files()
-    numbered_masks = number_masks(labels)
-    sources: dict[str, list[FrameFile]] = {}
-    for array in map(get_array, labels.arrays):
-        array_sources = files.get(array.kind) or [None] * len(numbered_masks)
-        if array.origin == "objects" and numbered_masks:
-            sources[array.name] = [
-                file or mask for file, mask in zip(array_sources, numbered_masks, strict=True)
-            ]
-        else:
-            sources[array.name] = list(array_sources)
-    return sources
-
-
-def _to_list(file: str | Sequence[str]) -> list[str]:
-    return [file] if isinstance(file, str) else list(file)
 
 
 def _unpack_single(values: Any) -> Any:
@@ -418,15 +361,15 @@ def _unpack_single(values: Any) -> Any:
     return values[0] if isinstance(values, list) and len(values) == 1 else values
 
 
-def _list_matched_masks(video: ScannedVideo | None) -> dict[str, list[str]]:
-    """Return frame -> its stored masks, unless these are a part of the video's own layout."""
+def _list_earlier_masks(video: ScannedVideo | None) -> dict[str, list[str]]:
+    """Return frame name -> mask files of a stored video; empty if it has layout masks."""
     if video is None or "gt" not in video.labels.arrays or video.labels.has_layout_masks:
         return {}
     pairs = zip(video.list_names(), video.labels.list_files()["gt"], strict=True)
-    return {name: _to_list(file) for name, file in pairs if file}
+    return {name: to_file_list(file) for name, file in pairs if file}
 
 
-def _choose_masks(
+def _choose_new_masks(
     source: FoundVideo, stored_labels: Labels, earlier_masks: Mapping[str, Sequence[str]]
 ) -> FileSet:
     """Return the new masks. Masks that were only found nearby do not displace earlier masks."""
@@ -453,15 +396,18 @@ def _match_masks(source: FoundVideo, frames: Frames, masks: FileSet) -> FrameMat
 
 
 def _check_numbering(url: str, positions: Sequence[int], frames: Frames) -> None:
-    """Raise DataError if masks at these ascending `positions` seem to count the selected frames.
+    """Raise DataError if masks seem to be numbered by the stored frames, not the video's frames.
 
-    Such a series ends where the selection ends, long before the video does.
+    With 100 frames and `--stride 5`, the masks 0, 1, ..., 19 probably mean the frames 0, 5, ...,
+    95. `positions` are the ascending frame numbers that the masks were matched to.
     """
     if len(positions) < 2 or set(positions) <= set(frames.list_numbers()):
         return
     step = min(later - earlier for earlier, later in pairwise(positions))
     last = positions[-1]
-    if last - 1 <= frames.count <= last + step < frames.total:
+    ends_with_stored_frames = last - 1 <= frames.count <= last + step
+    ends_before_video = last + step < frames.total
+    if ends_with_stored_frames and ends_before_video:
         raise DataError(
             f"{url}: its masks end at number {last}, so they seem to count the {frames.count} "
             f"frames that --stride or --fps selects, not all {frames.total}. Number each mask as "
@@ -469,7 +415,7 @@ def _check_numbering(url: str, positions: Sequence[int], frames: Frames) -> None
         )
 
 
-def _check_file(url: str, array: str, frames: Frames, reading: MaskEncoding) -> int:
+def _verify_and_checksum(url: str, array: str, frames: Frames, reading: MaskEncoding) -> int:
     """Return the checksum of a file. Raises DataError unless it decodes to the frames' size."""
     data = read_bytes(url)
     size = array_files.decode_array(get_file_array(array), url, data, reading).shape[:2]

@@ -2,7 +2,7 @@
 
 A *cut-out* is a frame whose background is painted in one colour. In a JPEG cut-out that colour is
 noisy, so `CutOutRows` compares the cut-out with the original frame. `EmptyRows` gives the empty
-masks of `--unlabelled empty`.
+masks of `--unlabelled empty`. Both yield a *row* for each frame: a dict from array name to pixels.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -51,7 +51,7 @@ class FramesOnDemand(Sequence[Path]):
 
 @dataclass(frozen=True, slots=True)
 class CutOutRows(RowReader):
-    """Reads the `arrays` that follow from masks, by comparing cut-outs with their frames."""
+    """Reads masks from JPEG cut-outs. `arrays` selects among `gt`, `object_ids` and `ignore`."""
 
     frames: decode.DecodedRows
     masks: Sequence[Mapping[str, int] | None]
@@ -62,11 +62,15 @@ class CutOutRows(RowReader):
     def read_rows(
         self, context: ReadContext, size: Size, decoded: Iterator[Image]
     ) -> Iterator[LazyRow]:
-        """See `RowReader`. Frames are decoded again, as `decoded` serves only one reader."""
+        """Yield for each frame a function that returns its arrays at `size`.
+
+        Frames are decoded again, as `decoded` serves only one reader.
+        """
         for image, files in zip(self.frames.decode_frames(), self.masks, strict=True):
             yield partial(self._read_row, image, files or {}, size)
 
     def _read_row(self, image: Image, files: Mapping[str, int], size: Size) -> Row:
+        """Return the arrays of one frame, given its `image` and cut-out file -> object ID."""
         if not files:
             return {}
         regions = []
@@ -81,6 +85,7 @@ class CutOutRows(RowReader):
         }
         row = {}
         for array in self.arrays:
+            # `store --check` repeats this checksum, and has a single `gt` file as a plain path.
             source = next(iter(files)) if array == "gt" and len(files) == 1 else files
             crc = source_checksums.compute_source_crc(
                 array, source, "", source_checksums.VectorFiles(())
@@ -99,7 +104,7 @@ class EmptyRows(RowReader):
     def read_rows(
         self, context: ReadContext, size: Size, decoded: Iterator[Image]
     ) -> Iterator[LazyRow]:
-        """See `RowReader`."""
+        """Yield for each frame a function that returns its arrays at `size`."""
         cells = {name: Cell(np.zeros(size, get_array(name).role.dtype)) for name in self.is_missing}
         for flags in zip(*self.is_missing.values(), strict=True):
             row = {

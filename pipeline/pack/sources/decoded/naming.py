@@ -25,7 +25,11 @@ _IDENTITIES: tuple[Callable[[ScannedVideo], object], ...] = (
     lambda video: video.url,
     lambda video: (video.pattern, clean_name(video.name)) if video.pattern else video.url,
 )
-"""Keys by which a listed video is recognised as a stored video, the most certain key first."""
+"""Keys by which a listed video is recognised as a stored video, the most certain key first.
+
+They find a video that is unchanged, moved, renamed, edited, or matched by the same pattern under
+the same name. `frames.content` is a hash of the video's files.
+"""
 
 
 def merge_videos(
@@ -45,6 +49,7 @@ def merge_videos(
             if keep_unlisted:
                 videos.append(stored)
         elif keep_unlisted:
+            # A video that has moved away from its masks keeps the stored masks.
             has_moved = match.url != stored.url and match.frames.numbers == stored.frames.numbers
             labels = stored.labels if has_moved and not match.labels.arrays else match.labels
             videos.append(replace(match, name=stored.name, labels=labels))
@@ -61,7 +66,11 @@ def merge_videos(
 def _match_videos(
     stored_videos: Sequence[ScannedVideo], listed_videos: Sequence[ScannedVideo]
 ) -> tuple[dict[str, ScannedVideo], list[ScannedVideo]]:
-    """Return the listed video for the name of each recognised stored video, and the new videos."""
+    """Pair listed videos with stored videos, using each video at most once.
+
+    Returns:
+        Stored name -> the listed video that replaces it; and the listed videos that are new.
+    """
     unmatched = {video.url: video for video in listed_videos}
     if not stored_videos:
         return {}, list(unmatched.values())
@@ -87,7 +96,7 @@ def clean_name(name: str) -> str:
 
 
 def _choose_name(video: ScannedVideo, used_names: Collection[str]) -> str:
-    """Return the video's name, with that of its folder in front or a number behind if need be."""
+    """Return the first unused name among `NAME`, `FOLDER-NAME`, `FOLDER-NAME-2` and so on."""
     name = clean_name(video.name)
     if name in used_names:
         name = clean_name(f"{PurePath(redact(video.url)).parent.name}-{video.name}")

@@ -68,7 +68,7 @@ class Scanner:
     def __call__(
         self, batch: Sequence[ScanRequest], advance: Callable[[], None]
     ) -> list[ScannedVideo | BadVideo]:
-        """Return a result for each video; without `skip_bad`, the first bad one is the last."""
+        """Scan each video, and call `advance` after it. Without `skip_bad`, stop at a bad one."""
         results: list[ScannedVideo | BadVideo] = []
         for request in batch:
             try:
@@ -85,12 +85,13 @@ class Scanner:
         ]
         if new_scans:
             data = json.dumps(VIDEOS.dump_python(list(map(redact_video, new_scans)))).encode()
-            self.journal.save_scans(_name_selection(self.settings), data)
+            self.journal.save_scans(_make_cache_key(self.settings), data)
         return results
 
     def _scan_video(
         self, source: FoundVideo, last_scan: ScannedVideo | None, stored: ScannedVideo | None
     ) -> ScannedVideo:
+        """Find the frames and masks of one video. The arguments are the fields of `ScanRequest`."""
         stamp = source.stamp or locations.read_stamp(source.url)
         if (
             last_scan is not None
@@ -99,11 +100,11 @@ class Scanner:
         ):
             frames = last_scan.frames
         elif source.frames:
-            frames = _scan_folder(source, self.settings)
+            frames = _index_frame_folder(source, self.settings)
         else:
-            frames = _scan_file(locations.locate_file(source.url, stamp), self.settings)
+            frames = _index_video_file(locations.locate_file(source.url, stamp), self.settings)
         if stored and stored.stamp != stamp and stored.frames.content != frames.content:
-            stored = None  # another video has taken its name, but not its masks
+            stored = None  # the path holds another video now, which must not inherit masks
         cached = last_scan.labels if last_scan else Labels()
         source = replace(source, stamp=stamp)
         scanned_labels = mask_matching.scan_labels(source, frames, self.masks, stored, cached)
@@ -114,14 +115,14 @@ def _has_same_files(last_scan: ScannedVideo, source: FoundVideo) -> bool:
     """Return whether a video and its frames have kept their names, which no stamp covers."""
     if last_scan.url != source.url:
         return False
-    files = {(frame.name, str(frame.img)) for frame in source.frames}
-    return not last_scan.frames.files or files.issuperset(
-        map(tuple, decompress(last_scan.frames.files))
-    )
+    if not last_scan.frames.files:  # a video file
+        return True
+    current_files = {(frame.name, str(frame.img)) for frame in source.frames}
+    return current_files.issuperset(map(tuple, decompress(last_scan.frames.files)))
 
 
 def list_files(batch: Sequence[ScanRequest]) -> Iterator[object]:
-    """Yield the files and folders that a scan reads; None for what a video does not have."""
+    """Yield the paths that a worker has to reach to scan `batch`; None for an absent mask."""
     for source, _, stored in batch:
         yield source.url
         if source.masks is not None:
@@ -139,21 +140,23 @@ def load_scans(
 ) -> list[ScannedVideo]:
     """Return the scans of an interrupted job; `files` are those of the journal."""
     scans = []
-    for data in journal.load_scans(_name_selection(settings), files):
+    for data in journal.load_scans(_make_cache_key(settings), files):
         with suppress(ValueError):  # it is only a cache
             scans += VIDEOS.validate_python(json.loads(data))
     return scans
 
 
-def _name_selection(settings: DecodeSettings) -> str:
+def _make_cache_key(settings: DecodeSettings) -> str:
+    """Return the journal's key for scans, which are valid only for one `--stride` and `--fps`."""
     return f"{settings.stride}-{settings.fps}"
 
 
 def select_frames(times: Sequence[float], settings: DecodeSettings, url: str) -> list[int]:
-    """Return the numbers of the frames to store, given the ascending times of a video's frames.
+    """Return the numbers of the frames that `--stride` or `--fps` keeps.
 
-    With `fps`, that is the first frame at or after each tick. No frame is repeated. Raises
-    DataError if the times are unknown.
+    `times` are the ascending timestamps of all frames, in seconds. `--fps` keeps the first frame at
+    or after each *tick*, a multiple of 1 / fps, and repeats no frame. It raises DataError if
+    timestamps are NaN.
     """
     if settings.fps is None:
         return list(range(0, len(times), settings.stride or 1))
@@ -163,17 +166,20 @@ def select_frames(times: Sequence[float], settings: DecodeSettings, url: str) ->
     return [0, *(np.flatnonzero(np.diff(ticks)) + 1).tolist()]
 
 
-def _scan_file(location: Location, settings: DecodeSettings) -> Frames:
+def _index_video_file(location: Location, settings: DecodeSettings) -> Frames:
+    """Decode a video file once, and describe the frames to store."""
     index = video_index.index_video(location, shots.THUMBNAIL, MAX_VIDEO_FRAMES)
     numbers = select_frames(index.times, settings, str(location))
     return _describe_frames(hash_file(location), index, numbers)
 
 
-def _scan_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
+def _index_frame_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
+    """Decode a folder of images once, and describe the frames to store."""
     if settings.fps is not None:
         raise UsageError(
             f"--fps: {source.url} is a folder of frames, without a frame rate. Use --stride."
         )
+    # (timestamp, reader) for each image; images have no timestamps
     frames = ((math.nan, partial(images.read_image, frame.img)) for frame in source.frames)
     try:
         index = video_index.index_images(frames, shots.THUMBNAIL)
@@ -184,7 +190,7 @@ def _scan_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
     (content,) = compute_fingerprints(
         [{str(position): file for position, (_, file) in enumerate(files)}]
     )
-    # the frames may be an unpacked selection, whose gaps are cuts
+    # A folder from `vsodpipe unpack` may hold a selection of frames. Its gaps count as cuts.
     record = inheritance.read_folder(source.frames[0].img.parent)
     gaps = [n for n, frame in enumerate(source.frames) if n and frame.img.stem in record.cuts]
     selection_record = inheritance.FolderRecord(selections=record.selections, ends=record.ends)
@@ -193,12 +199,19 @@ def _scan_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
 
 
 def _describe_frames(
-    content: str, index: video_index.VideoIndex, numbers: list[int], known_cuts: Sequence[int] = ()
+    content_hash: str,
+    index: video_index.VideoIndex,
+    numbers: list[int],
+    known_cuts: Sequence[int] = (),
 ) -> Frames:
+    """Return the record of the frames to store, which have these `numbers` in the whole video.
+
+    Each cut, whether detected or among `known_cuts`, moves to the next stored frame.
+    """
     # cuts are found among all frames: with a stride, every change would look like one
     cuts = {bisect_left(numbers, cut) for cut in (*shots.find_cuts(index.changes), *known_cuts)}
     return Frames(
-        content=content,
+        content=content_hash,
         size=index.size,
         count=len(numbers),
         total=len(index.times),

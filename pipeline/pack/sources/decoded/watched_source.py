@@ -25,7 +25,10 @@ class WatchedSource(DecodedSource):
     """Videos to decode, whose store records the arguments and mask options of the command."""
 
     arguments: SourceArguments = field(default_factory=dict)
-    """The folders, globs and patterns of this command and of earlier commands."""
+    """Each folder, glob or pattern of `pack` -> its videos that the store has left out.
+
+    These videos do not count as added later. The value is None for an argument of this command.
+    """
     choices: Sequence[mask_choices.MaskChoice] = ()
     """The mask options of this command and of earlier commands."""
     has_new_choices: bool = False
@@ -34,13 +37,13 @@ class WatchedSource(DecodedSource):
     """The files of `--remove` that still exist. They must not count as added videos later."""
 
     def load_stored(self, url: str) -> list[ScannedVideo]:
-        """See `PackSource`. In a copy of the project, their files are those of the copy."""
+        """Return the stored videos, with their paths adjusted if the project folder was copied."""
         return Relocator(url).locate_videos(super().load_stored(url))
 
     def list_videos(self, context: ListContext[ScannedVideo]) -> Listing[ScannedVideo]:
-        """See `PackSource`."""
+        """Return the videos of the store, and remember the files of `--remove` for `describe`."""
         removed = (video.url for video in context.stored if context.is_removed(video.name))
-        self._removed_files[:] = filter(os.path.exists, removed)
+        self._removed_files[:] = filter(os.path.exists, removed)  # in place: the class is frozen
         listing = super().list_videos(context)
         return replace(listing, is_stored=listing.is_stored and not self.has_new_choices)
 

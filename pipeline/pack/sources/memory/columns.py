@@ -1,4 +1,9 @@
-"""Reading and checking the user's values. A column is what one video has under one key."""
+"""Reading and validating the arrays that a user passes to `vsodpipe.write_store`.
+
+A `Column` is what one video has under one key, such as `videos["cat"]["gt"]`. That may be an array,
+a list, a lazy reader, or a *sparse* mapping from frame number to array. The *role* of a key, such
+as image or mask, decides which shapes and values are valid.
+"""
 
 import pickle
 import threading
@@ -32,7 +37,7 @@ _EXPECTED = {
     "vectors": "finite (u, v) in pixels",
 }
 """The values that each role accepts, for error messages."""
-_reading = threading.RLock()
+_user_code_lock = threading.RLock()
 """Held while the user's objects run. There is one lock for all, since they may share a file."""
 
 
@@ -73,7 +78,11 @@ class Column:
         return f"video {self.video}, key {self.key}{suffix}"
 
     def list_frames(self, length: int | None = None) -> Sequence[int]:
-        """Return the frames that the column has, in a video of this `length`. Raises DataError."""
+        """Return the numbers of the frames that the column has.
+
+        `length` is the length of the video, if known. Raises DataError if the column does not fit
+        it.
+        """
         value = self._look_up()
         may_be_sparse = self.key not in ("img", "flow")
         if is_mapping(value) and may_be_sparse and length is not None:
@@ -101,11 +110,11 @@ class Column:
         """
         value = self._look_up()
         indices = self._index_sparse_frames(value) if is_mapping(value) else {}
-        # a lazy reader may return the same buffer for every frame
+        # A lazy reader may reuse its buffer, so always copy. For NumPy, None is "only if needed".
         copy = None if _is_in_memory(value) else True
         for number in numbers:
             try:
-                with _reading:
+                with _user_code_lock:
                     frame = np.asarray(value[indices.get(number, number)])
                     frame = np.array(frame, order="C", copy=copy)
             except Exception as error:  # the user's reader may raise anything
@@ -116,7 +125,10 @@ class Column:
             yield frame
 
     def select_frames(self, numbers: Sequence[int]) -> Self:
-        """Return the column with no more than a worker needs to read the frames `numbers`."""
+        """Return a small copy of the column, to send to a worker.
+
+        Of data in memory, it holds only the frames `numbers`. A lazy reader is passed on whole.
+        """
         value = self._look_up()
         if _is_in_memory(value):
             value = dict(zip(numbers, self.read_frames(numbers, None), strict=True))
@@ -133,10 +145,11 @@ class Column:
             ) from error
 
     def _look_up(self) -> Any:
-        with _reading:
+        with _user_code_lock:
             return self.videos[self.video][self.key]
 
     def _count_frames(self, value: Any) -> int:
+        """Return the length of an array, list or lazy reader. Raises DataError for other values."""
         is_indexed = hasattr(value, "__getitem__") and not isinstance(value, (str, bytes))
         if is_indexed and not is_mapping(value):
             shape = getattr(value, "shape", None)
@@ -151,7 +164,7 @@ class Column:
 
     def _index_sparse_frames(self, value: Any) -> dict[int, Any]:
         """Return frame number -> key of a mapping. The keys of an HDF5 group are digits."""
-        with _reading:
+        with _user_code_lock:
             keys = list(value.keys())
         indices: dict[int, Any] = {}
         for key in keys:
@@ -162,19 +175,20 @@ class Column:
         return indices
 
     def _convert_frame(self, frame: NDArray[Any], number: int, size: Size | None) -> NDArray[Any]:
+        """Cast a frame to its stored dtype. Raises DataError for a wrong shape or wrong values."""
         role = self.array.role
         channels = () if role.channels == 1 else (role.channels,)
         has_dimensions = frame.ndim >= 2 and frame.size > 0 and frame.shape[2:] == channels
         has_shape = has_dimensions and size in (None, frame.shape[:2])
         if has_shape and _has_valid_values(frame, role.name):
             return frame.astype(np.float32 if self.array.is_vectors else role.dtype, copy=False)
-        shape = ", ".join(map(str, (*(size or "HW"), *channels)))
-        found = f"{frame.dtype} {frame.shape}"
+        expected_shape = ", ".join(map(str, (*(size or ("H", "W")), *channels)))
+        actual = f"{frame.dtype} {frame.shape}"
         if has_shape and frame.dtype.kind in "iuf":
-            found += f" with values from {frame.min():g} to {frame.max():g}"
+            actual += f" with values from {frame.min():g} to {frame.max():g}"
         raise DataError(
-            f"{self.describe(number)}: expected {_EXPECTED[role.name]} of shape ({shape}), "
-            f"got {found}."
+            f"{self.describe(number)}: expected {_EXPECTED[role.name]} of shape "
+            f"({expected_shape}), got {actual}."
         )
 
 
@@ -184,13 +198,15 @@ def _is_in_memory(value: Any) -> bool:
 
 
 def _has_valid_values(frame: NDArray[Any], role: str) -> bool:
-    kind = frame.dtype.kind
+    dtype_kind = frame.dtype.kind  # b: bool, i: signed, u: unsigned, f: float
     if role == "mask":
-        return kind == "b" or (kind in "iuf" and bool(((frame == 0) | (frame == 1)).all()))
+        return dtype_kind == "b" or (
+            dtype_kind in "iuf" and bool(((frame == 0) | (frame == 1)).all())
+        )
     if role == "labels":
-        return kind in "iu" and 0 <= int(frame.min()) and int(frame.max()) <= MAX_ID
+        return dtype_kind in "iu" and 0 <= int(frame.min()) and int(frame.max()) <= MAX_ID
     if role == "vectors":
-        return kind in "iuf" and bool(np.isfinite(frame).all())
+        return dtype_kind in "iuf" and bool(np.isfinite(frame).all())
     if role in ("float", "float3"):
-        return kind in "iuf"
+        return dtype_kind in "iuf"
     return bool(frame.dtype == np.uint8)

@@ -39,7 +39,9 @@ class ColumnPart:
     column: Column
     size: Size
     numbers: range
+    """The numbers of these frames in the user's video."""
     checksums: NDArray[np.int64]
+    """The CRC-32C of each frame from the first pass, or ABSENT if the column lacks the frame."""
 
     def __reduce__(self) -> tuple[Any, ...]:  # a worker gets these frames, not the whole dataset
         column = self.column.select_frames(self._list_present())
@@ -68,7 +70,7 @@ class FrameRows(ComputedRows):
     frames: ColumnPart
 
     def decode_frames(self) -> Iterator[Image]:
-        """See `RowReader`."""
+        """Yield the RGB frames at their native size, with the neighbours that the flow needs."""
         return self.frames.read_frames()
 
 
@@ -82,7 +84,7 @@ class ColumnRows(RowReader):
     def read_rows(
         self, context: ReadContext, size: Size, decoded: Iterator[Image]
     ) -> Iterator[LazyRow]:
-        """See `RowReader`."""
+        """Yield for each frame a function that returns its arrays at `size`."""
         frames = self.part.read_frames()
         for checksum in self.part.checksums:
             if checksum == ABSENT:
@@ -91,6 +93,7 @@ class ColumnRows(RowReader):
                 yield partial(self._make_row, next(frames), size)
 
     def _make_row(self, values: NDArray[Any], size: Size) -> Row:
+        """Resize one frame of the column, and derive each requested array from it."""
         resized = resize_frame(values, size, get_array(self.arrays[0]).role.is_discrete)
         row = {}
         for array in self.arrays:
@@ -108,7 +111,10 @@ class ColumnRows(RowReader):
 def plan_rows(
     video: MemoryVideo, start: int, stop: int, arrays: Collection[str]
 ) -> list[RowReader]:
-    """Return the readers of some `arrays` of the stored frames `start` to `stop` - 1."""
+    """Return readers for `arrays` of the stored frames `start` to `stop` - 1, one for each column.
+
+    A column may fill several arrays: `img` also gives the computed flow.
+    """
     arrays_by_key: dict[str, list[str]] = {}
     for array in arrays:
         arrays_by_key.setdefault(video.columns[array].column.key, []).append(array)
@@ -116,6 +122,7 @@ def plan_rows(
     for key, names in arrays_by_key.items():
         if key == "img":
             shots = plan_shots(video.cuts, video.count, start, stop, names)
+            # The flow may need one neighbouring frame on either side.
             rows = slice(start - shots[0].has_previous, stop + shots[-1].has_next)
             readers.append(FrameRows(tuple(names), shots, _slice_column(video, "img", rows)))
         else:

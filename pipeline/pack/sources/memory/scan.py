@@ -53,19 +53,19 @@ class MemoryVideo:
 
     @property
     def count(self) -> int:
-        """See `PackVideo`."""
+        """The number of stored frames."""
         return len(self.numbers)
 
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
-        """See `PackVideo`."""
+        """Return a hash for each array of the video, which changes if its content does."""
         return self.hashes
 
     def list_names(self) -> list[str]:
-        """See `PackVideo`."""
+        """Return the name of each stored frame."""
         return [f"{number:05d}" for number in self.numbers]
 
     def list_present(self, array: str) -> list[bool]:
-        """See `PackVideo`."""
+        """Return for each stored frame whether it has `array`."""
         return list(self.present[array].tolist())
 
 
@@ -83,31 +83,41 @@ def list_columns(videos: Videos, name: str) -> dict[str, Column]:
     return {column.array.name: column for column in columns}
 
 
-def measure_video(frames: Column) -> tuple[int, Size]:
+def measure_video(image_column: Column) -> tuple[int, Size]:
     """Return the length and the frame size of a video. Raises DataError beyond the limits."""
-    length = len(frames.list_frames())
+    length = len(image_column.list_frames())
     if not 0 < length <= MAX_VIDEO_FRAMES:
         raise DataError(
-            f"{frames.describe()}: expected 1 to {MAX_VIDEO_FRAMES} frames, got {length}."
+            f"{image_column.describe()}: expected 1 to {MAX_VIDEO_FRAMES} frames, got {length}."
         )
-    height, width, _ = next(frames.read_frames([0], None)).shape
-    images.check_pixels(frames.describe(0), height, width)
+    height, width, _ = next(image_column.read_frames([0], size=None)).shape
+    images.check_pixels(image_column.describe(0), height, width)
     return length, (height, width)
 
 
 def scan_video(
     columns: Mapping[str, Column], settings: MemorySettings, max_frames: int = MAX_VIDEO_FRAMES
 ) -> MemoryVideo:
-    """Read a video once, or the part of it that gives `max_frames`. Raises DataError."""
-    frames = columns["img"]
-    length, size = measure_video(frames)
+    """Validate and hash all frames of a video, and find its cuts.
+
+    Args:
+        columns: The result of `list_columns`.
+        settings: The settings of the store, with its stride.
+        max_frames: Stop after this many stored frames, as a dry run does.
+
+    Raises:
+        DataError: If a frame cannot be read, or has a wrong shape or wrong values.
+    """
+    image_column = columns["img"]
+    length, size = measure_video(image_column)
     stride = settings.stride or 1
     numbers = range(0, min(length, max_frames * stride), stride)
 
     # Cuts are found among all frames: with a stride, every change would look like a cut.
-    changes: list[Change] = []
-    all_frames = shots.record_changes(frames.read_frames(range(numbers.stop), size), changes)
-    scanned_columns = {"img": ScannedColumn(frames, _compute_checksums(all_frames)[::stride])}
+    changes: list[Change] = []  # filled while the checksums consume `all_frames`
+    all_frames = shots.record_changes(image_column.read_frames(range(numbers.stop), size), changes)
+    scanned_columns = {"img": ScannedColumn(image_column, _compute_checksums(all_frames)[::stride])}
+    # Each cut moves to the next stored frame, if there is one.
     positions = {bisect_left(numbers, cut) for cut in shots.find_cuts(changes)}
     cuts = tuple(sorted(positions - {len(numbers)}))
 
@@ -124,7 +134,7 @@ def scan_video(
 
     by_array = _assign_columns(scanned_columns, settings)
     return MemoryVideo(
-        name=clean_name(frames.video),
+        name=clean_name(image_column.video),
         size=size,
         numbers=numbers,
         cuts=cuts,
@@ -141,7 +151,11 @@ def _compute_checksums(frames: Iterable[NDArray[Any]]) -> NDArray[np.int64]:
 def _assign_columns(
     scanned: Mapping[str, ScannedColumn], settings: MemorySettings
 ) -> dict[str, ScannedColumn]:
-    """Return for each array of the store the column from which it is made."""
+    """Return for each array of the store the column from which it is made.
+
+    Flow arrays come from the column `flow`, or are computed from `img`. Without a column `gt`, the
+    masks come from `object_ids`.
+    """
     by_array = dict(scanned)
     if "flow" in by_array:
         by_array |= dict.fromkeys(settings.flow_arrays, by_array.pop("flow"))

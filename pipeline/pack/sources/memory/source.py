@@ -1,7 +1,8 @@
 """The videos of `write_store` as a `PackSource`.
 
 The record of the store has a hash of each array of each video. A later call compares its own
-hashes with these, and so writes only the arrays that have changed.
+hashes with these, and so writes only the arrays that have changed. A *column* is what one video
+has under one key, such as `videos["cat"]["gt"]`.
 """
 
 import math
@@ -41,19 +42,19 @@ class MemorySource:
     videos: Videos
     settings: MemorySettings
     get_engine: Callable[[], Engine] | None = None
-    """See `ReadContext`."""
+    """Returns the flow engine of the calling process or worker; None if no flow is computed."""
     engine: Engine | None = None
-    """The engine of this process, which on a cluster only stands in for those of the workers."""
+    """The engine of the main process, which is timed for the advice on speed."""
     skip_bad: bool = False
     is_cheap: bool = field(default=False, init=False)
 
     @property
     def context(self) -> ReadContext:
-        """See `PackSource`."""
+        """The settings and the flow engine, which all readers share."""
         return ReadContext(self.settings, self.get_engine)
 
     def load_stored(self, url: str) -> list[MemoryVideo]:
-        """See `PackSource`."""
+        """Return the videos of the existing store at `url`."""
         store = Store(url, allow_damage=True)
         record = derived.parse_record(store.attributes.get("packed_from"), url, schema.REPACK)
         try:
@@ -64,14 +65,17 @@ class MemorySource:
             ) from error
 
     def list_videos(self, context: ListContext[MemoryVideo]) -> Listing[MemoryVideo]:
-        """See `PackSource`. With `skip_bad`, a stored video whose values are bad stays as it is."""
+        """Return the videos that the store is to have.
+
+        With `skip_bad`, a stored video whose values are bad stays as it is.
+        """
         stored = [] if context.is_rebuilt else context.stored
         by_name = {video.name: video for video in stored if not context.is_removed(video.name)}
         names = [name for name in self.videos.keys() if not context.is_removed(clean_name(name))]
-        unlisted = len(by_name.keys() - map(clean_name, names))
-        check_video_count(unlisted + len(names))
+        unlisted_count = len(by_name.keys() - map(clean_name, names))
+        check_video_count(unlisted_count + len(names))
         skipped = []
-        frames = 0
+        frame_count = 0
         with context.reporter.task(f"scan {self.dataset}", len(names), "video") as counter:
             for name in names:
                 columns = self._list_columns(name)
@@ -88,14 +92,14 @@ class MemorySource:
                     if video.name in by_name:
                         _check_kept_arrays(by_name[video.name], columns)
                     by_name[video.name] = video
-                    frames += video.count
-                    check_frame_count(frames)
+                    frame_count += video.count
+                    check_frame_count(frame_count)
                 counter.advance()
         videos = list(by_name.values())
         _check_roles(videos)
         has_same_skipped = [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
         is_stored = videos == stored and has_same_skipped
-        return Listing(videos, skipped, is_stored, unlisted if names else 0)
+        return Listing(videos, skipped, is_stored, unlisted_count if names else 0)
 
     def _list_columns(self, name: str) -> dict[str, Column]:
         """Return the columns of a video. Raises UsageError if its flow does not fit the store."""
@@ -111,13 +115,17 @@ class MemorySource:
         return columns
 
     def list_whole_video(self, video: MemoryVideo) -> int:
-        """See `PackSource`."""
+        """Return the length of the user's video, before any stride."""
         return video.numbers.stop
 
     def plan_readers(
         self, video: MemoryVideo, start: int, stop: int, arrays: Collection[str]
     ) -> list[RowReader]:
-        """See `PackSource`. Only a damaged video cannot be copied from the store."""
+        """Return readers for `arrays` of the stored frames `start` to `stop` - 1.
+
+        Raises DataError for a video that the user has not passed this time. The writer asks for
+        such a video only if its stored frames are damaged.
+        """
         if not video.columns:
             raise DataError(
                 f"video {video.name}: is damaged in the store. Pass it to vsodpipe.write_store "
@@ -126,10 +134,13 @@ class MemorySource:
         return plan_rows(video, start, stop, arrays)
 
     def check_unchanged(self, url: str) -> None:
-        """See `PackSource`. The readers compare each frame with its scan."""
+        """Do nothing, since a changed source is noticed while it is read.
+
+        The readers compare each frame with its scan.
+        """
 
     def describe(self, listing: Listing[MemoryVideo]) -> Provenance:
-        """See `PackSource`."""
+        """Return the metadata that the store records about this source."""
         settings = self.settings
         inputs = {
             _name_input(video.name, array): video.hashes[array]
@@ -157,29 +168,32 @@ class MemorySource:
         )
 
     def report_videos(self, videos: Sequence[MemoryVideo], reporter: Reporter) -> None:
-        """See `PackSource`. Nothing was assumed."""
+        """Report nothing, since arrays leave nothing to infer."""
 
     def take_sample(self, frames: int) -> SourceSample:
-        """See `PackSource`. It reads one frame of each video, and the start of the first video."""
+        """Return frame counts and readers of the first frames, for the estimate of a dry run.
+
+        It reads one frame of each video, and the start of the first video.
+        """
         counts: Counter[Size] = Counter()
-        sampled = None
-        videos = 0
+        first_video = None
+        video_count = 0
         for name in self.videos.keys():
             columns = self._list_columns(name)
             try:
                 length, size = scan.measure_video(columns["img"])
-                sampled = sampled or scan.scan_video(columns, self.settings, frames)
+                first_video = first_video or scan.scan_video(columns, self.settings, frames)
             except DataError:
                 if not self.skip_bad:
                     raise
                 continue
             counts[size] += math.ceil(length / (self.settings.stride or 1))
-            videos += 1
-        if sampled is None:
+            video_count += 1
+        if first_video is None:
             raise DataError("dry_run estimates what is added, but there is no good video.")
-        arrays = sort_names(sampled.hashes)
-        readers = plan_rows(sampled, 0, sampled.count, arrays)
-        return SourceSample(videos, counts, arrays, sampled.size, readers)
+        arrays = sort_names(first_video.hashes)
+        readers = plan_rows(first_video, 0, first_video.count, arrays)
+        return SourceSample(video_count, counts, arrays, first_video.size, readers)
 
 
 def make_two_flows_error(video: str) -> UsageError:
@@ -191,7 +205,10 @@ def make_two_flows_error(video: str) -> UsageError:
 
 
 def _name_input(video: str, array: str) -> str:
-    """Return the name of a hash in the record. `VIDEO/img` would stand for a dataset's files."""
+    """Return the key of an array's hash in the record.
+
+    It avoids the form `VIDEO/img`, which marks the files of a dataset.
+    """
     return f"{array} of {video}"
 
 
@@ -225,7 +242,7 @@ def _check_kept_arrays(stored: MemoryVideo, columns: Mapping[str, Column]) -> No
 
 
 def _check_roles(videos: Sequence[MemoryVideo]) -> None:
-    """Raise UsageError if a map has two roles."""
+    """Raise UsageError if videos disagree on a map's role, as in `edge:mask` and `edge:float`."""
     first_uses: dict[str, tuple[str, str]] = {}
     for video in videos:
         for array in (array for array in map(get_array, video.hashes) if array.is_own):
