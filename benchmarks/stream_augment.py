@@ -23,8 +23,8 @@ def augment(
 ) -> ClipTensors:
     """Return the clip after crop, flip, rotation and colour changes, in this order."""
     stretch = clip["img"].shape[-1] * native[0] / (clip["img"].shape[-2] * native[1])
-    if change.cut != (0, 0):
-        sides = zip(clip["img"].shape[-2:], change.cut, native, strict=True)
+    if change.crop != (0, 0):
+        sides = zip(clip["img"].shape[-2:], change.crop, native, strict=True)
         size = [max(1, side - round(cut * side / whole)) for side, cut, whole in sides]
         clip = {key: F.center_crop(value, size) for key, value in clip.items()}
     if change.flip:

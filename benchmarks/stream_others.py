@@ -97,7 +97,7 @@ def make_array_reader(arrays: dict[str, Any], uint8: bool, buffers: Buffers | No
         found = {}
         for key, array in arrays.items():
             shape = (len(rows), *array.shape[1:])
-            out = buffers.take(shape, np.uint8) if buffers else np.empty(shape, np.uint8)
+            out = buffers.allocate(shape, np.uint8) if buffers else np.empty(shape, np.uint8)
             for slot, row in enumerate(rows):
                 out[slot] = array[row]
             found[key] = out

@@ -38,7 +38,7 @@ _SAMPLER_REMEDY = (
     "use torch's DataLoader."
 )
 _PINNING_REMEDY = "Remove it: images are in pinned memory as soon as the process uses CUDA."
-_INSTEAD_OF = {
+_REMEDY_BY_ARGUMENT = {
     "sampler": _SAMPLER_REMEDY,
     "batch_sampler": _SAMPLER_REMEDY,
     "collate_fn": "Use VideoDataset(as_tuple=...) or its transform, or torch's DataLoader.",
@@ -57,9 +57,9 @@ _INSTEAD_OF = {
 def refuse_loader_arguments(names: Iterable[str]) -> None:
     """Raise UsageError for an argument that only DataLoader has, and TypeError for any other."""
     for name in names:
-        if name not in _INSTEAD_OF:
+        if name not in _REMEDY_BY_ARGUMENT:
             raise TypeError(f"VideoLoader() got an unexpected keyword argument {name!r}")
-        raise UsageError(f"{name}: VideoLoader has no such argument. {_INSTEAD_OF[name]}")
+        raise UsageError(f"{name}: VideoLoader has no such argument. {_REMEDY_BY_ARGUMENT[name]}")
 
 
 def check_workers(count: int, context: object) -> None:
@@ -146,7 +146,10 @@ def check_direction(direction: object) -> None:
 
 
 def parse_tuple(as_tuple: object, keys: Sequence[str] | None) -> tuple[str, ...] | None:
-    """Return the names in `as_tuple`; those that are read have to be among `keys`, if given."""
+    """Validate the argument `as_tuple`, and return its names; None if samples are dicts.
+
+    If the user also passes `keys`, these must include each array that `as_tuple` names.
+    """
     if as_tuple is None:
         return None
     example = '("img", "flow", "gt")'
@@ -157,14 +160,14 @@ def parse_tuple(as_tuple: object, keys: Sequence[str] | None) -> tuple[str, ...]
     for name in names:
         if name not in known_keys and not is_sparse_key(name.removeprefix("has_")):
             raise unknown("name in as_tuple:", name, known_keys)
-        if keys is not None and sample_keys.is_read(name):
+        if keys is not None and sample_keys.is_array_key(name):
             if name not in names_of("keys", keys, example):
                 raise UsageError(f"as_tuple: {name} is not among keys. Add it, or remove keys.")
     return tuple(names)
 
 
 def check_output(transform: object, dtype: object) -> None:
-    """Check the arguments that change a sample's tensors."""
+    """Check the arguments `transform` and `dtype`."""
     if transform is not None and not callable(transform):
         raise UsageError(f"transform: expected a function, got {transform!r}.")
     if not isinstance(dtype, torch.dtype) or dtype not in (torch.float32, torch.uint8):
@@ -180,7 +183,10 @@ def check_flow_normalisation(transform: object, has_flow_images: bool) -> None:
 
 
 def check_flow_images(frame_step: int | Sequence[int], compose_flow: bool | None) -> None:
-    """Warn that flow images do not fit a clip that skips frames; refuse to compose them."""
+    """Check `frame_step` for samples with flow images, which cannot span skipped frames.
+
+    If clips skip frames, `compose_flow=True` raises UsageError, None warns, and False is accepted.
+    """
     if set(parse_frame_steps(frame_step)) == {1}:
         return
     if compose_flow:

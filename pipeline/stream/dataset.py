@@ -6,7 +6,8 @@
 
 `vsodpipe train` reads through the same class. The class only connects the parts: `DatasetSpec` has
 the open data and the settings, `AnchorTable` lists the samples, `EpochPlanner` orders them,
-`VisitReader` reads them, and `TransformRunner` applies the transform.
+`VisitReader` reads them, and `TransformRunner` applies the transform. Loading has two steps: `read`
+(thread-safe) and `finish` (the transform). A `Visit` is a sample's number with its random seed.
 
 Shapes: B samples of a batch, T frames of a clip, H W rows and columns.
 """
@@ -270,6 +271,7 @@ class VideoDataset(Dataset[Any]):
         return cls(specify_recipe(model, source, split, stage, settings, videos))
 
     def __setattr__(self, name: str, value: Any) -> None:
+        """Set an attribute. A new `transform` is checked again, and searched for generators."""
         if name == "transform" and "_runner" in vars(self):
             self._own_generators = OwnGenerators()
             if self._checks_transform:  # once, by the first process that runs this transform
@@ -298,11 +300,13 @@ class VideoDataset(Dataset[Any]):
 
     def __getitem__(self, index: int) -> Any:
         if isinstance(index, SampleIndex) and index.read_ahead is not None:
+            # A thread of VideoLoader has already read this sample for a subclass.
             batches = index.read_ahead
             index.read_ahead = None  # the caller may change it in place
             return self.finish(batches)[0]
         if not self.overrides("__getitem__"):
             return self.__getitems__([index])[0]
+        # Called through super(): `__getitems__` would call the subclass again.
         return self.finish(self.read([index]))[0]
 
     def __getitems__(self, indices: Sequence[int]) -> list[Any]:
@@ -354,6 +358,7 @@ class VideoDataset(Dataset[Any]):
         raise UsageError(f"video: expected a name, such as {self.videos[0]!r}, got {video!r}.")
 
     def _read_video(self, name: str, frames: whole_video.FrameChoice) -> Any:
+        """Read and transform frames of the video `name`, and return them as one sample."""
         has_transform = self.transform is not None
         uint8 = has_transform or self.dtype == torch.uint8
         clip = whole_video.read_video(
@@ -366,16 +371,16 @@ class VideoDataset(Dataset[Any]):
         return split_batches([clip], self._spec.tuple_names)[0]
 
     def _read_samples(self, indices: Sequence[int]) -> list[Batch]:
-        """Return the samples at `indices` before the transform; see `VisitReader.read_batches`."""
+        """Return the samples at `indices` before the transform; see `VisitReader.read_samples`."""
         epoch = batch_steps.current_epoch.get()
         visits = []
         for index in indices:
             if isinstance(index, SampleIndex):  # from a VideoLoader, with a seed
                 visits.append(index.visit)
             else:
-                visits.append(self._planner.visit_index(index, epoch))
+                visits.append(self._planner.create_visit(index, epoch))
         uint8 = self._has_transform() or self.dtype == torch.uint8
-        return self._reader.read_batches(visits, uint8=uint8)
+        return self._reader.read_samples(visits, uint8=uint8)
 
     def _has_transform(self) -> bool:
         return self.transform is not None or self._training_transform is not None
@@ -397,13 +402,13 @@ class VideoDataset(Dataset[Any]):
         return getattr(type(self), method) is not getattr(VideoDataset, method)
 
     def describe_samples(self) -> tuple[Data, tuple[int, int] | None]:
-        """Return `DatasetSpec.describe_sampling`, and the size of all samples, if that is set."""
+        """Return the settings as a recipe's `Data`, and the (H, W) of all samples or None."""
         return self._spec.describe_sampling(), self._spec.size
 
     def finish(
         self, batches: Sequence[Batch], seeds: Iterable[Sequence[int]] | None = None
     ) -> list[Any]:
-        """Return the transformed samples of a `read`; see `TransformRunner.run_all`."""
+        """Transform the result of `read(indices)`, with one seed per sample; return the samples."""
         if self._has_transform():
             sample_seeds = None if seeds is None else list(seeds)
             with self._include_own_generators():
@@ -428,10 +433,13 @@ class VideoDataset(Dataset[Any]):
         return finish_with_own_generators
 
     def write_results_to(self, take: Allocator) -> None:
-        """Let the transform write into memory of `take`, which lasts until the next batch."""
+        """Store transformed images in arrays from `take(shape, dtype)`.
+
+        Workers pass an allocator of shared memory, which they reuse for later batches.
+        """
         # A subclass might keep the samples for longer than that.
         if not any(map(self.overrides, ("__getitem__", "__getitems__", "finish"))):
-            self._runner.take = take
+            self._runner.allocate = take
 
     def digest(self) -> str:
         """Return a hash of the samples, and of the settings that affect their order."""
@@ -454,5 +462,5 @@ class VideoDataset(Dataset[Any]):
     ) -> EpochPlan:
         """Return the samples of `epoch` in order; see `EpochPlanner.plan_epoch`."""
         return self._planner.plan_epoch(
-            seed, epoch, shuffle=shuffle, batch=batch, clips_per_video=clips_per_video
+            seed, epoch, shuffle=shuffle, batch_size=batch, clips_per_video=clips_per_video
         )

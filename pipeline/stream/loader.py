@@ -2,6 +2,7 @@
 
 `Clips` is the `VideoDataset` for one stage of a training recipe, with its sampler. `loader` yields
 the batches of an epoch, and `StreamState` is the position that a checkpoint saves for resuming.
+`fed` reshapes a batch for a network, and `needs_flow` says whether a stage needs flow images.
 
 Shapes: B samples of a batch, T frames of a sample, N references, H W rows and columns.
 """
@@ -30,7 +31,11 @@ from vsodpipe.stream.sampling.ranks import Ranks
 from vsodpipe.stream.spec import specify_stage
 
 Item = tuple[int, int, int]
-"""(epoch, position in its order, number of the sample)."""
+"""A request for one sample: (epoch, position in the epoch, number of the sample).
+
+The first two seed its augmentation. The sampler's `Visit` holds the same, with the seed of the
+stage.
+"""
 
 
 @dataclass(frozen=True)
@@ -78,14 +83,14 @@ class Clips(VideoDataset):
         _check_flow_vectors(dataset_readers, stage)
         spec = specify_stage(dataset_readers, stage, weights, held_out, hooks)
         super().__init__(replace(spec, warns_of_unused_videos=False, may_pin=may_pin))
-        ranks = Ranks(rank, world, "recipe key batch", "Use --set batch={batch}.")
+        ranks = Ranks(rank, world, batch_name="recipe key batch", remedy="Use --set batch={batch}.")
         ranks.check_batch(stage.batch)
-        samples = self.count_samples(stage.data.clips_per_video)
-        if not samples:
+        sample_count = self.count_samples(stage.data.clips_per_video)
+        if not sample_count:
             raise DataError("the weights of the manifest leave no samples. Raise them.")
-        if world > 1 and samples < stage.batch:
+        if world > 1 and sample_count < stage.batch:
             raise DataError(
-                f"{samples} samples are less than a batch of {stage.batch}, shared by {world} "
+                f"{sample_count} samples are less than a batch of {stage.batch}, shared by {world} "
                 "ranks. Use a smaller batch, or a single rank."
             )
         self.sampler = EpochSampler(
@@ -94,7 +99,7 @@ class Clips(VideoDataset):
             ranks,
             shuffle=True,
             seed=stage.seed,
-            drop_last=samples >= stage.batch,
+            drop_last=sample_count >= stage.batch,
             clips_per_video=stage.data.clips_per_video,
             max_steps=stage.steps_per_epoch,
             repeat_after=stage.data.repeat_after,
@@ -113,11 +118,11 @@ class Clips(VideoDataset):
         return self._planner.count_by_dataset(self.sampler.clips_per_video)
 
     def epoch_order(self, epoch: int) -> NDArray[np.int64]:
-        """Return the rows of `anchors` in the order of `epoch`, over all ranks."""
+        """Return the numbers of the samples in the order of `epoch`, over all ranks."""
         return self.sampler.plan_epoch(epoch).samples
 
     def batches(self, epoch: int, start: int) -> Iterator[list[Item]]:
-        """Yield the items of this rank for each step of `epoch`, starting at step `start`."""
+        """Yield which samples this rank loads at each step from `start` on; nothing is read."""
         for visits in self.sampler.list_visits(epoch, start):
             items = []
             for visit in visits:
@@ -136,16 +141,19 @@ class Clips(VideoDataset):
 
         Raises DataError if the data or settings that affect its order have changed.
         """
-        batch = self.sampler.batch_size
-        is_same = state.order == self.state(0, 0).order or state.order == self._hash_as_released()
-        if not is_same or state.seed != self.sampler.seed or state.index % batch:
+        batch_size = self.sampler.batch_size
+        has_same_order = (
+            state.order == self.state(epoch=0, step=0).order
+            or state.order == self._hash_legacy_order()
+        )
+        if not has_same_order or state.seed != self.sampler.seed or state.index % batch_size:
             raise DataError(
                 "the data, or settings that affect its order (seed, batch, window, weights), have "
                 "changed since the interrupted run. Restore them, or start a new run."
             )
-        return state.epoch, state.index // batch
+        return state.epoch, state.index // batch_size
 
-    def _hash_as_released(self) -> str | None:
+    def _hash_legacy_order(self) -> str | None:
         """Return the `order` of the states that versions up to 0.3 have saved."""
         if self.sampler.clips_per_video:
             return None
@@ -159,7 +167,7 @@ class Clips(VideoDataset):
         return {key: value[0] for key, value in self.batch([item]).items()}
 
     def batch(self, items: Sequence[Item]) -> Sample:
-        """Return the samples of `items` as one batch; see `BatchBuilder.build`."""
+        """Read and transform the samples of `items`, and return them as one batch."""
         return self.begin_items(items)()
 
     def begin_items(self, items: Sequence[Item]) -> Callable[[], Sample]:
@@ -173,10 +181,10 @@ class Clips(VideoDataset):
             Visit(anchor, (seed, epoch, position), epoch=epoch) for epoch, position, anchor in items
         ]
         if self._spec.sample_transform is None:
-            batch = self._reader.build_batch(visits, uint8=self.dtype == torch.uint8)
+            batch = self._reader.read_for_training(visits, uint8=self.dtype == torch.uint8)
             return lambda: batch
         finish_batch = self.begin_batch(visits)
-        return lambda: _join_names(finish_batch())
+        return lambda: _add_sample_keys(finish_batch())
 
 
 def _check_flow_vectors(readers: Sequence[Reader], stage: Stage) -> None:
@@ -200,8 +208,8 @@ def _check_flow_vectors(readers: Sequence[Reader], stage: Stage) -> None:
         )
 
 
-def _join_names(batch: Sample) -> Sample:
-    """Return a batch of a VideoDataset with `key`, (dataset, video, frame), as training has it."""
+def _add_sample_keys(batch: Sample) -> Sample:
+    """Return the batch with `video` and `frame` merged into `key`: (dataset, video, frame)."""
     result = dict(batch)
     names = zip(result.pop("video"), result.pop("frame"), strict=True)
     result["key"] = [(*video.split("/", 1), frame) for video, frame in names]

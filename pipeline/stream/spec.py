@@ -30,12 +30,15 @@ class DatasetSpec:
     """Open datasets, and how their samples are taken. Every VideoDataset is made from one."""
 
     readers: Sequence[Reader]
+    """One reader for each dataset."""
     fastest_readers: Sequence[Reader]
     """The same frames as `readers`, from a store where that gives the same samples."""
     stage: Stage
     """Clips, inputs, augmentation and normalisation, in the terms of a recipe."""
     keys: tuple[str, ...]
+    """The arrays of a sample, such as `img`, `flow` and `gt`."""
     weights: Sequence[float] | None
+    """How often the samples of each dataset appear per epoch; None means once."""
     held_out: Container[tuple[str, str]]
     """(dataset, video) of the videos that give no samples."""
     size: tuple[int, int] | None
@@ -53,17 +56,20 @@ class DatasetSpec:
     uint8: bool
     """Whether the images of a sample are uint8."""
     compose_flow: bool | None = None
-    """The argument of `VideoDataset`."""
+    """Whether flow is chained across the frames that a clip skips.
+
+    None does so for the built-in samplers, but not for frames that the user chooses.
+    """
     vector_keys: tuple[str, ...] = ()
     """The keys of the flow vectors that samples have beside their flow images."""
     tuple_names: tuple[str, ...] | None = None
-    """The argument `as_tuple` of `VideoDataset`."""
+    """The keys of a sample that is returned as a tuple; None for dicts."""
     warns_of_unused_videos: bool = True
     may_pin: bool = True
     """False if the batches never go to a GPU."""
 
     def describe_sampling(self) -> Data:
-        """Return how the samples are taken, in the terms of a recipe."""
+        """Return the stage's data settings, with the user's `frame_steps` filled in."""
         if not self.frame_steps:
             return self.stage.data
         steps = {reader.dataset: self.frame_steps for reader in self.readers}
@@ -77,7 +83,11 @@ def specify_stage(
     held_out: Container[tuple[str, str]],
     hooks: DataHooks = NO_HOOKS,
 ) -> DatasetSpec:
-    """Return the samples that `stage` takes of `readers`, with the `hooks` of its network."""
+    """Return the spec for training one stage of a recipe on open datasets.
+
+    `hooks` has the network's own clip sampler and transform, if any. The other arguments are fields
+    of `DatasetSpec`.
+    """
     data = stage.data
     keys = [*data.inputs, "gt"] if data.labels else [*data.inputs]
     if hooks.sample_transform is not None:
@@ -110,25 +120,31 @@ def specify_recipe(
     stages = models.stages(network)
     if stage is not None and stage not in stages:
         raise unknown("stage", stage, stages)
-    recipe = override(stages[stage or next(iter(stages))], list_assignments(settings))
+    stage_name = stage or next(iter(stages))  # by default the first
+    recipe = override(stages[stage_name], list_assignments(settings))
     recipe = replace(recipe, data=replace(recipe.data, features=False))
     data = recipe.data
     readers = sources.open_readers(source, split)
     if data.needs_vectors:
         readers = [store_choice.choose_vectors(reader) for reader in readers]
     for reader in readers:
-        required_keys = [key for key in sample_keys.KEYS if key in data.inputs or key == "img"]
-        required_keys = [key for key in required_keys if not is_zero_flow(key, reader, data)]
-        if "flow" in required_keys and reader.is_still and not reader.holds("flow"):
-            raise DataError(
-                f"{reader.dataset}: has no flow, as it consists of still images. For a flow of 0, "
-                'pass settings={"data.without_flow": "zero"}.'
-            )
-        sample_keys.choose_keys([reader], required_keys, data.flow)  # raises if a key is missing
-        reader.check_current(with_flow=True)
+        _check_recipe_inputs(reader, data)
     weights = [reader.weight for reader in readers]
     held_out = sample_keys.exclude_videos(readers, videos)
     return specify_stage(readers, recipe, weights, held_out, get_data_hooks(network, recipe))
+
+
+def _check_recipe_inputs(reader: Reader, data: Data) -> None:
+    """Raise an error if a dataset lacks an input of the recipe, or its manifest is outdated."""
+    required_keys = [key for key in sample_keys.KEYS if key in data.inputs or key == "img"]
+    required_keys = [key for key in required_keys if not is_zero_flow(key, reader, data)]
+    if "flow" in required_keys and reader.is_still and not reader.holds("flow"):
+        raise DataError(
+            f"{reader.dataset}: has no flow, as it consists of still images. For a flow of 0, "
+            'pass settings={"data.without_flow": "zero"}.'
+        )
+    sample_keys.choose_keys([reader], required_keys, data.flow)  # raises if a key is missing
+    reader.check_current(with_flow=True)
 
 
 def specify_arguments(
@@ -163,13 +179,15 @@ def specify_arguments(
     tuple_names = arguments.parse_tuple(as_tuple, keys)
     if keys is None and tuple_names is not None:
         keys = sample_keys.list_read_keys(tuple_names)
+
+    # Open the data, and see which keys it has.
     readers, chosen_keys = sources.open_with_keys(
         source,
         split,
         keys,
-        "vectors" if adds_vectors else flow_form,
-        direction == "both",
-        without_flow == "zero",
+        flow="vectors" if adds_vectors else flow_form,
+        with_backward=direction == "both",
+        zero_flow=without_flow == "zero",
     )
     vector_keys = tuple(name for name, key in sample_keys.VECTOR_KEYS.items() if key in chosen_keys)
     for name in tuple_names or ():
@@ -177,7 +195,9 @@ def specify_arguments(
             raise UsageError(f"as_tuple: {name} needs flow='both'. Add that.")
         if name in sample_keys.FRAME_KEYS and clip_sampler is None:
             raise UsageError(f"as_tuple: {name} needs a clip_sampler. Add one, or use frame.")
-    data = _describe_sampling(readers, chosen_keys, frames_per_clip, step_between_clips)
+
+    # Express the arguments as a recipe, in which "picture" means flow as colour images.
+    data = _create_data_settings(readers, chosen_keys, frames_per_clip, step_between_clips)
     data = replace(data, flow=flow_form, without_flow=without_flow)
     if clip_sampler is not None:
         data = replace(data, sample="clip")
@@ -207,10 +227,9 @@ def specify_arguments(
 
 
 def _choose_fastest(reader: Reader, keys: Sequence[str], data: Data) -> Reader:
-    """Return the fastest reader of those `keys` that are read, and not filled with 0."""
-    return store_choice.choose_fastest(
-        reader, [k for k in keys if not is_zero_flow(k, reader, data)]
-    )
+    """Return a reader of a store that gives exactly the same samples, or else `reader` itself."""
+    stored_keys = [key for key in keys if not is_zero_flow(key, reader, data)]
+    return store_choice.choose_fastest(reader, stored_keys)
 
 
 def _list_sizes(reader: Reader, settings: PackSettings) -> list[tuple[int, int]]:
@@ -218,7 +237,7 @@ def _list_sizes(reader: Reader, settings: PackSettings) -> list[tuple[int, int]]
     return [settings.choose_size(reader.size(video)) for video in range(len(reader.videos))]
 
 
-def _describe_sampling(
+def _create_data_settings(
     readers: Sequence[Reader], keys: Sequence[str], frames_per_clip: int | None, stride: int
 ) -> Data:
     """Return the arguments of a VideoDataset in the terms of a recipe."""
@@ -229,5 +248,6 @@ def _describe_sampling(
         sample="frame" if frames_per_clip is None else "clip",
         clip=frames_per_clip or 1,
         anchor_stride={reader.dataset: stride for reader in readers},
+        # None lets remote stores shuffle a few shards at a time; 0 shuffles all samples together.
         window=None if is_cached else 0,
     )

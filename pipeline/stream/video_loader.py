@@ -1,4 +1,8 @@
-"""Loading batches of a VideoDataset with threads or worker processes, resumable at any batch."""
+"""`VideoLoader`: load batches of a VideoDataset in threads or processes, resumable at any batch.
+
+The base class `EpochSampler` decides the order and keeps the position. For each step it gives a
+list of *visits*, each a sample's number with its random seed. This class turns them into batches.
+"""
 
 import logging
 import time
@@ -107,8 +111,10 @@ class VideoLoader(EpochSampler):
         arguments.check_flag("drop_last", drop_last)
         arguments.check_workers(num_workers, multiprocessing_context)
         check_whole("clips_per_video", 1 if clips_per_video is None else clips_per_video, 1)
-        clips = clips_per_video or dataset.describe_samples()[0].clips_per_video
-        if clips and dataset.overrides("__len__"):
+        if clips_per_video is None:
+            recipe_data, _ = dataset.describe_samples()
+            clips_per_video = recipe_data.clips_per_video  # 0 means all clips
+        if clips_per_video and dataset.overrides("__len__"):
             raise UsageError(
                 f"clips_per_video: {type(dataset).__name__} has its own __len__, so the video of "
                 "an index is unknown. Remove one of the two."
@@ -120,7 +126,7 @@ class VideoLoader(EpochSampler):
             shuffle=shuffle,
             seed=seed,
             drop_last=drop_last,
-            clips_per_video=clips,
+            clips_per_video=clips_per_video,
         )
         self.threads = threads
         self.num_workers = num_workers
@@ -167,12 +173,16 @@ class VideoLoader(EpochSampler):
         return self.run_epoch(self._load_in_workers if self.num_workers else self._load_in_threads)
 
     def _load_in_workers(self, visits: Iterable[list[Visit]]) -> Iterator[Any]:
+        """Load batches in worker processes, which are restarted if they died or are outdated."""
         if self._workers is None or not self._workers.is_usable(self.dataset, self.num_workers):
             self._workers = Workers(self.dataset, self.num_workers, self._context)
         return self._workers.load_batches(visits)
 
     def _load_in_threads(self, visits: Iterable[list[Visit]]) -> Iterator[Any]:
-        """Threads read, but transforms run here, as they share the global random generators."""
+        """Read batches ahead in threads, and transform each in the caller's thread.
+
+        Transforms cannot run in parallel threads, as they share the global random generators.
+        """
         finishers = buffers.map_in_order(
             self.dataset.begin_batch, visits, self.threads, 2 * self.threads
         )

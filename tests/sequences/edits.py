@@ -77,7 +77,7 @@ class User:
         """Return the samples of a VideoDataset."""
         keys = ("img", "gt", "flow", *["edge"] * self.project.has_map)
         self.log.append(f"VideoDataset({self.project.target!r})")
-        store_choice._say_once.cache_clear()
+        store_choice._warn_once.cache_clear()
         with _record_warnings() as said:
             try:
                 dataset = vp.VideoDataset(self.project.target, keys=keys)

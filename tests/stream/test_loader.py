@@ -222,13 +222,13 @@ def test_batches_in_use_never_change() -> None:
 
 def test_memory_is_reused_only_without_references() -> None:
     buffers = stream_buffers.Buffers()
-    first = buffers.take((4,), np.uint8)
+    first = buffers.allocate((4,), np.uint8)
     view = torch.from_numpy(first)[1:].view(3, 1)
     address = first.ctypes.data
     del first
-    assert buffers.take((4,), np.uint8).ctypes.data != address, "memory in use was given away"
+    assert buffers.allocate((4,), np.uint8).ctypes.data != address, "memory in use was given away"
     del view
-    held = [buffers.take((4,), np.uint8) for _ in range(2)]
+    held = [buffers.allocate((4,), np.uint8) for _ in range(2)]
     assert address in {array.ctypes.data for array in held}
     assert len({array.ctypes.data for array in held}) == 2
     assert not any(array.ctypes.data % mmap.PAGESIZE for array in held), "the memory is not aligned"
@@ -299,7 +299,7 @@ def test_flow_vectors_move_with_the_picture() -> None:
     halved = clip_tensors.resize(clip, (10, 80))["flow"]
     assert halved.shape == (1, 2, 10, 80)
     torch.testing.assert_close(halved[0, :, 5, 40], torch.tensor([8.0, -1.0]))
-    cropped = augmentation.augment(clip, nothing._replace(cut=(3, 5)), (20, 40))["flow"]
+    cropped = augmentation.augment(clip, nothing._replace(crop=(3, 5)), (20, 40))["flow"]
     assert cropped.shape[-1] < 40 and cropped.max() == 4.0, "the crop scaled the flow"
 
 

@@ -292,8 +292,8 @@ def test_a_cached_remote_store_is_read_shard_by_shard(source, tmp_path, monkeypa
 def test_memory_is_kept_for_few_shapes_and_arrays():
     memory = buffers.Buffers()
     for size in range(1, 200):
-        memory.take((size,), np.uint8)
-    samples = [memory.take((7,), np.uint8) for _ in range(200)]
+        memory.allocate((size,), np.uint8)
+    samples = [memory.allocate((7,), np.uint8) for _ in range(200)]
     assert len({sample.ctypes.data for sample in samples}) == 200
-    assert len(memory._held) == buffers.MAX_SHAPES
-    assert max(map(len, memory._held.values())) == buffers.MAX_ARRAYS
+    assert len(memory._arrays_by_shape) == buffers.MAX_SHAPES
+    assert max(map(len, memory._arrays_by_shape.values())) == buffers.MAX_ARRAYS

@@ -27,7 +27,7 @@ def root(flow_once, tmp_path, monkeypatch):
     """A data root with flow images in the working directory."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("VSODPIPE_DATA", raising=False)
-    store_choice._say_once.cache_clear()
+    store_choice._warn_once.cache_clear()
     return shutil.copytree(flow_once, tmp_path / "datasets")
 
 

@@ -425,7 +425,12 @@ def test_a_run_keeps_the_order_that_it_began_with(
     videos = source.split("TINY_train").videos
     names = [(video.name, frame.name) for video in videos for frame in video.frames]
     blocks = np.repeat(np.arange(len(videos)), [len(video.frames) for video in videos])
-    options = {"blocks": blocks, "window": 2, "batch": 2 * has_lanes, "run": lanes.CLIP_RUN}
+    options = {
+        "shard_ids": blocks,
+        "window": 2,
+        "batch_size": 2 * has_lanes,
+        "shard_group_size": lanes.SHARD_GROUP_SIZE,
+    }
     plan = order.plan_epoch([9], [1], 0, 0, **options)
     assert frames == [names[number] for number in plan.samples[:8]]
 

@@ -1,8 +1,11 @@
 """Build a batch from chosen frames: read, augment, resize and normalise, reusing memory.
 
-The entry point is `BatchBuilder.build`, whose `picks` give the frames of each sample. *References*
-are extra frames of the same video that some networks take, under the keys `ref_img` and `ref_flow`.
-A *sparse map* is an optional array, such as `object_ids`, that not every frame has.
+The entry point is `BatchBuilder.build`. It makes a `_ClipPlan` for each sample, in which a `Change`
+holds the random parameters of the augmentation. Then it reads the arrays, and converts them to
+tensors.
+
+*References* are extra frames of the same video that some networks take, under the keys `ref_img`
+and `ref_flow`. A *sparse map* is an optional array, such as `object_ids`, that not every frame has.
 
 Shapes: B samples of a batch, T frames of a sample, C channels, H W rows and columns.
 """
@@ -26,7 +29,7 @@ from vsodpipe.stream.reading.readers import (
     describe_array,
     find_sparse_maps,
     is_zero_flow,
-    name_flag,
+    name_presence_key,
     to_tensors,
 )
 from vsodpipe.stream.sampling.clip_frames import LazyGenerator
@@ -35,17 +38,18 @@ from vsodpipe.stream.transforms.augmentation import augment
 
 NO_AUGMENTATION = Augment()
 FlowSpan = Literal["stored", "step", "neighbour"]
-"""The target frame of flow vectors: as stored, one step ahead in an evenly spaced clip, or the
-neighbour in a clip of arbitrary frames.
+"""The frame to which flow vectors lead; see `FlowComposer`.
 
-See `FlowComposer`.
+- "stored": as in the store, usually the next frame of the video.
+- "step": the next frame of an evenly spaced clip.
+- "neighbour": the next frame of a clip of arbitrary frames.
 """
 
 
 class SampleFrames(NamedTuple):
     """The frames of a sample."""
 
-    reader: int
+    reader_index: int
     """Index of its dataset."""
     video: int
     anchor: int
@@ -122,41 +126,49 @@ class BatchBuilder:
         self._videos = [_describe_videos(reader) for reader in readers]
         self._buffers = Buffers(may_pin)
 
-    def build(self, picks: list[SampleFrames], size: tuple[int, int] | None = None) -> Sample:
-        """Return the samples as one batch: tensors (B, ...), and lists of keys and sizes.
+    def build(self, samples: list[SampleFrames], size: tuple[int, int] | None = None) -> Sample:
+        """Read the samples as one batch. Raises DataError for a file that does not decode.
 
-        `size` (H, W) replaces that of the recipe. Images are channels-last in memory. Raises
-        DataError for a file that does not decode.
+        Args:
+            samples: The frames of each sample.
+            size: (H, W) of the batch; by default that of the recipe.
+
+        Returns:
+            Tensors (B, ...), channels-last in memory, and two lists: `key` has the names (dataset,
+            video, frame) of each sample, and `size` its original (H, W).
         """
         data = self._data
         keys = self._list_keys()
         size = size or (data.size[0], data.size[1])
-        plans = [self._plan_clip(batch_index, pick) for batch_index, pick in enumerate(picks)]
-        arrays = self._read_arrays(picks, plans, keys, size)
-        arrays |= {name_flag(key): self._flag_map(key, picks) for key in self._maps}
+        plans = [self._plan_clip(batch_index, sample) for batch_index, sample in enumerate(samples)]
+        arrays = self._read_arrays(samples, plans, keys, size)
+        arrays |= {
+            name_presence_key(key): self._list_map_presence(key, samples) for key in self._maps
+        }
         if data.references:
             keys = tuple(k for k in keys if k in ("img", "flow"))
             plans = [
-                self._plan_references(batch_index, pick) for batch_index, pick in enumerate(picks)
+                self._plan_references(batch_index, sample)
+                for batch_index, sample in enumerate(samples)
             ]
-            references = self._read_arrays(picks, plans, keys, size)
+            references = self._read_arrays(samples, plans, keys, size)
             arrays |= {f"ref_{key}": value for key, value in references.items()}
-        arrays["valid"] = np.array([pick.valid for pick in picks], np.bool_)
+        arrays["valid"] = np.array([sample.valid for sample in samples], np.bool_)
         batch: Sample = {key: self._to_tensor(key, array) for key, array in arrays.items()}
         if any(self._zero_keys):
-            self._fill_zeros(batch, picks)
-        videos = [self._videos[pick.reader][pick.video] for pick in picks]
+            self._fill_zeros(batch, samples)
+        videos = [self._videos[sample.reader_index][sample.video] for sample in samples]
         batch["key"] = [
-            (video.dataset, video.name, video.frames[pick.anchor])
-            for video, pick in zip(videos, picks, strict=True)
+            (video.dataset, video.name, video.frames[sample.anchor])
+            for video, sample in zip(videos, samples, strict=True)
         ]
         batch["size"] = [video.native_size for video in videos]
         return batch
 
-    def name_frames(self, pick: SampleFrames) -> list[str]:
+    def name_frames(self, sample: SampleFrames) -> list[str]:
         """Return the names of the frames of a sample."""
-        names = self._videos[pick.reader][pick.video].frames
-        return [names[frame] for frame in pick.frames]
+        names = self._videos[sample.reader_index][sample.video].frames
+        return [names[frame] for frame in sample.frames]
 
     def count_frame_bytes(self, size: tuple[int, int]) -> int:
         """Return the memory that one frame of `size` takes in a batch, with all its keys."""
@@ -173,24 +185,26 @@ class BatchBuilder:
         gt = ("gt",) if data.labels else ()
         return tuple(dict.fromkeys(("img", *inputs, *data.aux_inputs, *gt)))
 
-    def _flag_map(self, key: str, picks: list[SampleFrames]) -> NDArray[np.bool_]:
+    def _list_map_presence(self, key: str, samples: list[SampleFrames]) -> NDArray[np.bool_]:
         """Return which frames of the samples have a sparse map, (B, T)."""
-        flags = np.zeros((len(picks), len(picks[0].frames)), bool)
-        for pick, row in zip(picks, flags, strict=True):
-            if key not in self._zero_keys[pick.reader]:
-                row[:] = self._readers[pick.reader].flag_map((pick.video, pick.frames), key)
+        flags = np.zeros((len(samples), len(samples[0].frames)), bool)
+        for sample, row in zip(samples, flags, strict=True):
+            if key not in self._zero_keys[sample.reader_index]:
+                row[:] = self._readers[sample.reader_index].list_map_presence(
+                    (sample.video, sample.frames), key
+                )
         return flags
 
-    def _fill_zeros(self, batch: Sample, picks: list[SampleFrames]) -> None:
+    def _fill_zeros(self, batch: Sample, samples: list[SampleFrames]) -> None:
         """Set the inputs to 0 that a sample's dataset does not have."""
-        for batch_index, pick in enumerate(picks):
+        for batch_index, sample in enumerate(samples):
             for key in batch:
-                if key.removeprefix("ref_") in self._zero_keys[pick.reader]:
+                if key.removeprefix("ref_") in self._zero_keys[sample.reader_index]:
                     batch[key][batch_index] = 0
 
     def _read_arrays(
         self,
-        picks: list[SampleFrames],
+        samples: list[SampleFrames],
         plans: list[_ClipPlan],
         keys: tuple[str, ...],
         size: tuple[int, int],
@@ -200,95 +214,113 @@ class BatchBuilder:
         uint8 is (B, T, H, W, C), all else (B, T, C, H, W).
         """
         clip_length = len(plans[0].frames)
-        arrays = {key: self._allocate_array(key, (len(picks), clip_length, *size)) for key in keys}
+        arrays = {
+            key: self._allocate_array(key, (len(samples), clip_length, *size)) for key in keys
+        }
         # clips of one dataset and stored size are read together
         groups: dict[tuple[int, tuple[int, int]], list[_ClipPlan]] = {}
-        for pick, plan in zip(picks, plans, strict=True):
-            groups.setdefault((pick.reader, plan.video.stored_size), []).append(plan)
+        for sample, plan in zip(samples, plans, strict=True):
+            groups.setdefault((sample.reader_index, plan.video.stored_size), []).append(plan)
         for (reader_index, stored_size), group in groups.items():
             reader = self._readers[reader_index]
             zero_keys = self._zero_keys[reader_index]
             out = {key: array for key, array in arrays.items() if key not in zero_keys}
             if reader.reads_in_bulk:
-                self._read_clips(reader, stored_size == size, group, out)
+                self._fill_batch(reader, stored_size == size, group, out)
             else:
                 for plan in group:
-                    self._read_clips(reader, stored_size == size, [plan], out)
+                    self._fill_batch(reader, stored_size == size, [plan], out)
         if self._data.features:
-            arrays["features"] = self._read_features(picks, plans)
+            arrays["features"] = self._read_features(samples, plans)
         if "gt" in keys and self._record_flips:
             flips = np.array([plan.changes[0].flip for plan in plans])
             arrays["flipped"] = np.repeat(flips[:, None], clip_length, 1)
         return arrays
 
     def _read_features(
-        self, picks: list[SampleFrames], plans: list[_ClipPlan]
+        self, samples: list[SampleFrames], plans: list[_ClipPlan]
     ) -> NDArray[np.float16]:
         """Return the cached features (B, T, C, h, w) of the samples, flipped with their frames."""
         clips = []
-        for pick, plan in zip(picks, plans, strict=True):
-            features = self._readers[pick.reader].read_features(plan.clip)
+        for sample, plan in zip(samples, plans, strict=True):
+            features = self._readers[sample.reader_index].read_features(plan.clip)
             # references have a flip each, the frames of a clip share one
             flips = np.broadcast_to([change.flip for change in plan.changes], len(features))
             features[flips] = features[flips][..., ::-1]
             clips.append(features)
         return np.stack(clips)
 
-    def _plan_clip(self, batch_index: int, pick: SampleFrames) -> _ClipPlan:
+    def _plan_clip(self, batch_index: int, sample: SampleFrames) -> _ClipPlan:
         """Plan the clip of a sample, with one augmentation for all frames."""
-        video = self._videos[pick.reader][pick.video]
+        video = self._videos[sample.reader_index][sample.video]
         return _ClipPlan(
-            batch_index, video, pick.frames, self._sample_changes(pick, 1), self._flow_span
+            batch_index,
+            video,
+            sample.frames,
+            self._draw_augmentations(sample, count=1),
+            self._flow_span,
         )
 
-    def _plan_references(self, batch_index: int, pick: SampleFrames) -> _ClipPlan:
+    def _plan_references(self, batch_index: int, sample: SampleFrames) -> _ClipPlan:
         """Plan the reference frames of a sample, with an augmentation for each."""
-        changes = self._sample_changes(pick, len(pick.references))
-        video = self._videos[pick.reader][pick.video]
-        return _ClipPlan(batch_index, video, pick.references, changes, "stored")
+        changes = self._draw_augmentations(sample, len(sample.references))
+        video = self._videos[sample.reader_index][sample.video]
+        return _ClipPlan(batch_index, video, sample.references, changes, "stored")
 
-    def _sample_changes(self, pick: SampleFrames, count: int) -> list[clip_tensors.Change]:
+    def _draw_augmentations(self, sample: SampleFrames, count: int) -> list[clip_tensors.Change]:
+        """Draw `count` random augmentations; without augmentation, return a single `NO_CHANGE`."""
         if not self._is_augmented:
             return [clip_tensors.NO_CHANGE]
-        return [clip_tensors.sample_change(self._augment, pick.rng()) for _ in range(count)]
+        return [clip_tensors.sample_change(self._augment, sample.rng()) for _ in range(count)]
 
-    def _read_clips(
+    def _fill_batch(
         self,
         reader: Reader,
         has_output_size: bool,
         plans: list[_ClipPlan],
         out: dict[str, NDArray[Any]],
     ) -> None:
-        """Read samples of the same stored size at once, directly into the batch if possible.
+        """Read and augment clips of one dataset and stored size, and write them into the batch.
 
-        `has_output_size` tells that they are stored at the (H, W) of the batch.
+        Args:
+            reader: The dataset of the clips.
+            has_output_size: Whether the clips are stored at the (H, W) of the batch.
+            plans: The clips, which may be only a part of the batch.
+            out: The arrays of the whole batch, by key.
         """
         data = self._data
         arrays = out
-        take: Allocator = self._buffers.take
-        if not has_output_size or len(plans) < len(out["img"]):
-            # shapes vary, so buffers are not reused
+        allocate: Allocator = self._buffers.allocate
+        reads_in_place = has_output_size and len(plans) == len(out["img"])
+        if not reads_in_place:
+            # Read into temporary arrays. Their shapes vary, so buffers are not reused.
             shape = (len(plans), len(plans[0].frames), *plans[0].video.stored_size)
-            take = np.empty
+            allocate = np.empty
             arrays = {
                 key: np.empty(*describe_array(key, data.flow, shape, self._maps)) for key in out
             }
-        flat = {key: array.reshape(-1, *array.shape[2:]) for key, array in arrays.items()}
+        arrays_by_frame = {
+            key: array.reshape(-1, *array.shape[2:]) for key, array in arrays.items()
+        }
         reader.read_clips(
-            [plan.clip for plan in plans], flat, data.flow, soft=self._soft, take=take
+            [plan.clip for plan in plans],
+            arrays_by_frame,
+            data.flow,
+            soft=self._soft,
+            allocate=allocate,
         )
         for key in arrays.keys() & FLOW_KEYS:
             for plan, flow in zip(plans, arrays[key], strict=True):
                 _compose_flow(reader, plan, key, flow)
-        if arrays is out and not self._is_augmented:
+        if reads_in_place and not self._is_augmented:
             return
-        for number, plan in enumerate(plans):
-            clip = {key: array[number] for key, array in arrays.items()}
+        for position, plan in enumerate(plans):
+            clip = {key: array[position] for key, array in arrays.items()}
             if not (has_output_size and all(change.only_flips for change in plan.changes)):
                 self._augment_into_batch(plan, to_tensors(clip), out)
                 continue
             _flip_frames(clip, plan.changes)
-            if arrays is not out:
+            if not reads_in_place:
                 for key, array in out.items():
                     array[plan.batch_index] = clip[key]
 
@@ -296,7 +328,7 @@ class BatchBuilder:
         self, plan: _ClipPlan, clip: clip_tensors.ClipTensors, out: dict[str, NDArray[Any]]
     ) -> None:
         """Augment and resize a clip, and write it to its place in the batch."""
-        rule = self._data.resize
+        interpolation = self._data.resize
         soft = self._soft
         size = out["img"].shape[2:4]
         parts = [clip]
@@ -304,26 +336,29 @@ class BatchBuilder:
             parts = []
             for frame in range(len(plan.frames)):
                 parts.append({key: value[frame : frame + 1] for key, value in clip.items()})
-        if rule == "bicubic":  # before flipping, as that shifts resized masks by a pixel
-            parts = [clip_tensors.resize(c, size, rule, soft=soft) for c in parts]
+        if interpolation == "bicubic":  # before flipping, as that shifts resized masks by a pixel
+            parts = [clip_tensors.resize(part, size, interpolation, soft=soft) for part in parts]
         if any(change != clip_tensors.NO_CHANGE for change in plan.changes):
             # a flip alone is resized exactly like a sample without augmentation
-            exact = rule != "bilinear" or all(change.only_flips for change in plan.changes)
-            enlarge_to = None if exact else (size[0], size[1])
+            resizes_separately = interpolation != "bilinear" or all(
+                change.only_flips for change in plan.changes
+            )
+            enlarge_to = None if resizes_separately else (size[0], size[1])
             parts = [
                 augment(part, change, plan.video.native_size, soft=soft, enlarge_to=enlarge_to)
                 for part, change in zip(parts, plan.changes, strict=True)
             ]
-        parts = [clip_tensors.resize(c, size, rule, soft=soft) for c in parts]
+        parts = [clip_tensors.resize(part, size, interpolation, soft=soft) for part in parts]
         for key, array in out.items():
             value = torch.cat([part[key] for part in parts]) if len(parts) > 1 else parts[0][key]
             is_image = value.dtype == torch.uint8
             array[plan.batch_index] = (value.permute(0, 2, 3, 1) if is_image else value).numpy()
 
     def _to_tensor(self, key: str, array: NDArray[Any]) -> torch.Tensor:
-        """Return (B, T, C, H, W), without T for single frames, and without C, H and W for flags.
+        """Convert an array of the batch to its final tensor.
 
-        Images become float32 unless the builder keeps `uint8`.
+        Images become (B, T, C, H, W), as normalised float32 unless the builder keeps `uint8`. Flags
+        stay (B, T). If samples are single frames, the axis T is dropped, except in references.
         """
         data = self._data
         if data.sample == "frame" and not key.startswith("ref_"):
@@ -333,24 +368,25 @@ class BatchBuilder:
             is_mask = key in self._maps and array.dtype == bool
             return tensor.float() if is_mask and not self._uint8 else tensor
         if not self._uint8:
-            floats = view_as_tensor(self._buffers.take_output(array.shape, np.float32))
+            floats = view_as_tensor(self._buffers.allocate_output(array.shape, np.float32))
             # frame by frame, to stay in the CPU cache
             for image, out in zip(tensor.flatten(0, -4), floats.flatten(0, -4), strict=True):
                 clip_tensors.write_floats(key, image, out, data)
             tensor = floats
         return tensor.movedim(-1, -3)
 
-    def _allocate_array(self, key: str, frames: tuple[int, ...]) -> NDArray[Any]:
+    def _allocate_array(self, key: str, pixel_shape: tuple[int, ...]) -> NDArray[Any]:
+        """Return uninitialised memory for a key of the batch; `pixel_shape` is (B, T, H, W)."""
         data = self._data
-        shape, dtype = describe_array(key, data.flow, frames, self._maps)
+        shape, dtype = describe_array(key, data.flow, pixel_shape, self._maps)
         # uint8 images that will be converted to float are not output
         is_output = self._uint8 or dtype != np.uint8
-        allocate = self._buffers.take_output if is_output else self._buffers.take
+        allocate = self._buffers.allocate_output if is_output else self._buffers.allocate
         return allocate(shape, dtype)
 
 
 def _compose_flow(reader: Reader, plan: _ClipPlan, key: str, flow: NDArray[Any]) -> None:
-    """Give the stored `flow` of a clip the span that its `plan` asks for, in place."""
+    """Chain stored flow in place, so that it spans the frames that a clip skips."""
     frames = plan.frames
     step = frames[1] - frames[0] if len(frames) > 1 else 1
     if plan.flow_span == "neighbour":
@@ -368,8 +404,10 @@ def _flip_frames(clip: dict[str, NDArray[Any]], changes: list[clip_tensors.Chang
 
 
 def find_zero_keys(reader: Reader, data: Data) -> set[str]:
-    """Return the keys to fill with 0: flow of still images, and loss inputs that a dataset
-    lacks.
+    """Return the keys that a dataset gets as zeros.
+
+    These are the flow of still images, if the recipe asks for that, and any maps for the loss
+    (`aux_inputs`) that the dataset lacks.
     """
     return {
         key

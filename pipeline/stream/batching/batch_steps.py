@@ -36,17 +36,21 @@ class SampleIndex(int):
 
 
 class TwoStepDataset(Protocol):
-    """The methods of `VideoDataset` that make a batch; that class explains them."""
+    """The methods of `VideoDataset` that make a batch."""
 
-    def __getitems__(self, indices: Sequence[int]) -> list[Any]: ...
+    def __getitems__(self, indices: Sequence[int]) -> list[Any]:
+        """Read and transform samples: both steps at once."""
 
-    def overrides(self, method: str) -> bool: ...
+    def overrides(self, method: str) -> bool:
+        """Return whether the user's subclass has its own version of `method`."""
 
-    def read(self, indices: Sequence[int], /) -> list[Batch]: ...
+    def read(self, indices: Sequence[int], /) -> list[Batch]:
+        """Read samples without transforming them: the first step."""
 
     def finish(
         self, batches: Sequence[Batch], seeds: Iterable[Sequence[int]] | None = None
-    ) -> list[Any]: ...
+    ) -> list[Any]:
+        """Transform the result of `read`, with a seed per sample, and return the samples."""
 
 
 def begin_batch(dataset: TwoStepDataset, visits: Sequence[Visit]) -> Callable[[], Any]:
@@ -55,7 +59,9 @@ def begin_batch(dataset: TwoStepDataset, visits: Sequence[Visit]) -> Callable[[]
     Reading is thread-safe. The function is not, as it seeds the global random generators.
     """
     indices = [*map(SampleIndex.of, visits)]
-    if dataset.overrides("__len__"):  # the subclass knows what its indices mean
+    # Each branch defines `load(seeds)`, which returns the transformed samples. In the first two,
+    # the subclass decides what to read, so nothing can be read ahead.
+    if dataset.overrides("__len__"):  # its indices have another meaning: pass plain ints
         load = partial(_call_subclass, dataset, [visit.dataset_index for visit in visits])
     elif dataset.overrides("__getitems__"):
         load = partial(_call_subclass, dataset, indices)

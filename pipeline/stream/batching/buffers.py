@@ -1,4 +1,8 @@
-"""Reusing memory for batches, and prefetching them in threads."""
+"""Two tools for fast loading: reused memory, and prefetching in threads.
+
+`Buffers.allocate` replaces `np.empty` for the arrays of a batch, and `view_as_tensor` replaces
+`torch.from_numpy` for these arrays. `map_in_order` is a `map` that works ahead in threads.
+"""
 
 import math
 import mmap
@@ -45,9 +49,9 @@ class Buffers:
         self._reset()
 
     def _reset(self) -> None:
-        self._process = os.getpid()
+        self._pid = os.getpid()
         self._lock = threading.Lock()
-        self._held: dict[tuple[tuple[int, ...], np.dtype[Any]], list[NDArray[Any]]] = {}
+        self._arrays_by_shape: dict[tuple[tuple[int, ...], np.dtype[Any]], list[NDArray[Any]]] = {}
 
     def __reduce__(self) -> tuple[type[Self], tuple[bool]]:
         return type(self), (self._may_pin,)
@@ -60,28 +64,28 @@ class Buffers:
         """
         return self._may_pin and torch.cuda.is_initialized() and get_worker_info() is None
 
-    def take_output(self, shape: tuple[int, ...], kind: Any) -> NDArray[Any]:
-        """Return an array that goes to the network."""
-        return self.take(shape, kind, self.pins_output)
+    def allocate_output(self, shape: tuple[int, ...], dtype: Any) -> NDArray[Any]:
+        """Return an uninitialised array for a finished batch, pinned if a GPU is in use."""
+        return self.allocate(shape, dtype, self.pins_output)
 
-    def take(self, shape: tuple[int, ...], kind: Any, pinned: bool = False) -> NDArray[Any]:
-        """Return an uninitialised array of `shape` and dtype `kind`, page-locked if `pinned`."""
-        dtype = np.dtype(kind)
+    def allocate(self, shape: tuple[int, ...], dtype: Any, pinned: bool = False) -> NDArray[Any]:
+        """Return an uninitialised array; if `pinned`, in page-locked memory for copies to a GPU."""
+        dtype = np.dtype(dtype)
         if pinned:
-            return _allocate(shape, dtype, pinned)
-        if self._process != os.getpid():  # a thread may have held the lock during the fork
+            return _create_array(shape, dtype, pinned)
+        if self._pid != os.getpid():  # a thread may have held the lock during the fork
             self._reset()
         with self._lock:
-            arrays = self._held.pop((shape, dtype), [])
-            self._held[shape, dtype] = arrays  # the most recently used shape comes last
-            if len(self._held) > MAX_SHAPES:
-                del self._held[next(iter(self._held))]
-            for number in range(len(arrays)):
-                if _count_references(arrays, number) == _UNUSED_REFCOUNT:
-                    return arrays[number]
+            arrays = self._arrays_by_shape.pop((shape, dtype), [])
+            self._arrays_by_shape[shape, dtype] = arrays  # the most recently used shape comes last
+            if len(self._arrays_by_shape) > MAX_SHAPES:
+                del self._arrays_by_shape[next(iter(self._arrays_by_shape))]
+            for index in range(len(arrays)):  # a loop variable for the array would be a reference
+                if _count_references(arrays, index) == _UNUSED_REFCOUNT:
+                    return arrays[index]
             if len(arrays) >= MAX_ARRAYS:  # the caller keeps its samples
                 del arrays[0]
-            arrays.append(_allocate(shape, dtype, pinned))
+            arrays.append(_create_array(shape, dtype, pinned))
             return arrays[-1]
 
 
@@ -102,7 +106,8 @@ def view_as_tensor(array: NDArray[Any]) -> Tensor:
     return tensor.new_empty(0).set_(storage, offset, tensor.shape, tensor.stride())
 
 
-def _allocate(shape: tuple[int, ...], dtype: np.dtype[Any], pinned: bool) -> NDArray[Any]:
+def _create_array(shape: tuple[int, ...], dtype: np.dtype[Any], pinned: bool) -> NDArray[Any]:
+    """Return an array in new memory: pinned by torch, or else page-aligned."""
     if pinned:
         like = torch.from_numpy(np.empty(0, dtype))
         return torch.empty(shape, dtype=like.dtype, pin_memory=True).numpy()
@@ -121,8 +126,8 @@ def _allocate(shape: tuple[int, ...], dtype: np.dtype[Any], pinned: bool) -> NDA
     return np.ndarray(shape, dtype, pages)
 
 
-def _count_references(arrays: list[NDArray[Any]], number: int) -> int:
-    return sys.getrefcount(arrays[number])
+def _count_references(arrays: list[NDArray[Any]], index: int) -> int:
+    return sys.getrefcount(arrays[index])
 
 
 _UNUSED_REFCOUNT = _count_references([np.empty(0)], 0)
@@ -130,14 +135,15 @@ _UNUSED_REFCOUNT = _count_references([np.empty(0)], 0)
 
 
 def map_in_order(
-    make: Callable[[T], R], items: Iterable[T], threads: int, depth: int
+    function: Callable[[T], R], items: Iterable[T], threads: int, depth: int
 ) -> Generator[R, None, None]:
-    """Yield `make(item)` in the order of `items`, computed by `threads` up to `depth` ahead.
+    """Yield `function(item)` for each item in order, computed ahead of time in threads.
 
-    The threads end with the iterator. With 0 threads, each result is computed on demand.
+    `depth` is the number of results to prepare ahead. The threads end with the iterator. With 0
+    `threads`, each result is computed on demand.
     """
     if threads == 0:
-        yield from map(make, items)
+        yield from map(function, items)
         return
     with torch_thread_pool(threads, "batches") as pool:
-        yield from map_ahead(make, items, pool, depth)
+        yield from map_ahead(function, items, pool, depth)

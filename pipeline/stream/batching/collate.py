@@ -92,7 +92,7 @@ class BatchSample(Fields):
 
 
 class TupleSample(tuple[Any, ...]):
-    """Some values of a sample as a tuple. It is collated through the sample, so without a copy."""
+    """A sample of `as_tuple`. It keeps its dict, `fields`, to be collated without a copy."""
 
     fields: Fields
     names: Sequence[str]
@@ -110,15 +110,16 @@ class TupleSample(tuple[Any, ...]):
 
 
 class TupleBatch(tuple[Any, ...]):
-    """A batch of `as_tuple`, whose parts a v2 transform moves together, unlike a plain tuple's.
+    """A batch of `as_tuple` that knows the key of each part, as v2 transforms need to.
 
-    The names of the parts are in a subclass, since libraries rebuild a tuple from its type and its
-    values. torch's pinning passes them as arguments, because of `_fields`; others as one iterable.
+    Libraries rebuild a tuple from its type and its values, which would lose an instance attribute.
+    So each combination of keys gets a subclass, with the keys in `_fields`.
     """
 
     _fields: ClassVar[tuple[str, ...]]
 
     def __new__(cls, *values: Any) -> Self:
+        # torch's pinning calls cls(a, b), as for a namedtuple; others call cls([a, b]).
         return super().__new__(cls, values[0] if len(values) == 1 else values)
 
     def __reduce__(self) -> Any:
@@ -150,6 +151,7 @@ def _create_batch_type(names: tuple[str, ...]) -> type[TupleBatch]:
 
 
 def _create_tuple_batch(names: Sequence[str], values: Iterable[Any]) -> tuple[Any, ...]:
+    """Return a `TupleBatch` with the keys `names`; for a single key, a plain tuple."""
     return _create_batch_type(tuple(names))(values) if len(names) > 1 else tuple(values)
 
 
@@ -164,7 +166,11 @@ def split_batches(batches: Iterable[Batch], tuple_names: Sequence[str] | None) -
 
 
 def collate(samples: Sequence[Fields], *, collate_fn_map: Any = None) -> Batch:
-    """Return samples as one batch. Raises DataError if their sizes or lengths differ."""
+    """Stack dict samples into a batch. Raises DataError if their sizes or lengths differ.
+
+    If they are all the unchanged views of one batch, that batch is returned without a copy.
+    `collate_fn_map` is unused; torch passes it to every registered function.
+    """
     if isinstance(samples[0], BatchSample):
         batch = samples[0]._batch
         if len(batch["video"]) == len(samples) and all(
@@ -181,9 +187,12 @@ def collate(samples: Sequence[Fields], *, collate_fn_map: Any = None) -> Batch:
                 f"{key}: all samples of a batch need the same size, got {size_list}. "
                 "Give the dataset a size=(H, W), or use batch_size=1."
             )
-    rows = {key: [sample[key] for sample in samples] for key in samples[0]}
+    values_by_key = {key: [sample[key] for sample in samples] for key in samples[0]}
     return Fields(
-        {k: row if k in _LISTED_KEYS else default_collate(row) for k, row in rows.items()}
+        {
+            k: values if k in _LISTED_KEYS else default_collate(values)
+            for k, values in values_by_key.items()
+        }
     )
 
 
@@ -210,10 +219,12 @@ def collate_tuples(samples: Sequence[TupleSample], *, collate_fn_map: Any = None
 
 
 def collate_samples(samples: list[Any]) -> Any:
-    """Return samples of any type as one batch; a subclass of VideoDataset may have its own."""
+    """Collate samples with the function for their type; the entry point for `VideoLoader`."""
     if isinstance(samples[0], Fields):
         return collate(samples)
-    return (collate_tuples if isinstance(samples[0], TupleSample) else default_collate)(samples)
+    if isinstance(samples[0], TupleSample):
+        return collate_tuples(samples)
+    return default_collate(samples)  # a subclass of VideoDataset may return any type
 
 
 _Layout = list[tuple[str, bool]]
@@ -221,7 +232,7 @@ _Layout = list[tuple[str, bool]]
 
 
 def _flatten_fields(fields: Batch) -> tuple[list[Any], _Layout]:
-    """Return the values of a sample or batch as a v2 transform needs them."""
+    """Return the values, typed as image, mask or flow for v2 transforms, and their layout."""
     layout = [(key, type(value) is Tensor) for key, value in fields.items()]
     if "torchvision.transforms.v2" not in sys.modules:  # it takes seconds to import
         return list(fields.values()), layout
@@ -231,6 +242,7 @@ def _flatten_fields(fields: Batch) -> tuple[list[Any], _Layout]:
 
 
 def _restore_fields(values: Iterable[Any], layout: _Layout) -> Fields:
+    """Undo `_flatten_fields`: rebuild the dict, with plain tensors where it had them."""
     return Fields(
         (key, value.as_subclass(Tensor) if is_plain and isinstance(value, Tensor) else value)
         for (key, is_plain), value in zip(layout, values, strict=True)
@@ -248,13 +260,13 @@ def _restore_tuple(values: Iterable[Any], context: Any) -> TupleSample:
 
 
 def _register_container(
-    kind: type, flatten: Callable[..., Any], restore: Callable[..., Any]
+    container_type: type, flatten: Callable[..., Any], restore: Callable[..., Any]
 ) -> None:
     """Let v2 transforms look into a type of container, through a private registry of torch."""
     with suppress(ImportError):
         from torch.utils._pytree import register_pytree_node
 
-        register_pytree_node(kind, flatten, restore)
+        register_pytree_node(container_type, flatten, restore)
 
 
 # torch has no public name for this registry; VideoLoader does not need it

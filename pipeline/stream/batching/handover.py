@@ -1,10 +1,15 @@
 """Send batches from a worker process to the main process, through reused shared memory.
 
 torch would copy every tensor to new shared memory, whose page faults take longer than reading and
-transforming a frame. Here, the worker's `Packer` writes a batch into a *block* of shared memory and
-sends a `Parcel`, from which the `Unpacker` of the main process restores the batch. The first byte
-of a block means "in use": the worker sets it, and the main process clears it when nothing refers to
-the batch any more.
+transforming a frame. Here, all tensors of a batch go into one reusable buffer, a *block*:
+
+    sender.begin()                          # worker: choose a free block
+    array = sender.allocate(shape, dtype)   # optional: compute directly in the block
+    shared_batch = sender.share(batch)      # copy the other tensors into the block
+    batch = receiver.restore(shared_batch)  # main process
+
+The first page of a block holds only an "in use" flag. The worker sets the flag, and the main
+process clears it when nothing refers to the batch any more.
 """
 
 import errno
@@ -24,10 +29,12 @@ from torch import Tensor
 
 from vsodpipe.stream.batching.buffers import Buffers, view_as_tensor
 
-MAX_LENT = 4
+MAX_VIEWED_BATCHES = 4
 """Batches that the caller may hold as views of shared memory; further batches are copied."""
 PAGE_BYTES = 4096
 """Alignment of tensors in a block. Smaller tensors are copied out, to keep no block in use."""
+_IN_USE = 0
+"""Offset of the byte that is 1 while a block is in use."""
 SHARED_FOLDER = "/dev/shm"
 """Where Linux keeps shared memory."""
 
@@ -50,33 +57,38 @@ class _Layout(NamedTuple):
     strides: tuple[int, ...]
 
 
-class Parcel:
+class SharedBatch:
     """A batch on its way between processes.
 
     Args:
-        outline: The pickled batch, with the offset and layout of each tensor instead of its values.
+        pickled_batch: The batch, with a `_Layout` in place of each tensor.
         block: The bytes of the tensors, in shared memory.
     """
 
-    def __init__(self, outline: bytes, block: Tensor) -> None:
-        self.outline = outline
+    def __init__(self, pickled_batch: bytes, block: Tensor) -> None:
+        self.pickled_batch = pickled_batch
         self.block = block
         self.memory = block.numpy()
+        """The block as an array. Restored tensors are views of it, and so keep it alive."""
 
     def __reduce__(self) -> Any:
-        return _receive, (self.outline, self.block)
+        return _unpickle_shared_batch, (self.pickled_batch, self.block)
 
 
-def _receive(outline: bytes, block: Tensor) -> Parcel:
-    """Return a parcel whose block is free when its `memory` is unused, also if it is discarded."""
-    parcel = Parcel(outline, block)
-    weakref.finalize(parcel.memory, _release, block.numpy(), os.getpid())
-    return parcel
+def _unpickle_shared_batch(pickled_batch: bytes, block: Tensor) -> SharedBatch:
+    """Rebuild a `SharedBatch` in the main process, and arrange for its block to be freed.
+
+    That happens when its `memory` is garbage-collected, even if the batch is never restored.
+    """
+    shared_batch = SharedBatch(pickled_batch, block)
+    weakref.finalize(shared_batch.memory, _mark_free, block.numpy(), os.getpid())
+    return shared_batch
 
 
-def _release(memory: NDArray[np.uint8], process: int) -> None:
-    if os.getpid() == process:  # a forked process has only dropped its copy of the reference
-        memory[0] = 0
+def _mark_free(memory: NDArray[np.uint8], receiver_pid: int) -> None:
+    """Clear the flag of a block, so that the worker can reuse it."""
+    if os.getpid() == receiver_pid:  # a forked process has only dropped its copy of the reference
+        memory[_IN_USE] = 0
 
 
 def _allocate_block(size: int) -> Tensor:
@@ -94,58 +106,67 @@ def _allocate_block(size: int) -> Tensor:
         raise
 
 
-class Packer:
-    """Packs the batches of a worker, one after another. Raises SharedMemoryFull."""
+class BatchSender:
+    """Writes the batches of a worker into shared memory. Its methods may raise SharedMemoryFull."""
 
     def __init__(self) -> None:
         self._blocks: list[Tensor] = []
         self._block_bytes = PAGE_BYTES
-        self._end = PAGE_BYTES
+        """The size of new blocks; it grows to fit the largest batch so far."""
+        self._used_bytes = PAGE_BYTES
         """Bytes of the current block that are taken."""
 
     def begin(self) -> None:
-        """Choose a free block for the next batch."""
+        """Choose a free block for the next batch. Call this before `allocate` and `share`."""
+        # Drop the blocks that a batch has outgrown.
         self._blocks = [block for block in self._blocks if len(block) == self._block_bytes]
-        block = next((block for block in self._blocks if not block.numpy()[0]), None)
-        if block is None:
-            block = _allocate_block(self._block_bytes)
-            self._blocks.append(block)
-        self._block = block
-        self._end = PAGE_BYTES
+        free_blocks = [block for block in self._blocks if not block.numpy()[_IN_USE]]
+        if free_blocks:
+            self._block = free_blocks[0]
+        else:
+            self._block = _allocate_block(self._block_bytes)
+            self._blocks.append(self._block)
+        self._used_bytes = PAGE_BYTES  # the page of the flag
 
-    def take(self, shape: tuple[int, ...], kind: Any) -> NDArray[Any]:
-        """Return memory for a tensor of this batch, which `pack` then need not copy."""
-        size = math.prod(shape) * np.dtype(kind).itemsize
-        if self._end + size > len(self._block):
-            return np.empty(shape, kind)
-        return np.ndarray(shape, kind, self._block.numpy(), self._reserve(size))
+    def allocate(self, shape: tuple[int, ...], dtype: Any) -> NDArray[Any]:
+        """Return an array in the block, which `share` need not copy; if it is full, a plain one."""
+        size = math.prod(shape) * np.dtype(dtype).itemsize
+        if self._used_bytes + size > len(self._block):
+            return np.empty(shape, dtype)
+        return np.ndarray(shape, dtype, self._block.numpy(), self._reserve(size))
 
-    def pack(self, batch: Any) -> Parcel:
-        """Return `batch`, which may be any object that can be pickled, as a parcel."""
-        outline = io.BytesIO()
-        _Pickler(outline, self._write_tensor).dump(batch)
-        if self._end > len(self._block):  # too small: start again with a block that fits
-            self._block_bytes = self._end
+    def share(self, batch: Any) -> SharedBatch:
+        """Write the tensors of `batch` into the block, and pickle everything else in it."""
+        pickled_batch = io.BytesIO()
+        _Pickler(pickled_batch, self._write_tensor).dump(batch)
+        if self._used_bytes > len(self._block):  # too small: start again with a block that fits
+            self._block_bytes = self._used_bytes
             self.begin()
-            return self.pack(batch)
-        self._block[0] = 1
-        return Parcel(outline.getvalue(), self._block)
+            return self.share(batch)
+        self._block[_IN_USE] = 1
+        return SharedBatch(pickled_batch.getvalue(), self._block)
 
     def _reserve(self, size: int) -> int:
-        start = self._end
-        self._end += math.ceil(size / PAGE_BYTES) * PAGE_BYTES
+        """Reserve whole pages for `size` bytes, and return their offset.
+
+        The pages may lie beyond the block; `share` learns from this how large a block it needs.
+        """
+        start = self._used_bytes
+        self._used_bytes += math.ceil(size / PAGE_BYTES) * PAGE_BYTES
         return start
 
     def _write_tensor(self, tensor: Tensor) -> _Layout:
         """Copy a tensor into the block, unless it is there or the block is too small."""
+        # A tensor without gaps keeps its memory layout, such as channels-last.
         axes = sorted(range(tensor.ndim), key=tensor.stride, reverse=True)
         dense = tensor if tensor.permute(axes).is_contiguous() else tensor.contiguous()
         start = dense.data_ptr() - self._block.data_ptr()
-        if not 0 < start < len(self._block):
+        is_in_block = 0 < start < len(self._block)  # as after `allocate`
+        if not is_in_block:
             start = self._reserve(dense.nbytes)
-            if self._end <= len(self._block):
-                content = dense.as_strided((dense.numel(),), (1,)).view(torch.uint8)
-                self._block.numpy()[start : start + dense.nbytes] = content.numpy()
+            if self._used_bytes <= len(self._block):
+                raw_bytes = dense.as_strided((dense.numel(),), (1,)).view(torch.uint8)
+                self._block.numpy()[start : start + dense.nbytes] = raw_bytes.numpy()
         return _Layout(start, dense.nbytes, dense.dtype, tuple(dense.shape), dense.stride())
 
 
@@ -164,11 +185,11 @@ class _Pickler(pickle.Pickler):
 
 
 class _Unpickler(pickle.Unpickler):
-    """Restores a batch with views of its parcel, or with copies in `buffers`."""
+    """Restores a batch. Tensors are copied to `buffers`; with None, they are views of the block."""
 
-    def __init__(self, parcel: Parcel, buffers: Buffers | None) -> None:
-        super().__init__(io.BytesIO(parcel.outline))
-        self._memory = parcel.memory
+    def __init__(self, shared_batch: SharedBatch, buffers: Buffers | None) -> None:
+        super().__init__(io.BytesIO(shared_batch.pickled_batch))
+        self._memory = shared_batch.memory
         self._buffers = buffers
 
     def persistent_load(self, layout: _Layout) -> Tensor:
@@ -176,33 +197,42 @@ class _Unpickler(pickle.Unpickler):
         if layout.size < PAGE_BYTES:
             tensor = torch.from_numpy(shared.copy())
         elif self._buffers is None:
-            tensor = torch.from_numpy(shared)  # it keeps the parcel's `memory` in use
+            tensor = torch.from_numpy(shared)  # this view keeps the block in use
         else:
-            array = self._buffers.take_output(shared.shape, np.uint8)
+            array = self._buffers.allocate_output(shared.shape, np.uint8)
             array[:] = shared
             tensor = view_as_tensor(array)
         return tensor.view(layout.dtype).as_strided(layout.shape, layout.strides)
 
 
-class Unpacker:
-    """Restores batches in the main process. `blocks` estimates the blocks of all workers."""
+class BatchReceiver:
+    """Restores batches in the main process.
 
-    def __init__(self, blocks: int) -> None:
+    Args:
+        max_mapped_blocks: How many blocks stay mapped; about the number that all workers have.
+    """
+
+    def __init__(self, max_mapped_blocks: int) -> None:
         self._buffers = Buffers()
-        self._lent: list[weakref.ref[NDArray[Any]]] = []
-        self._max_mapped = blocks
-        self._mapped: dict[int, Tensor] = {}
+        self._viewed_memories: list[weakref.ref[NDArray[Any]]] = []
+        """The memory of each batch that was returned as views, and may still be in use."""
+        self._max_mapped = max_mapped_blocks
+        self._mapped_blocks: dict[int, Tensor] = {}
         """The latest blocks: torch maps shared memory anew unless a tensor still refers to it."""
 
-    def unpack(self, parcel: Parcel) -> Any:
-        """Return the batch of a parcel. For a GPU, it is copied to pinned memory."""
-        address = parcel.block.data_ptr()
+    def restore(self, shared_batch: SharedBatch) -> Any:
+        """Return the batch that a worker has sent, usually as views of its block.
+
+        The tensors are copied instead if a GPU needs them in pinned memory, or if the caller
+        already holds `MAX_VIEWED_BATCHES` batches.
+        """
+        address = shared_batch.block.data_ptr()
         # Move the block to the end, so that the least recently used block is dropped.
-        self._mapped[address] = self._mapped.pop(address, parcel.block)
-        if len(self._mapped) > self._max_mapped:
-            del self._mapped[next(iter(self._mapped))]
-        self._lent = [memory for memory in self._lent if memory() is not None]
-        if self._buffers.pins_output or len(self._lent) >= MAX_LENT:
-            return _Unpickler(parcel, self._buffers).load()
-        self._lent.append(weakref.ref(parcel.memory))
-        return _Unpickler(parcel, None).load()
+        self._mapped_blocks[address] = self._mapped_blocks.pop(address, shared_batch.block)
+        if len(self._mapped_blocks) > self._max_mapped:
+            del self._mapped_blocks[next(iter(self._mapped_blocks))]
+        self._viewed_memories = [memory for memory in self._viewed_memories if memory() is not None]
+        if self._buffers.pins_output or len(self._viewed_memories) >= MAX_VIEWED_BATCHES:
+            return _Unpickler(shared_batch, self._buffers).load()
+        self._viewed_memories.append(weakref.ref(shared_batch.memory))
+        return _Unpickler(shared_batch, buffers=None).load()

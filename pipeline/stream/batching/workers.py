@@ -1,8 +1,8 @@
 """The worker processes of `VideoLoader(num_workers=N)`, built on torch's DataLoader.
 
-`Workers.load_batches` sends each worker the visits of a batch (which samples, with which seeds).
-The batch comes back as a `Parcel` in shared memory; see `handover.py`. A dead worker or full shared
-memory becomes an error with a remedy.
+The entry point is `Workers.load_batches`. It sends a worker the *visits* of a batch, each a
+sample's number with its random seed. The batch comes back in shared memory; see `handover.py`. A
+dead worker or full shared memory becomes an error with a remedy.
 """
 
 import math
@@ -28,20 +28,20 @@ from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.runtime import allocator
 from vsodpipe.stream.batching.buffers import map_in_order
 from vsodpipe.stream.batching.handover import (
-    MAX_LENT,
+    MAX_VIEWED_BATCHES,
     SHARED_FOLDER,
-    Packer,
-    Parcel,
+    BatchReceiver,
+    BatchSender,
+    SharedBatch,
     SharedMemoryFull,
-    Unpacker,
 )
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.sampling.anchor_table import Visit
 
 BATCHES_AHEAD = 2
 """Batches that each worker prepares ahead."""
-_UNPACKED_AHEAD = 1
-"""Batches that a thread of the main process unpacks ahead, as that may be a copy."""
+_RESTORED_AHEAD = 1
+"""Batches that a thread of the main process restores ahead, as that may be a copy."""
 _EXIT_SECONDS = 0.5
 """Time that a dying worker gets to end, after its connection has failed."""
 
@@ -49,28 +49,29 @@ _all_processes: WeakSet[BaseProcess] = WeakSet()
 """The workers of all loaders."""
 
 
-_Result = Parcel | VsodpipeError | SharedMemoryFull
+_Result = SharedBatch | VsodpipeError | SharedMemoryFull
 """What a worker sends. Errors are returned, since torch adds a traceback to raised errors."""
 
 
-class _Batches(Dataset[_Result]):
-    """What a worker runs: its index is the visits of a batch."""
+class _WorkerDataset(Dataset[_Result]):
+    """The dataset that a worker runs. It is indexed by a list of visits, and gives their batch."""
 
     def __init__(self, dataset: VideoDataset) -> None:
         self._dataset = dataset
-        self._packer = Packer()
+        self._sender = BatchSender()
 
     def __getitem__(self, visits: list[Visit]) -> _Result:
-        self._dataset.write_results_to(self._packer.take)
+        self._dataset.write_results_to(self._sender.allocate)
         try:
-            self._packer.begin()
-            return self._packer.pack(self._dataset.begin_batch(visits)())
+            self._sender.begin()
+            finish_batch = self._dataset.begin_batch(visits)
+            return self._sender.share(finish_batch())
         except (VsodpipeError, SharedMemoryFull) as error:
             return error
 
 
-class _Steps:
-    """The sampler of the DataLoader: the visits of the current loop."""
+class _VisitSampler:
+    """The sampler of the DataLoader. Each loop replaces `visits`, while the workers live on."""
 
     visits: Iterable[list[Visit]] = ()
 
@@ -78,7 +79,7 @@ class _Steps:
         return iter(self.visits)
 
 
-def _prepare_worker(number: int) -> None:
+def _prepare_worker(worker_id: int) -> None:
     # a terminal sends Ctrl-C to all processes, and the script may catch it and go on
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     allocator.reuse_memory()
@@ -92,15 +93,15 @@ class Workers:
     ) -> None:
         self._setup = (dataset, dataset.transform, count)
         self._count = count
-        self._unpacker = Unpacker(count * (BATCHES_AHEAD + 2) + MAX_LENT)
+        self._receiver = BatchReceiver(count * (BATCHES_AHEAD + 2) + MAX_VIEWED_BATCHES)
         self._is_interrupted = False
         """Whether Ctrl-C came during an exchange with the workers, which may be half done."""
-        self._steps = _Steps()
+        self._sampler = _VisitSampler()
         self._processes: list[BaseProcess] = []
         self._loader = DataLoader(
-            _Batches(dataset),
+            _WorkerDataset(dataset),
             batch_size=None,
-            sampler=self._steps,
+            sampler=self._sampler,
             num_workers=count,
             worker_init_fn=_prepare_worker,
             multiprocessing_context=context,
@@ -118,10 +119,11 @@ class Workers:
     def load_batches(self, visits: Iterable[list[Visit]]) -> Generator[Any, None, None]:
         """Yield the batch of each list of `visits`. Raises VsodpipeError if a worker dies.
 
-        Another loop may use the workers in between; the batches that this drops are loaded again.
+        A nested loop over the same loader resets the DataLoader, which discards the prefetched
+        batches. This loop then requests those batches again.
         """
         remaining = iter(visits)
-        pending: deque[list[Visit]] = deque()
+        pending: deque[list[Visit]] = deque()  # sent to the workers, but not yet yielded
 
         def list_steps() -> Iterator[list[Visit]]:
             yield from list(pending)
@@ -133,16 +135,18 @@ class Workers:
             if not self._processes:
                 self._start_processes()
             while True:
-                self._steps.visits = steps = list_steps()
-                batches = map_in_order(self._unpack, self._loader, 1, _UNPACKED_AHEAD)
+                self._sampler.visits = steps = list_steps()
+                batches = map_in_order(
+                    self._restore_or_raise, self._loader, threads=1, depth=_RESTORED_AHEAD
+                )
                 with closing(batches):
                     for batch in batches:
                         pending.popleft()
                         yield batch
-                        self._check_alive(0)
-                        if self._steps.visits is not steps:  # another loop has used the workers
+                        self._check_alive(seconds=0)
+                        if self._sampler.visits is not steps:  # another loop has used the workers
                             break
-                    else:
+                    else:  # all batches were yielded
                         return
         except KeyboardInterrupt:
             self._is_interrupted = True
@@ -152,31 +156,33 @@ class Workers:
             raise
 
     def _start_processes(self) -> None:
+        """Start the workers, and remember their processes to notice if one dies."""
         existing_children = multiprocessing.active_children()
         try:
             with warnings.catch_warnings():
                 warnings.filterwarnings("ignore", "Got pickle error")
-                iter(self._loader)
+                iter(self._loader)  # starts the persistent workers
         except (pickle.PicklingError, AttributeError, TypeError) as error:
             raise UsageError(
                 f"num_workers: the dataset cannot be sent to a new process: {error}. Define its "
                 "transform and clip_sampler at the top level of a module, or use num_workers=0."
             ) from error
         except BrokenPipeError:
-            raise _explain_exit(1) from None
+            raise _explain_exit(code=1) from None
         self._processes = [
             p for p in multiprocessing.active_children() if p not in existing_children
         ]
         _all_processes.update(self._processes)
         if hasattr(signal, "SIGCHLD") and threading.current_thread() is threading.main_thread():
-            _defer_deaths()
+            _silence_sigchld_errors()
 
-    def _unpack(self, parcel: _Result) -> Any:
-        if isinstance(parcel, SharedMemoryFull):
-            raise _explain_full_memory(parcel.size, self._count)
-        if isinstance(parcel, VsodpipeError):
-            raise parcel
-        return self._unpacker.unpack(parcel)
+    def _restore_or_raise(self, result: _Result) -> Any:
+        """Return the batch that a worker has sent, or raise the error that it has sent instead."""
+        if isinstance(result, SharedMemoryFull):
+            raise _explain_full_memory(result.size, self._count)
+        if isinstance(result, VsodpipeError):
+            raise result
+        return self._receiver.restore(result)
 
     def _check_alive(self, seconds: float) -> None:
         """Raise VsodpipeError if a worker has ended, or does within `seconds`."""
@@ -190,7 +196,7 @@ class Workers:
 
 
 @cache
-def _defer_deaths() -> None:
+def _silence_sigchld_errors() -> None:
     """Silence torch's SIGCHLD handler for our workers; the next batch reports a dead worker.
 
     That handler would raise its error anywhere, for example while a checkpoint is written.
@@ -212,7 +218,7 @@ def _defer_deaths() -> None:
 def _explain_full_memory(batch_bytes: int, workers: int) -> VsodpipeError:
     """Return the error for shared memory without room for the batches of so many workers."""
     # a worker keeps its blocks, and the batches that the caller holds may all come from one
-    needed_mb = math.ceil(workers * (BATCHES_AHEAD + 2 + MAX_LENT) * batch_bytes / 2**20)
+    needed_mb = math.ceil(workers * (BATCHES_AHEAD + 2 + MAX_VIEWED_BATCHES) * batch_bytes / 2**20)
     return VsodpipeError(
         f"VideoLoader: {SHARED_FOLDER} is full. With num_workers={workers}, batches of "
         f"{batch_bytes / 2**20:.1f} MB need up to {needed_mb} MB of it. Enlarge it, as with docker "

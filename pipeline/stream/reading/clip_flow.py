@@ -21,9 +21,14 @@ Vectors = NDArray[np.float32]
 
 
 class FlowComposer:
-    """Composes the flow vectors of one video in a store.
+    """Composes the flow vectors of the video with index `video` in a store.
 
-    Its methods change `flow` (T, 2, H, W) in place, which holds the stored `key` of the `frames`.
+    Use `compose_over_step` for evenly spaced frames, and `compose_to_neighbours` for any others.
+    Both take these arguments:
+
+        key: "flow" or "flow_backward".
+        frames: The indices of the clip's frames in the video.
+        flow: The stored flow of these frames, (T, 2, H, W). It is overwritten with the result.
     """
 
     def __init__(self, reader: Reader, video: int) -> None:
@@ -51,7 +56,8 @@ class FlowComposer:
             later_frames = [frame + stride * number for number in range(1, field_count)]
             later_frames = [later for later in later_frames if later + stride in shot]
             fields = np.concatenate([field[None], self._read_fields(key, later_frames)])
-            field[...] = compose_vectors(fields) * np.float32(step / (len(fields) * self._gap))
+            spanned_frames = len(fields) * self._gap
+            field[...] = compose_vectors(fields) * np.float32(step / spanned_frames)
 
     def compose_to_neighbours(self, key: str, frames: Sequence[int], flow: Vectors) -> None:
         """Make forward flow lead to the next of `frames`, and backward flow to the previous one.
@@ -65,16 +71,19 @@ class FlowComposer:
             if not 0 <= neighbour < len(frames):
                 continue
             target = frames[neighbour]
-            if target == frame:
+            if target == frame:  # a repeated frame has no motion
                 flow[position] = 0
                 continue
             stored_key = self._choose_key(frame, target)
-            if target - frame != stride:
+            if target - frame != stride:  # otherwise the stored flow already fits
                 path = range(frame, target, self._strides[stored_key])
                 flow[position] = compose_vectors(self._read_fields(stored_key, path))
 
     def _choose_key(self, frame: int, target: int) -> str:
-        """Return the key of the stored flow that leads from `frame` to `target` in some steps."""
+        """Return the key, "flow" or "flow_backward", whose fields lead from `frame` to `target`.
+
+        Raises UsageError if no chain of stored fields connects the two frames.
+        """
         distance = target - frame
         keys = [key for key, stride in self._strides.items() if stride * distance > 0]
         if target not in self._find_shot(frame):
@@ -97,6 +106,7 @@ class FlowComposer:
         return find_shot(self._reader.cuts(self._video), frame, frame_count)
 
     def _read_fields(self, key: str, frames: Sequence[int]) -> Vectors:
+        """Read the stored flow of some frames, (len(frames), 2, H, W)."""
         fields = np.empty((len(frames), 2, *self._reader.stored_size(self._video)), np.float32)
         if frames:
             self._reader.read_clips([(self._video, frames)], {key: fields}, "vectors")

@@ -1,8 +1,10 @@
 """`Reader`, the interface through which samples are read, and `FileReader` for image files.
 
-`store_reader.py` implements the interface for stores. A *key* names an array of a sample, such as
-`img`, `flow` or `gt`. A *map* is any further per-pixel array, such as depth. A *sparse* map is read
-only on request, and may be missing in some frames.
+The main method is `Reader.read_clips`. `store_reader.py` implements the interface for stores. The
+functions at the end tell callers which arrays to allocate for it, and turn them into tensors.
+
+A *key* names an array of a sample, such as `img`, `flow` or `gt`. A *sparse* map, such as
+`object_ids`, is read only on request, and may be missing in some frames.
 
 Shapes: n frames of several clips, T frames of a clip, C channels, H W rows and columns.
 """
@@ -38,7 +40,7 @@ Allocator = Callable[[tuple[int, ...], Any], NDArray[Any]]
 """Returns memory of a shape and dtype."""
 
 Clip = tuple[int, Sequence[int]]
-"""A video, and some of its frames."""
+"""The index of a video, and the indices of some of its frames."""
 Rows = NDArray[np.int64]
 
 
@@ -120,7 +122,10 @@ class Reader(ClipReader, Protocol):
         return False
 
     def derives_from_masks(self, key: str) -> bool:
-        """Return whether `key` is `object_ids`, and the foreground of each mask gives the ID 1."""
+        """Return whether `key` is computed from `gt`.
+
+        That is so for `object_ids` of a dataset with only binary masks: the foreground gets ID 1.
+        """
         return key == "object_ids" and not self.holds(key) and self.has_binary_masks
 
     def provides(self, key: str) -> bool:
@@ -131,7 +136,7 @@ class Reader(ClipReader, Protocol):
         """Return the description of a map that the dataset `provides`."""
         return self.maps.get(key) or arrays.TABLE[key]
 
-    def flag_map(self, clip: Clip, key: str) -> list[bool]:
+    def list_map_presence(self, clip: Clip, key: str) -> list[bool]:
         """Return whether each frame of a clip has a sparse map."""
 
     def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
@@ -145,7 +150,10 @@ class Reader(ClipReader, Protocol):
         return self.annotated(video)[frame]
 
     def flag_annotated(self) -> tuple[Rows, NDArray[np.bool_]]:
-        """Return the offsets of the videos (one more than videos), and which frames have a mask."""
+        """Return which frames of the whole dataset have a mask, as (offsets, has_mask).
+
+        `has_mask[offsets[v] : offsets[v + 1]]` has one bool for each frame of video v.
+        """
         by_video = [self.annotated(video) for video in range(len(self.videos))]
         return np.cumsum([0, *map(len, by_video)]), np.fromiter(chain.from_iterable(by_video), bool)
 
@@ -171,11 +179,17 @@ class Reader(ClipReader, Protocol):
         flow: str = "picture",
         *,
         soft: bool = False,
-        take: Allocator = np.empty,
+        allocate: Allocator = np.empty,
     ) -> None:
-        """Read clips of one stored size into arrays (n, ...) of `describe_array`.
+        """Read clips of one stored size into arrays that the caller has allocated.
 
-        Frames without a mask or a sparse map get zeros. `take` allocates temporary memory.
+        Args:
+            clips: The clips, with n frames in total.
+            out: Key -> the array (n, ...) to fill, laid out as `describe_array` says. Frames
+                without a mask or a sparse map get zeros.
+            flow: The form of the flow, "picture" or "vectors".
+            soft: Whether `gt` has grey levels 0..255 instead of 0 and 1.
+            allocate: Returns temporary memory.
         """
         if flow == "vectors" and "flow" in out:
             remedy = remedies.propose_vectors(*self.describe_source())
@@ -213,7 +227,7 @@ class Reader(ClipReader, Protocol):
         raise DataError(f"{self.dataset}: has no cached features. Use --set data.features=false.")
 
     def number_shards(self, videos: Rows, frames: Rows) -> NDArray[np.integer[Any]]:
-        """Return the shard of each of these frames; without shards, its video."""
+        """Return the shard number of each (video, frame). For files, a video counts as a shard."""
         return videos
 
     def download(self, video: int, frame: int, keys: Collection[str], flow: str) -> None:
@@ -221,18 +235,18 @@ class Reader(ClipReader, Protocol):
         return None
 
     def needs_shard_window(self, data: Data) -> bool:
-        """Return whether a stage shuffles only a few shards at a time, unless its recipe decides.
+        """Return whether samples should by default be shuffled within a few shards at a time.
 
-        A remote store does, except where an exact store has to give the batches of its files.
+        This spares downloads from a remote store; see `prefetch.py`.
         """
         return False
 
     def warn_of_small_cache(self, window: int) -> None:
-        """Warn if shards will be downloaded several times with this shuffle `window`."""
+        """Warn if the download cache is too small for shuffling `window` shards together."""
         return None
 
     def check_current(self, *, with_flow: bool) -> None:
-        """Raise DataError if its manifest is outdated; the flow only matters `with_flow`."""
+        """Raise DataError if the manifest is outdated. `with_flow` includes its flow files."""
         return None
 
     def check_flow(self, flow: str) -> None:
@@ -256,7 +270,7 @@ class FileReader(Reader):
         self.split = split
 
     @cached_property
-    def _reading(self) -> mask_decoding.MaskEncoding:
+    def _mask_encoding(self) -> mask_decoding.MaskEncoding:
         return mask_reading.get_mask_reading(self.split, self.source.root)
 
     @property
@@ -278,13 +292,13 @@ class FileReader(Reader):
 
     @cached_property
     def maps(self) -> Mapping[str, Array]:
-        return maps.list_maps(self.split, self._reading)
+        return maps.list_maps(self.split, self._mask_encoding)
 
     @cached_property
     def has_binary_masks(self) -> bool:
-        return self.split.has_any("gt") and self._reading.foreground is not None
+        return self.split.has_any("gt") and self._mask_encoding.foreground is not None
 
-    def flag_map(self, clip: Clip, key: str) -> list[bool]:
+    def list_map_presence(self, clip: Clip, key: str) -> list[bool]:
         array = self.get_map(key)
         video, indices = clip
         frames = self.split.videos[video].frames
@@ -292,7 +306,7 @@ class FileReader(Reader):
 
     def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
         entry = self.split.videos[video].frames[frame]
-        values = maps.read_map(entry, self.get_map(key), self.source.root, self._reading)
+        values = maps.read_map(entry, self.get_map(key), self.source.root, self._mask_encoding)
         if values is not None:
             path = self.source.path(str(maps.find_source(entry, self.get_map(key))))
             self._check_size(path, values, video)
@@ -325,12 +339,13 @@ class FileReader(Reader):
         if key != "gt":
             array = images.read_image(path)
         else:
-            levels = mask_decoding.read_soft_mask(path, self._reading)
+            levels = mask_decoding.read_soft_mask(path, self._mask_encoding)
             array = levels if soft else (levels > mask_decoding.THRESHOLD).view(np.uint8)
         self._check_size(path, array, video)
         return array
 
     def _check_size(self, path: str, array: NDArray[Any], video: int) -> None:
+        """Raise an error if the image from `path` has another size than the manifest says."""
         if array.shape[:2] != self.size(video):
             remedy = "Give all files of the video one size."
             if self.source.local_file:
@@ -408,7 +423,7 @@ def find_sparse_maps(
     return sparse_maps
 
 
-def name_flag(key: str) -> str:
+def name_presence_key(key: str) -> str:
     """Return the key of a sample that says which of its frames have a sparse map."""
     return f"has_{key}"
 
@@ -424,21 +439,27 @@ def is_zero_flow(key: str, reader: ClipReader | Split, data: Data) -> bool:
 
 
 def describe_array(
-    key: str, flow: str, frames: tuple[int, ...], sparse: Mapping[str, Array]
+    key: str, flow: str, pixel_shape: tuple[int, ...], sparse_maps: Mapping[str, Array]
 ) -> tuple[tuple[int, ...], np.dtype[Any]]:
-    """Return the shape and dtype of a key for `frames`, (..., H, W); see `ClipTensors`.
+    """Return the shape and dtype of the array into which a key is read.
 
-    uint8 has its channels last. `sparse` is the result of `find_sparse_maps`.
+    uint8 arrays are (..., H, W, C); all others are (..., C, H, W).
+
+    Args:
+        key: The key, such as `img`.
+        flow: The form of the flow, "picture" or "vectors".
+        pixel_shape: The shape without channels, (..., H, W).
+        sparse_maps: The result of `find_sparse_maps`.
     """
-    is_image = key in FLOW_KEYS and flow == "picture"
-    array = sparse.get(key) or arrays.TABLE["flow_picture" if is_image else key]
+    is_flow_image = key in FLOW_KEYS and flow == "picture"
+    array = sparse_maps.get(key) or arrays.TABLE["flow_picture" if is_flow_image else key]
     if array.role.dtype != "uint8":
         dtype = np.dtype(array.role.tensor)
     elif array.is_sparse and array.role.is_discrete:
         dtype = np.dtype(bool)
     else:
-        return (*frames, array.channels), np.dtype(np.uint8)
-    return (*frames[:-2], array.channels, *frames[-2:]), dtype
+        return (*pixel_shape, array.channels), np.dtype(np.uint8)
+    return (*pixel_shape[:-2], array.channels, *pixel_shape[-2:]), dtype
 
 
 def to_tensors(clip: Mapping[str, NDArray[Any]]) -> clip_tensors.ClipTensors:

@@ -1,8 +1,9 @@
 """Resolve the arguments `keys` and `videos` of `VideoDataset` against what the data has.
 
-A *key* names an entry of a sample, such as `img`, `flow` or `gt`; `choose_keys` is the entry point.
-There is one `Reader` per dataset. A *sparse map* is an optional array, such as `object_ids`, that
-is read only on request.
+A *key* names an entry of a sample, such as `img`, `flow` or `gt`. `choose_keys` resolves `keys`,
+and `exclude_videos` resolves `videos`; the other functions answer questions about key names. There
+is one `Reader` per dataset. A *sparse map* is an optional array, such as `object_ids`, that is read
+only on request.
 """
 
 import logging
@@ -20,10 +21,11 @@ log = logging.getLogger(__name__)
 
 _USE_ZERO_FLOW = 'Pass without_flow="zero" to give still images a flow of 0'
 _USUAL_KEYS = (array.key for array in arrays.TABLE.values() if array.version == 1)
+"""The arrays that the first version of the store format already had."""
 KEYS = tuple(dict.fromkeys(("img", *FLOW_KEYS, *_USUAL_KEYS)))
 """The keys of a sample that are read from the data, besides sparse maps."""
 VECTOR_KEYS = {f"{key}_vectors": key for key in FLOW_KEYS}
-"""In a sample that has flow in both forms, the key of the vectors -> that of their images."""
+"""With `flow="both"`: key of the vectors -> key of the images, as "flow_vectors" -> "flow"."""
 TENSOR_KEYS = (*KEYS, *VECTOR_KEYS)
 """The keys that a transform gets."""
 DESCRIBING_KEYS = ("valid", "video", "frame", "size")
@@ -42,37 +44,46 @@ def choose_keys(
     *,
     zero_flow: bool = False,
 ) -> tuple[str, ...]:
-    """Return the keys of the samples: `keys`, by default everything that all datasets have.
+    """Return the keys that samples will have, after checking that the datasets provide them.
 
-    Labelled and unlabelled datasets mix, so one dataset with `gt` is enough. Sparse maps are only
-    read if `keys` name them, and backward flow also `with_backward`. With `zero_flow`, still images
-    count as having flow.
+    Args:
+        readers: One reader for each dataset.
+        keys: The requested keys. None means all that every dataset has, except sparse maps and
+            backward flow. For `gt`, one dataset is enough, so labelled and unlabelled data mix.
+        flow: The form of the flow, "picture" or "vectors".
+        with_backward: Whether to add `flow_backward`.
+        zero_flow: Whether still images get a flow of 0, and so count as having flow.
+
+    Raises:
+        UsageError: For an unknown key, or flow that is not stored in this form.
+        DataError: If a dataset lacks a requested key.
     """
     if keys is not None:
         keys = names_of("keys", keys, '("img", "gt")')
         _check_key_names(keys, readers)
-    sparse = find_sparse_maps(readers, keys or ())
+    sparse_maps = find_sparse_maps(readers, keys or ())
     flow_readers = [reader for reader in readers if not (zero_flow and reader.is_still)]
     if with_backward or "flow_backward" in (keys or ()):
         for reader in flow_readers:
             if reader.is_still and not reader.holds("flow_backward"):
                 raise _explain_stills(reader)
             require_backward_flow(reader)
-    keys_by_reader = [{key for key in KEYS if has_key(reader, key)} for reader in readers]
-    for reader, available_keys in zip(readers, keys_by_reader, strict=True):
-        if zero_flow and reader.is_still:
-            available_keys.update(FLOW_KEYS)
+
+    keys_by_reader = [_find_available_keys(reader, zero_flow) for reader in readers]
     if keys is None:
         _warn_of_lost_flow(readers, keys_by_reader)
     if any("gt" in available_keys for available_keys in keys_by_reader):
         keys_by_reader = [available_keys | {"gt"} for available_keys in keys_by_reader]
-    for reader, available_keys in zip(readers, keys_by_reader, strict=True):
-        for key in keys or ():
-            if key not in available_keys and key not in sparse:
-                raise _missing_key_error(reader, key, available_keys)
+
     if keys is None:
         shared_keys = set.intersection(*keys_by_reader) - {"flow_backward"}
         keys = [key for key in KEYS if key in shared_keys]
+    else:
+        for reader, available_keys in zip(readers, keys_by_reader, strict=True):
+            for key in keys:
+                if key not in available_keys and key not in sparse_maps:
+                    raise _explain_missing_key(reader, key, available_keys)
+
     chosen_keys = tuple(dict.fromkeys(keys))
     if with_backward and "flow_backward" not in chosen_keys:
         chosen_keys += ("flow_backward",)
@@ -80,6 +91,14 @@ def choose_keys(
         for reader in flow_readers:
             reader.check_flow(flow)
     return chosen_keys
+
+
+def _find_available_keys(reader: Reader, zero_flow: bool) -> set[str]:
+    """Return the `KEYS` that a dataset has; with `zero_flow`, still images have flow too."""
+    available_keys = {key for key in KEYS if has_key(reader, key)}
+    if zero_flow and reader.is_still:
+        available_keys.update(FLOW_KEYS)
+    return available_keys
 
 
 def _check_key_names(keys: Sequence[str], readers: Sequence[Reader]) -> None:
@@ -118,13 +137,16 @@ def _explain_stills(reader: Reader) -> DataError:
 
 
 def list_read_keys(names: Sequence[str]) -> list[str]:
-    """Return the keys that must be read to give the `names` of the argument `as_tuple`."""
+    """Return the keys to read for `VideoDataset(as_tuple=names)`; at least `img`.
+
+    For example, ("flow_vectors", "has_object_ids", "video") gives ["flow", "object_ids"].
+    """
     keys = (VECTOR_KEYS.get(name, name).removeprefix("has_") for name in names)
-    return list(dict.fromkeys(filter(is_read, keys))) or ["img"]
+    return list(dict.fromkeys(filter(is_array_key, keys))) or ["img"]
 
 
-def is_read(key: str) -> bool:
-    """Return whether a key of a sample is one that `keys` can name."""
+def is_array_key(key: str) -> bool:
+    """Return whether a key names pixel data, such as `img`, and not metadata, such as `video`."""
     return key in KEYS or (arrays.is_sparse_key(key) and key not in FRAME_KEYS)
 
 
@@ -141,7 +163,8 @@ def has_key(reader: Reader, key: str) -> bool:
     return key == "img" or reader.holds(key)
 
 
-def _missing_key_error(reader: Reader, key: str, available_keys: set[str]) -> DataError:
+def _explain_missing_key(reader: Reader, key: str, available_keys: set[str]) -> DataError:
+    """Return the error for a key that a dataset lacks, with a remedy for that key."""
     if key == "flow" and reader.is_still:
         return _explain_stills(reader)
     remedy = f"Leave {key} out of keys."
@@ -160,7 +183,11 @@ def _missing_key_error(reader: Reader, key: str, available_keys: set[str]) -> Da
 
 
 def exclude_videos(readers: Sequence[Reader], videos: Sequence[str] | None) -> set[tuple[str, str]]:
-    """Return (dataset, video) of all but `videos`, which are DATASET/VIDEO or omit the dataset."""
+    """Return (dataset, video) of every video that the user has not selected.
+
+    `videos` has the selected names, as VIDEO or DATASET/VIDEO; None selects all. Raises UsageError
+    for an unknown name or an empty list.
+    """
     if videos is None:
         return set()
     all_videos = {f"{r.dataset}/{video}": (r.dataset, video) for r in readers for video in r.videos}

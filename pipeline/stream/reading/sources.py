@@ -1,6 +1,7 @@
 """Open the argument `source` of `VideoDataset` as one `Reader` per dataset (`open_readers`).
 
 A source is a manifest, a store, a folder, the name of a dataset, or a list of these.
+`open_with_keys` also checks that the datasets have the requested arrays, such as flow.
 """
 
 import logging
@@ -41,14 +42,20 @@ def open_readers(
         )
     if split is not None and not isinstance(split, str):
         raise UsageError(f"split: expected a name, such as 'train', got {split!r}.")
-    readers = _open_splits(source)
+    splits_and_readers = _open_splits(source)
     title = source.url if isinstance(source, Store) else source
-    contents = ", ".join(f"{reader.dataset} (split {name})" for name, reader in readers)
-    if split is None and len({name for name, _ in readers}) > 1:
-        splits = [name for name, _ in readers if name]
+    contents = ", ".join(
+        f"{reader.dataset} (split {split_name})" for split_name, reader in splits_and_readers
+    )
+    if split is None and len({split_name for split_name, _ in splits_and_readers}) > 1:
+        splits = [split_name for split_name, _ in splits_and_readers if split_name]
         example = "train" if "train" in splits else splits[0]
         raise UsageError(f"{title}: holds {contents}. Choose one, such as split={example!r}.")
-    split_readers = [reader for name, reader in readers if split in (None, name, reader.dataset)]
+    split_readers = [
+        reader
+        for split_name, reader in splits_and_readers
+        if split in (None, split_name, reader.dataset)
+    ]
     if not split_readers:
         raise UsageError(f"split={split!r}: {title} holds only {contents}.")
     return split_readers
@@ -62,12 +69,26 @@ def open_with_keys(
     with_backward: bool,
     zero_flow: bool = False,
 ) -> tuple[list[Reader], tuple[str, ...]]:
-    """Return readers that have `keys`, with flow in the form `flow`, and the keys to read.
+    """Open a source, and decide which keys (`img`, `flow`, `gt`, ...) its samples have.
 
-    Raises the errors of `open_readers`, `sample_keys.choose_keys` and `Reader.check_current`.
+    Args:
+        source: As for `VideoDataset`.
+        split: As for `VideoDataset`.
+        keys: The requested keys; None for those that all datasets have.
+        flow: The form of the flow, "picture" or "vectors".
+        with_backward: Whether to add backward flow.
+        zero_flow: Whether still images get a flow of 0.
+
+    Returns:
+        A reader for each dataset, and the keys to read.
+
+    Raises:
+        UsageError: For an invalid argument.
+        DataError: If a dataset lacks a key, or its manifest is outdated.
     """
     readers = open_readers(source, split)
     if with_backward or sample_keys.may_read_vectors(keys, flow):
+        # Only stores have flow vectors, so switch from image files to their store.
         for reader in readers:
             reader.check_current(with_flow=False)
         readers = [store_choice.choose_vectors(reader) for reader in readers]
@@ -78,7 +99,10 @@ def open_with_keys(
 
 
 def _open_splits(source: NameOrPath | Store) -> list[tuple[str | None, Reader]]:
-    """Return (split name, reader) for each dataset, and warn if its files have changed."""
+    """Return (split name, reader) for each dataset of a single source.
+
+    Warns if source files have changed, and raises DataError if that makes a store wrong.
+    """
     store = source if isinstance(source, Store) else names.find_store(source)
     if store is not None:
         change = None

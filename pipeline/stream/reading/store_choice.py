@@ -26,19 +26,24 @@ log = logging.getLogger(__name__)
 
 
 def choose_fastest(reader: Reader, keys: Collection[str]) -> Reader:
-    """Return a reader of a store whose `keys` equal the files exactly; else `reader` itself."""
+    """Return a reader of a store that gives exactly the samples of the files, if there is one.
+
+    `keys` are the arrays that will be read, such as `img` and `flow`. Without such a store, returns
+    `reader` itself, and warns once if a store exists but differs.
+    """
     if not isinstance(reader, FileReader):
         return reader
     source, split = reader.describe_source()
     arrays = [key for key in keys if key in reader.maps]
     if "flow" in keys:
         arrays.append("flow_picture")
-    choice = open_dataset(source, split, Need(arrays, accepts=frozenset()))
+    need = Need(arrays, accepts=frozenset())  # accept no difference from the files
+    choice = open_dataset(source, split, need)
     if choice.store is not None:
         rows = view.locate_frames(choice.store, split)
         return StoreReader(view.StoreView(choice.store, split, rows))
     if choice.refused:
-        _say_once(_explain_unused_store(choice.refused[0], source, split))
+        _warn_once(_explain_unused_store(choice.refused[0], source, split))
     return reader
 
 
@@ -69,16 +74,18 @@ def choose_vectors(reader: Reader) -> Reader:
     pixel_changes = [change for change in choice.accepted if change.kind in INEXACT]
     if pixel_changes:
         name = shorten_location(store.url)
-        _say_once(
+        _warn_once(
             f"{reader.dataset}: frames and flow vectors come from {name}; {pixel_changes[0]}."
         )
     return StoreReader(view.select_frames(store, reader.split))
 
 
 def find_vectors(source: Source, split: Split, data: Data) -> Store | None:
-    """Return the store with the vectors that validation and `test` read as training does, if any.
+    """Find the store from which validation and `vsodpipe test` read flow vectors.
 
-    Raises DataError if the network takes backward flow, and there is none.
+    `data` has the recipe's data settings, so that the flow is of the kind used in training. Returns
+    None unless a store has vectors for all frames. Raises DataError if a store is unreadable, or if
+    the network takes backward flow and there is none.
     """
     source = source.of(split)
     if data.takes_backward_flow:
@@ -92,7 +99,9 @@ def find_vectors(source: Source, split: Split, data: Data) -> Store | None:
     for candidate in refused:
         if candidate.store is None:  # unreadable
             raise DataError(str(candidate.differences[0]))
-    return store if store and "flow" in store.arrays and store.has("flow").all() else None
+    if store and "flow" in store.arrays and store.has("flow").all():
+        return store
+    return None
 
 
 def open_both_directions(
@@ -108,7 +117,11 @@ def open_both_directions(
 def _open_with_flow(
     source: Source, split: Split, array: str, open_url: Callable[[str], Store] = Store
 ) -> Choice:
-    """Choose a store that has `array`. Raises DataError if the store is damaged or outdated."""
+    """Search for a store that has `array`, which is "flow" or "flow_backward".
+
+    The result's `store` is None if no store has the array. Raises DataError if a store is refused
+    for another reason, such as being damaged or outdated.
+    """
     choice = open_dataset(source, split, Need([array], accepts=ACCEPTS_ANY_FLOW), open_url)
     for candidate in choice.refused:
         if Kind.LACKS not in candidate.kinds:
@@ -116,10 +129,10 @@ def _open_with_flow(
     changes = [change for change in choice.accepted if change.kind is Kind.OTHER_VECTORS]
     if choice.store is not None and changes:
         outdated = Candidate(choice.store.url, choice.store, changes)
-        _say_once(remedies.explain_refusal(outdated, source, split))
+        _warn_once(remedies.explain_refusal(outdated, source, split))
     return choice
 
 
 @cache
-def _say_once(message: str) -> None:
+def _warn_once(message: str) -> None:
     log.warning(message)

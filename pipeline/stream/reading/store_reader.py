@@ -53,7 +53,7 @@ class StoreReader(Reader):
         self.store = store
         self.is_remote = "://" in store.url
         self.is_cached = bool(store.cache_bytes)
-        self._whole = store.whole if isinstance(store, StoreView) else store
+        self._whole_store = store.whole if isinstance(store, StoreView) else store
         self._split = store.split if isinstance(store, StoreView) else None
 
     @property
@@ -74,12 +74,14 @@ class StoreReader(Reader):
 
     @property
     def packing(self) -> Packing:
+        """The store's sizes, compression and flow settings, which a training run records."""
         store = self.store
         sizes = ", ".join("x".join(map(str, group.size)) for group in store.groups)
         compression = str(store.attributes["compression"])
         pixels = f"{sizes} {compression}" if compression in ("jpeg", "small") else sizes
-        if ".exact." in os.path.basename(store.url) and store.is_exact:  # as `train` packs it
-            pixels = "original size"  # which is what a comparison of runs says of image files
+        # The exact stores that `train` packs are described like the image files they replace.
+        if ".exact." in os.path.basename(store.url) and store.is_exact:
+            pixels = "original size"
         features = None if store.features is None else dict(store.features.layout.provenance)
         attributes = store.attributes
         records = {"picture": attributes["flow"], "vectors": attributes["flow_vectors"]["record"]}
@@ -94,8 +96,9 @@ class StoreReader(Reader):
 
     @cached_property
     def has_binary_masks(self) -> bool:
+        """Whether the store has masks, and the original mask files did not tell objects apart."""
         # early versions stored no object IDs, even if the mask files had them
-        store = self._whole
+        store = self._whole_store
         encodings = {store.attributes.get("packed_from", {}).get("inputs", {}).get(MASK_READING)}
         if not any(encodings):
             with suppress(DataError):  # only a store that was packed from videos lists them
@@ -103,11 +106,12 @@ class StoreReader(Reader):
         foregrounds = [MaskEncoding.parse(text).foreground for text in encodings if text]
         return "gt" in store.arrays and None not in foregrounds
 
-    def flag_map(self, clip: Clip, key: str) -> list[bool]:
+    def list_map_presence(self, clip: Clip, key: str) -> list[bool]:
+        """Return whether each frame of a clip, (video, frames), has the map `key`."""
         return self.store.has(self._name_array(key, "picture"))[self.store.rows(*clip)].tolist()
 
     def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
-        has_map = self.flag_map((video, [frame]), key)[0]
+        has_map = self.list_map_presence((video, [frame]), key)[0]
         return self.read(video, frame, key) if has_map else None
 
     def frames(self, video: int) -> Sequence[str]:
@@ -117,13 +121,14 @@ class StoreReader(Reader):
         return self.store.annotated(video)
 
     def flag_annotated(self) -> tuple[Rows, NDArray[np.bool_]]:
+        """Return the first row of each video (and the end), and whether each row has a mask."""
         return self.store.offsets, self.store.has("gt")
 
     def cuts(self, video: int) -> Sequence[int]:
         return self.store.cuts(video)
 
     def read_flow_at_cuts(self) -> FlowAtCuts:
-        return flow_at_cuts.read_from_store(self._whole).select_videos(self.videos)
+        return flow_at_cuts.read_from_store(self._whole_store).select_videos(self.videos)
 
     def size(self, video: int) -> tuple[int, int]:
         return self.store.size(video)
@@ -132,6 +137,7 @@ class StoreReader(Reader):
         return self.store.stored_size(int(self.store.offsets[video]))
 
     def read(self, video: int, frame: int, key: str, *, soft: bool = False) -> NDArray[Any]:
+        """Read one image of a frame. With `soft`, `gt` has levels 0..255 instead of 0 and 1."""
         if soft and key == "gt" and self.store.has(SOFT_MASKS)[self.store.rows(video, [frame])[0]]:
             return self.store.read(video, frame, SOFT_MASKS)
         image = self.store.read(video, frame, self._name_array(key, "picture"))
@@ -144,41 +150,56 @@ class StoreReader(Reader):
         flow: str = "picture",
         *,
         soft: bool = False,
-        take: Allocator = np.empty,
+        allocate: Allocator = np.empty,
     ) -> None:
+        """Read the frames of all `clips` at once into `out`, which has an array for each key."""
         store = self.store
         if {"gt", "object_ids"} <= out.keys() and self.derives_from_masks("object_ids"):
             out = dict(out)  # both keys come from one array, which a call reads only once
-            self.read_clips(clips, {"object_ids": out.pop("object_ids")}, take=take)
+            self.read_clips(clips, {"object_ids": out.pop("object_ids")}, allocate=allocate)
         rows = np.concatenate([store.rows(video, frames) for video, frames in clips])
-        targets = {}  # array of the store -> its part of `out`, or a buffer if it needs conversion
+        targets = self._prepare_targets(rows, out, flow, allocate)
+        has_soft_mask = store.has(SOFT_MASKS)[rows]
+        if soft and "gt" in targets and has_soft_mask.any():
+            targets[SOFT_MASKS] = np.empty_like(targets["gt"])
+        store.read_arrays(rows, targets)
+        for key, array in out.items():
+            if key == "gt" and soft:
+                # Scale the binary masks to 0 and 255, and replace those that have grey levels.
+                np.multiply(array, WHITE, out=array)
+                if SOFT_MASKS in targets:
+                    array[has_soft_mask] = targets[SOFT_MASKS].reshape(array.shape)[has_soft_mask]
+            else:
+                stored = targets.get(self._name_array(key, flow), array)
+                _convert_into(stored, array)
+
+    def _prepare_targets(
+        self, rows: Rows, out: Mapping[str, NDArray[Any]], flow: str, allocate: Allocator
+    ) -> dict[str, NDArray[Any]]:
+        """Return the memory into which each array of the store is read, by the array's name.
+
+        That is a view of `out` if the stored layout fits, and otherwise a temporary buffer. If the
+        store has no masks, `out["gt"]` is filled with zeros here.
+        """
+        store = self.store
+        targets = {}
         for key, array in out.items():
             name = self._name_array(key, flow)
             if key == "gt" and name not in store.arrays:
                 array[...] = 0
                 continue
-            if key != "gt" and not is_sparse_key(key):
+            if key != "gt" and not is_sparse_key(key):  # frames may lack masks and sparse maps
                 store.require(rows, name)
-            shape, dtype = store.frame_shape(name, int(rows[0]))
-            shape = (len(rows), *shape)
+            frame_shape, dtype = store.frame_shape(name, int(rows[0]))
+            shape = (len(rows), *frame_shape)
             is_as_stored = array.dtype == dtype and array.size == math.prod(shape)
             if key in self.maps and self.maps[key].role.name == "float3":
-                is_as_stored = False  # its channels have to move
-            targets[name] = array.reshape(shape) if is_as_stored else take(shape, dtype)
-        is_soft = store.has(SOFT_MASKS)[rows]
-        if soft and "gt" in targets and is_soft.any():
-            targets[SOFT_MASKS] = np.empty_like(targets["gt"])
-        store.read_arrays(rows, targets)
-        for key, array in out.items():
-            stored = targets.get(self._name_array(key, flow), array)
-            if key == "gt" and soft:
-                np.multiply(array, WHITE, out=array)
-                if SOFT_MASKS in targets:
-                    array[is_soft] = targets[SOFT_MASKS].reshape(array.shape)[is_soft]
-            else:
-                _convert_into(stored, array)
+                is_as_stored = False  # stored channels-last, but needed channels-first
+            targets[name] = array.reshape(shape) if is_as_stored else allocate(shape, dtype)
+        return targets
 
     def read_features(self, clip: Clip) -> NDArray[np.float16]:
+        """Read the cached network features of a clip. Raises DataError if there are none."""
         feature_cache = self.store.features
         if feature_cache is None:
             return super().read_features(clip)
@@ -188,9 +209,11 @@ class StoreReader(Reader):
         return features
 
     def number_shards(self, videos: Rows, frames: Rows) -> NDArray[np.integer[Any]]:
+        """Return the shard number of each (video, frame)."""
         return self.store.number_shards(self.store.offsets[videos] + frames)
 
     def download(self, video: int, frame: int, keys: Collection[str], flow: str) -> None:
+        """Download the shards of a frame to the cache. Errors surface when the frame is read."""
         store = self.store
         arrays = {store.name_source(self._name_array(key, flow)) for key in keys}
         if "gt" in keys:
@@ -200,21 +223,27 @@ class StoreReader(Reader):
             store.prefetch([int(store.offsets[video]) + frame], sorted(arrays))
 
     def needs_shard_window(self, data: Data) -> bool:
+        """Return whether to shuffle only a few shards at a time, to spare downloads.
+
+        True for a remote store, unless it must give the same batches as its image files and fits
+        into the cache as a whole.
+        """
         store = self.store
         if not self.is_remote:
             return False
         fits_cache = store.cache_bytes is None or store.nbytes <= store.cache_bytes
-        # runs on the stores of earlier versions have begun with a window
+        # Older stores lack `keeps_soft_masks`. They keep the window, so that their runs resume.
         replaces_files = needs_exact_store(data) and store.attributes["keeps_soft_masks"]
         return not (replaces_files and fits_cache and store.is_exact)
 
     def warn_of_small_cache(self, window: int) -> None:
+        """Warn if the download cache is too small for shuffling `window` shards together."""
         store = self.store
         if store.cache_bytes is None:
             return
-        count = sum(group.shards for group in store.groups)
-        shards = 3 * window  # two windows are in use, and one is downloaded ahead
-        needed_gb = store.nbytes * min(shards, count) // count / 2**30
+        total_shards = sum(group.shards for group in store.groups)
+        needed_shards = 3 * window  # two windows are in use, and one is downloaded ahead
+        needed_gb = store.nbytes * min(needed_shards, total_shards) // total_shards / 2**30
         limit_gb = store.cache_bytes / 2**30
         if limit_gb < needed_gb:
             log.warning(
@@ -224,6 +253,7 @@ class StoreReader(Reader):
             )
 
     def check_flow(self, flow: str) -> None:
+        """Raise UsageError unless the store has flow in this form, "picture" or "vectors"."""
         store = self.store
         if store.name_source(self._name_array("flow", flow)) not in store.arrays:
             missing, stored = ("vectors", "images") if flow == "vectors" else ("images", "vectors")
@@ -232,10 +262,11 @@ class StoreReader(Reader):
             raise UsageError(f"{store.url} has no flow {missing}, only {stored}. {remedy}")
 
     def describe_source(self) -> tuple[Source, Split]:
-        source = stores.describe_store(self._whole)
+        source = stores.describe_store(self._whole_store)
         return source, self._split or source.manifest.datasets[0]
 
     def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
+        """Report the mean share of foreground, measured on evenly spaced masks."""
         store = self.store
         annotated = np.flatnonzero(store.has("gt"))
         sampled_rows = annotated[
@@ -246,9 +277,11 @@ class StoreReader(Reader):
         shares = []  # of foreground in each mask
         for video, frame in zip(videos.tolist(), frames.tolist(), strict=True):
             shares.append(float(np.mean(store.read(video, frame, "gt"))))
-        reading = split.stated_encoding
-        exact = len(sampled_rows) == len(annotated)
-        survey = mask_survey.Survey(reading, float(np.mean(shares)), len(sampled_rows), exact)
+        encoding = split.stated_encoding
+        covers_all_masks = len(sampled_rows) == len(annotated)
+        survey = mask_survey.Survey(
+            encoding, float(np.mean(shares)), len(sampled_rows), covers_all_masks
+        )
         mask_survey.report_surveys(split.dataset, [survey], reporter, is_known=is_known)
 
     def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:

@@ -1,8 +1,15 @@
-"""Read the samples that the sampler has chosen, as batches before the user's transform.
+"""Read the pixels of the samples that a sampler has chosen, before any user's transform.
 
-A `Visit` names a sample and its random seed. `VisitReader.read_batches` asks the `AnchorTable` for
-the frames of each visit (a *pick*), and has a `BatchBuilder` read and resize them. *References* are
-extra frames of the same video that some networks take.
+A `Visit` is a request for one sample: its number and its random seed. The `AnchorTable` turns a
+visit into frame indices (`SampleFrames`), and a `BatchBuilder` reads and resizes these frames.
+`VisitReader` connects the two, with one method for each caller:
+
+    read_samples        `dataset[index]` and the loaders
+    read_for_training   `vsodpipe train`, unless the network has a transform
+    read_plain_clip     `VideoDataset.read(video, frames)`
+
+*References* are extra frames of the same video that some networks take, as `ref_img` and
+`ref_flow`. To *compose* flow is to chain stored flow fields, for a clip that skips frames.
 """
 
 import math
@@ -31,82 +38,120 @@ from vsodpipe.stream.spec import DatasetSpec
 from vsodpipe.stream.transforms.training_transform import REFERENCES
 
 _Purpose = Literal["samples", "references", "plain clip"]
-"""Why frames are read. A plain clip (`VideoDataset.read`) has no augmentation or references."""
+"""What a `BatchBuilder` reads, which decides its settings.
+
+- "samples": the samples of the dataset, with the recipe's augmentation.
+- "references": their reference frames as a separate batch, for the network's transform.
+- "plain clip": any frames of a video, without augmentation or references.
+"""
 
 
 class VisitReader:
-    """Turns visits into batches before any transform; thread-safe."""
+    """Reads samples as batches; thread-safe.
+
+    In all methods, `uint8=True` keeps images in 0..255, and False gives floats.
+    """
 
     def __init__(self, spec: DatasetSpec, table: AnchorTable) -> None:
         self._spec = spec
         self._table = table
         self._builders: dict[tuple[_Purpose, bool, bool], BatchBuilder] = {}
+        """The builders created so far, by the arguments of `_get_builder`."""
         self._zero_keys = {r.dataset: find_zero_keys(r, spec.stage.data) for r in spec.readers}
-        self.composes_chosen_flow = bool(spec.compose_flow) and spec.stage.data.takes_flow
-        """Whether flow leads to the next frame also in a clip whose frames the user chooses."""
+        """Dataset name -> the inputs that it lacks and gets as zeros, such as flow of stills."""
+        self.composes_user_clips = bool(spec.compose_flow) and spec.stage.data.takes_flow
+        """Whether flow is also composed in clips whose frames the user chooses."""
 
-    def read_batches(self, visits: Sequence[Visit], *, uint8: bool) -> list[Batch]:
-        """Return the samples as one batch, or as one batch each if sizes or lengths differ."""
-        picks = [self._table.pick_frames(visit) for visit in visits]
-        shapes = {(len(pick.frames), self._choose_size(pick.reader, pick.video)) for pick in picks}
-        groups = [picks] if len(shapes) == 1 else [[pick] for pick in picks]
-        return [self._read_samples(group, uint8) for group in groups]
+    def read_samples(self, visits: Sequence[Visit], *, uint8: bool) -> list[Batch]:
+        """Read samples with the keys that `VideoDataset` documents.
 
-    def read_plain_clip(self, pick: SampleFrames, *, uint8: bool) -> Batch:
-        """Return some frames as a batch of one clip, without a recipe's augmentation."""
-        is_consecutive = all(b == a + 1 for a, b in pairwise(pick.frames))
-        has_images = self._spec.stage.data.flow == "picture"
-        if self.composes_chosen_flow and has_images and not is_consecutive:
+        Returns:
+            A single batch if all samples have the same length and size; else a batch per sample.
+        """
+        samples = [self._table.pick_frames(visit) for visit in visits]
+        shapes = {
+            (len(sample.frames), self._get_size(sample.reader_index, sample.video))
+            for sample in samples
+        }
+        groups = [samples] if len(shapes) == 1 else [[sample] for sample in samples]
+        batches = []
+        for group in groups:
+            batch = self._read_in_public_format(group, "samples", uint8)
+            if self._spec.sample_transform is not None and self._spec.stage.data.references:
+                # The network's transform gets the references as samples of their own.
+                references = []
+                for sample in group:
+                    references += self._list_references(sample)
+                batch[REFERENCES] = self._read_in_public_format(references, "references", uint8)
+            batches.append(batch)
+        return batches
+
+    def read_for_training(self, visits: Sequence[Visit], *, uint8: bool) -> Batch:
+        """Read samples as one batch, in which `key` names each as (dataset, video, frame)."""
+        samples = [self._table.pick_frames(visit) for visit in visits]
+        return self._run_builder(samples, "samples", uint8)
+
+    def read_plain_clip(self, sample: SampleFrames, *, uint8: bool) -> Batch:
+        """Read the frames of `sample` as a batch of one clip, without augmentation.
+
+        Raises UsageError if flow images would have to be composed; only vectors can be.
+        """
+        is_consecutive = all(b == a + 1 for a, b in pairwise(sample.frames))
+        has_flow_images = self._spec.stage.data.flow == "picture"
+        if self.composes_user_clips and has_flow_images and not is_consecutive:
             raise UsageError(CANNOT_COMPOSE_IMAGES)
-        return self._read_batch([pick], "plain clip", uint8)
+        return self._read_in_public_format([sample], "plain clip", uint8)
 
-    def count_frame_bytes(self, dataset: int, video: int, *, uint8: bool) -> int:
+    def count_frame_bytes(self, reader_index: int, video_index: int, *, uint8: bool) -> int:
         """Return the memory that a frame of a video takes in a plain clip."""
-        size = self._choose_size(dataset, video)
-        vector_bytes = len(self._spec.vector_keys) * 2 * math.prod(size) * torch.float32.itemsize
+        size = self._get_size(reader_index, video_index)
+        flow_field_bytes = 2 * math.prod(size) * torch.float32.itemsize  # u and v
+        vector_bytes = len(self._spec.vector_keys) * flow_field_bytes
         return self._get_builder("plain clip", uint8).count_frame_bytes(size) + vector_bytes
 
     def restore_zeros(self, batch: Batch) -> None:
         """Set the inputs that a dataset lacks to 0 again, after a transform or a normalisation."""
         for position, video in enumerate(batch["video"]):
-            zero_keys = self._zero_keys.get(video.partition("/")[0], set())
+            dataset, _, _ = video.partition("/")
+            zero_keys = self._zero_keys.get(dataset, set())
             if not zero_keys:
                 continue
             for key in batch:
-                if VECTOR_KEYS.get(key, str(key).removeprefix("ref_")) in zero_keys:
+                # "flow_vectors" and "ref_flow" both count as "flow"
+                input_key = VECTOR_KEYS.get(key, str(key).removeprefix("ref_"))
+                if input_key in zero_keys:
                     batch[key][position] = 0
 
-    def build_batch(self, visits: Sequence[Visit], *, uint8: bool) -> Batch:
-        """Return the samples as one batch for training; see `BatchBuilder.build`."""
-        picks = [self._table.pick_frames(visit) for visit in visits]
-        return self._build(picks, "samples", uint8)
+    def _list_references(self, sample: SampleFrames) -> list[SampleFrames]:
+        """Return the reference frames of a sample as new samples that share its random generator.
 
-    def _read_samples(self, picks: list[SampleFrames], uint8: bool) -> Batch:
-        batch = self._read_batch(picks, "samples", uint8)
-        if self._spec.sample_transform is not None and self._spec.stage.data.references:
-            references = [part for pick in picks for part in self._pick_references(pick)]
-            batch[REFERENCES] = self._read_batch(references, "references", uint8)
-        return batch
-
-    def _pick_references(self, pick: SampleFrames) -> list[SampleFrames]:
-        """Return the reference frames of a sample as a transform takes them: frames, or a clip."""
-        clips = [pick.references]
+        A dataset of single frames gets a sample per reference; a dataset of clips gets one clip.
+        """
+        clips = [sample.references]
         if self._spec.stage.data.sample == "frame":
-            clips = [(frame,) for frame in pick.references]
-        parts = [self._table.pick_chosen_frames(pick.reader, pick.video, clip) for clip in clips]
-        return [part._replace(rng=pick.rng) for part in parts]
+            clips = [(frame,) for frame in sample.references]
+        references = [
+            self._table.describe_clip(sample.reader_index, sample.video, clip) for clip in clips
+        ]
+        return [reference._replace(rng=sample.rng) for reference in references]
 
     def _get_builder(self, purpose: _Purpose, uint8: bool, vectors: bool = False) -> BatchBuilder:
-        """Return a cached builder. With `vectors`, it reads the extra vectors of `flow="both"`."""
+        """Return the result of `_create_builder`, which is cached."""
         if (purpose, uint8, vectors) not in self._builders:
             self._builders[purpose, uint8, vectors] = self._create_builder(purpose, uint8, vectors)
         return self._builders[purpose, uint8, vectors]
 
     def _create_builder(self, purpose: _Purpose, uint8: bool, vectors: bool) -> BatchBuilder:
+        """Create a builder with the dataset's settings, adapted to `purpose`.
+
+        With `vectors`, the builder reads the flow vectors that `flow="both"` adds to the flow
+        images of a sample.
+        """
         spec = self._spec
         data = spec.stage.data
         is_plain = purpose == "plain clip"
         if is_plain or spec.sample_transform is not None:
+            # References are either not needed, or `read_samples` reads them separately.
             inputs = tuple(key.removeprefix("ref_") for key in data.inputs)
             data = replace(data, inputs=inputs, references=0)
         if is_plain:
@@ -124,46 +169,57 @@ class VisitReader:
             may_pin=spec.may_pin and not is_plain,
         )
 
-    def _has_chosen_frames(self, purpose: _Purpose) -> bool:
+    def _has_user_frames(self, purpose: _Purpose) -> bool:
         """Return whether the user chooses the frames, and no built-in sampler."""
         return purpose == "plain clip" or self._spec.clip_sampler is not None
 
     def _choose_flow_span(self, purpose: _Purpose) -> FlowSpan:
+        """Choose the frame to which flow vectors lead.
+
+        "stored" leaves them as they are. "step" (for evenly spaced frames) and "neighbour" (for
+        any frames) compose them up to the next frame of the clip. By default, `compose_flow` is
+        None, and only the clips of the built-in samplers are composed.
+        """
         if purpose == "references" or self._spec.compose_flow is False:
             return "stored"
-        if self._has_chosen_frames(purpose):
-            return "neighbour" if self.composes_chosen_flow else "stored"
+        if self._has_user_frames(purpose):
+            return "neighbour" if self.composes_user_clips else "stored"
         return "step"
 
-    def _choose_size(self, dataset: int, video: int) -> tuple[int, int]:
+    def _get_size(self, reader_index: int, video_index: int) -> tuple[int, int]:
         """Return the (height, width) of the samples of a video."""
         spec = self._spec
         if spec.sizes is not None:
-            return spec.sizes[dataset][video]
-        return spec.size or spec.readers[dataset].stored_size(video)
+            return spec.sizes[reader_index][video_index]
+        return spec.size or spec.readers[reader_index].stored_size(video_index)
 
-    def _build(self, picks: list[SampleFrames], purpose: _Purpose, uint8: bool) -> Batch:
-        """Return `BatchBuilder.build`, with the indices and names of frames that a user chose."""
+    def _run_builder(self, samples: list[SampleFrames], purpose: _Purpose, uint8: bool) -> Batch:
+        """Read samples of one size. Clips that the user chose also list their frames."""
         builder = self._get_builder(purpose, uint8)
-        batch = builder.build(picks, self._choose_size(picks[0].reader, picks[0].video))
-        if self._has_chosen_frames(purpose):
-            batch["frame_index"] = torch.tensor([pick.frames for pick in picks])
-            batch["frame_names"] = [builder.name_frames(pick) for pick in picks]
+        batch = builder.build(samples, self._get_size(samples[0].reader_index, samples[0].video))
+        if self._has_user_frames(purpose):
+            batch["frame_index"] = torch.tensor([sample.frames for sample in samples])
+            batch["frame_names"] = [builder.name_frames(sample) for sample in samples]
         return batch
 
-    def _read_batch(self, picks: list[SampleFrames], purpose: _Purpose, uint8: bool) -> Batch:
-        """Return a batch with the keys that `VideoDataset` documents, in their order."""
+    def _read_in_public_format(
+        self, samples: list[SampleFrames], purpose: _Purpose, uint8: bool
+    ) -> Batch:
+        """Run the builder, and convert its batch to the format that `VideoDataset` documents.
+
+        The requested keys come first, bool masks become uint8, `flow="both"` adds the vectors, and
+        `video` and `frame` replace the builder's `key`.
+        """
         if get_worker_info() is not None:
             cv2.setNumThreads(0)  # with 1, it would wait for threads that a fork has left behind
-        batch = self._build(picks, purpose, uint8)
+        batch = self._run_builder(samples, purpose, uint8)
         names = batch.pop("key")
-        # img is read even if it is not asked for
         tensors = {key: batch.pop(key) for key in self._spec.keys if key in batch}
         tensors |= {key: mask.byte() for key, mask in tensors.items() if mask.dtype == torch.bool}
-        batch.pop("img", None)
+        batch.pop("img", None)  # the builder reads img even if it was not requested
         if self._spec.vector_keys:
-            size = self._choose_size(picks[0].reader, picks[0].video)
-            vectors = self._get_builder(purpose, uint8=True, vectors=True).build(picks, size)
+            size = self._get_size(samples[0].reader_index, samples[0].video)
+            vectors = self._get_builder(purpose, uint8=True, vectors=True).build(samples, size)
             tensors |= {key: vectors[VECTOR_KEYS[key]] for key in self._spec.vector_keys}
         sizes = batch.pop("size")
         return {

@@ -1,4 +1,8 @@
-"""Reading a whole video, or any of its frames, as one clip: the work of `VideoDataset.read`."""
+"""Read a whole video, or any of its frames, as one clip, for `VideoDataset.read`.
+
+The entry point is `read_video`. It checks that the clip fits into memory, and fills it chunk by
+chunk. The result is a batch of size 1, so its tensors are (1, frames, ...).
+"""
 
 from collections.abc import Iterable
 from typing import SupportsIndex
@@ -46,25 +50,40 @@ def read_video(
     uint8: bool,
     has_transform: bool,
 ) -> Batch:
-    """Return `frames` of the video `name` as a batch of one clip, before any transform.
+    """Read frames of a video as a batch of one clip, before any transform.
 
-    Raises UsageError for an unknown video or frame, and if the clip would not fit into memory.
+    Args:
+        table: The dataset's index of videos and frames.
+        reader: Reads the pixels.
+        name: The video, as VIDEO or DATASET/VIDEO.
+        frames: Frame indices, a slice, or None for all frames.
+        uint8: Whether images stay in 0..255.
+        has_transform: Whether a transform will follow, which needs memory too.
+
+    Raises:
+        UsageError: For an unknown video or frame, or if the clip would not fit into memory.
     """
-    dataset, video = table.find_video(name)
-    indices = choose_frames(frames, name, table.count_frames(dataset, video))
-    frame_bytes = reader.count_frame_bytes(dataset, video, uint8=uint8)
+    reader_index, video_index = table.find_video(name)
+    indices = choose_frames(frames, name, table.count_frames(reader_index, video_index))
+    frame_bytes = reader.count_frame_bytes(reader_index, video_index, uint8=uint8)
     if has_transform:
-        frame_bytes += TRANSFORM_COPIES * reader.count_frame_bytes(dataset, video, uint8=False)
+        frame_bytes += TRANSFORM_COPIES * reader.count_frame_bytes(
+            reader_index, video_index, uint8=False
+        )
     _check_memory(name, len(indices), frame_bytes)
-    margin = int(reader.composes_chosen_flow)  # such flow depends on the neighbours in the clip
+    # Flow that leads to the next frame of the clip needs one more frame on each side of a chunk.
+    margin = 1 if reader.composes_user_clips else 0
     clip: Batch = {}
     for start in range(0, len(indices), CHUNK_FRAMES):
         stop = start + CHUNK_FRAMES
-        first = max(0, start - margin)
-        pick = table.pick_chosen_frames(dataset, video, indices[first : stop + margin])
-        chunk = reader.read_plain_clip(pick, uint8=uint8)
-        clip = clip or _allocate_clip(chunk, len(indices))
-        without_margin = slice(start - first, stop - first)
+        start_with_margin = max(0, start - margin)
+        chunk_frames = table.describe_clip(
+            reader_index, video_index, indices[start_with_margin : stop + margin]
+        )
+        chunk = reader.read_plain_clip(chunk_frames, uint8=uint8)
+        if not clip:  # the first chunk shows the keys and shapes
+            clip = _allocate_clip(chunk, len(indices))
+        without_margin = slice(start - start_with_margin, stop - start_with_margin)
         clip["frame_names"][0] += chunk["frame_names"][0][without_margin]
         for key, value in chunk.items():
             if isinstance(value, Tensor):
@@ -73,6 +92,7 @@ def read_video(
 
 
 def _check_memory(name: str, frame_count: int, frame_bytes: int) -> None:
+    """Raise UsageError if the frames of the video `name` would exceed the free memory."""
     needed_bytes = frame_count * frame_bytes
     free_bytes = measure_free_memory()
     if needed_bytes > free_bytes:

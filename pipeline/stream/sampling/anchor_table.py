@@ -3,7 +3,7 @@
 A sample is identified by one frame, its *anchor*; usually every frame with a mask is an anchor.
 `AnchorTable.anchors` has a row (dataset, video, frame) per sample, and `AnchorTable.pick_frames`
 expands an anchor to a clip. Built-in clips stay within a *shot*, the frames between two cuts.
-`frame_steps` is None if the samples follow a training recipe, and not the arguments of a user.
+Here, `dataset`, `video` and `frame` are indices; each dataset has one reader.
 """
 
 import hashlib
@@ -45,7 +45,7 @@ class Visit(NamedTuple):
 
 
 class DistinctClips(NamedTuple):
-    """The samples, by video, without the duplicates of the last clip of each shot."""
+    """The samples whose clips differ, grouped by video; see `AnchorTable.distinct_clips`."""
 
     anchors: NDArray[np.int64]
     """Rows of `AnchorTable.anchors`."""
@@ -88,10 +88,12 @@ class AnchorTable:
         readers = spec.readers
         held_out = spec.held_out
         self.frame_steps = spec.frame_steps
+        """The user's distances between the frames of a clip; None if a recipe decides."""
+        self._follows_recipe = spec.frame_steps is None
         self._readers = readers
         self._data = spec.stage.data
         self._held_out = held_out
-        self._has_own_sampler = spec.clip_sampler is not None
+        self._has_user_sampler = spec.clip_sampler is not None
         self._clip_length = spec.clip_length
         self._samplers = [
             self._choose_sampler(reader) if spec.clip_sampler is None else spec.clip_sampler
@@ -113,7 +115,7 @@ class AnchorTable:
         self.anchors = _join_anchors(anchor_frames, sum(self.counts))
         """(reader, video, frame) of each sample."""
         counts = (len(frames) for by_video in anchor_frames for frames in by_video.values())
-        self._unused = [video for video, n in zip(self.videos, counts, strict=True) if not n]
+        self._unused_videos = [video for video, n in zip(self.videos, counts, strict=True) if not n]
         if not len(self.anchors):
             raise self._explain_no_samples()
 
@@ -129,7 +131,7 @@ class AnchorTable:
         steps = self._list_steps(reader)
         if data.clip == 1 and len(steps) == 1:
             return None
-        if self.frame_steps is None and data.sample != "group" and data.labels:
+        if self._follows_recipe and data.sample != "group" and data.labels:
             return partial(clip_samplers.sample_training_clip, length=data.clip, steps=steps)
         return partial(clip_samplers.sample_even_clip, length=data.clip, steps=steps)
 
@@ -142,12 +144,13 @@ class AnchorTable:
 
     def find_central_anchor(self) -> int:
         """Return the row of an anchor in the middle of a long video, where clips can vary most."""
-        latest = self.anchors[self.anchors[:, 2].argmax()]
-        rows = np.flatnonzero((self.anchors[:, :2] == latest[:2]).all(1))
+        datasets, videos, frames = self.anchors.T
+        latest = frames.argmax()
+        rows = np.flatnonzero((datasets == datasets[latest]) & (videos == videos[latest]))
         return int(rows[len(rows) // 2])
 
     def pick_frames(self, visit: Visit) -> SampleFrames:
-        """Return the clip of a sample, and its reference frames from the anchor's shot.
+        """Choose the frames of a sample: its clip, and any extra reference frames of its shot.
 
         Raises UsageError if the clip sampler returns invalid frames.
         """
@@ -158,7 +161,7 @@ class AnchorTable:
             anchor = self.describe_anchor(visit.anchor, visit.epoch)
             frames = self._parse_clip(sampler(anchor, rng()), anchor, dataset, video)
         valid = self._flag_valid(dataset, video, frames)
-        if not self._has_own_sampler:  # built-in samplers repeat a frame only to pad a short shot
+        if not self._has_user_sampler:  # built-in samplers repeat a frame only to pad a short shot
             distinct = len(set(frames))
             valid = valid[:distinct] + (False,) * (len(frames) - distinct)
         references: tuple[int, ...] = ()
@@ -169,16 +172,16 @@ class AnchorTable:
             positions = clip_frames.sample_references(len(shot), self._data.references, generator)
             references = tuple(shot[position] for position in positions)
         return SampleFrames(
-            reader=dataset,
+            reader_index=dataset,
             video=video,
-            anchor=frame if self.frame_steps is None else frames[0],
+            anchor=frame if self._follows_recipe else frames[0],
             frames=frames,
             valid=valid,
             references=references,
             rng=rng,
         )
 
-    def pick_chosen_frames(self, dataset: int, video: int, frames: tuple[int, ...]) -> SampleFrames:
+    def describe_clip(self, dataset: int, video: int, frames: tuple[int, ...]) -> SampleFrames:
         """Return a sample of exactly these `frames` of a video."""
         valid = self._flag_valid(dataset, video, frames)
         rng = clip_frames.LazyGenerator(0)
@@ -187,6 +190,7 @@ class AnchorTable:
     def _parse_clip(
         self, clip: object, anchor: Anchor, dataset: int, video: int
     ) -> tuple[int, ...]:
+        """Return a sampler's result as frame indices. Raises UsageError if it is invalid."""
         frame_count = self.count_frames(dataset, video)
         frames = clip_samplers.parse_frames(clip, anchor.video, frame_count, "clip_sampler")
         if self._clip_length not in (None, len(frames)):
@@ -246,38 +250,45 @@ class AnchorTable:
 
     @cached_property
     def distinct_clips(self) -> DistinctClips:
-        """The samples that differ; the last anchors of a shot are all shifted back to one clip."""
-        starts = np.flatnonzero(np.diff(self.anchors[:, :2], axis=0, prepend=-1).any(1))
+        """The samples without those that repeat a clip.
+
+        A clip that would pass the end of its shot is shifted back. With 10 frames and clips of 4,
+        the anchors 6 to 9 all give the frames 6..9, and only anchor 6 is kept here.
+        """
+        dataset_and_video = self.anchors[:, :2]
+        starts_new_video = np.diff(dataset_and_video, axis=0, prepend=-1).any(1)
+        video_starts = np.flatnonzero(starts_new_video)
         is_distinct = np.ones(len(self.anchors), bool)
-        for start, end in pairwise([*starts, len(self.anchors)]):
+        for start, end in pairwise([*video_starts, len(self.anchors)]):
             dataset, video, _ = self.anchors[start].tolist()
-            for frames in self._list_last_anchors(dataset, video):
-                first, stop = np.searchsorted(self.anchors[start:end, 2], frames)
+            for frame_bounds in self._list_last_anchors(dataset, video):
+                first, stop = np.searchsorted(self.anchors[start:end, 2], frame_bounds)
                 is_distinct[start + first + 1 : start + stop] = False
-        lengths = np.add.reduceat(is_distinct, starts, dtype=np.int64)
-        return DistinctClips(np.flatnonzero(is_distinct), lengths, self.anchors[starts, 0])
+        lengths = np.add.reduceat(is_distinct, video_starts, dtype=np.int64)
+        return DistinctClips(np.flatnonzero(is_distinct), lengths, self.anchors[video_starts, 0])
 
     def _list_last_anchors(self, dataset: int, video: int) -> Iterator[tuple[int, int]]:
         """Yield, for each shot, (start, stop) of the anchors that all give the shot's last clip."""
         data = self._data
-        if data.sample != "clip" or self._has_own_sampler:
+        if data.sample != "clip" or self._has_user_sampler:
             return
         has_mask = self._masks[dataset].select(video)
         step = min(self._list_steps(self._readers[dataset]))
         for start, end in pairwise((0, *self._cuts[dataset][video], len(has_mask))):
             # in a recipe, clips lie at random around sparse masks
             if self.frame_steps or not data.labels or all(has_mask[start:end]):
-                yield clip_frames.select_clip(range(start, end), end, data.clip, step)[0], end
+                last_clip = clip_frames.select_clip(range(start, end), end, data.clip, step)
+                yield last_clip[0], end
 
     def count_draws(self, clips_per_video: int) -> NDArray[np.int64]:
-        """Return the samples per epoch of each video of `distinct_clips`; 1 of a still image."""
+        """Return how many clips an epoch draws from each video; a still image is drawn once."""
         draws = [1 if reader.is_still else clips_per_video for reader in self._readers]
         return np.array(draws, np.int64)[self.distinct_clips.readers]
 
     def warn_of_unused_videos(self) -> None:
         """Warn if videos give no samples because they have no masks."""
-        if unused := self._unused:
-            remedy = "" if self.frame_steps is None else f" {_READ_WITHOUT_MASKS}"
+        if unused := self._unused_videos:
+            remedy = "" if self._follows_recipe else f" {_READ_WITHOUT_MASKS}"
             videos = f"{counted(len(unused), 'video')} without masks"
             log.warning(f"no samples from {videos}: {few(unused)}.{remedy}")
 
@@ -286,8 +297,8 @@ class AnchorTable:
         data = self._data
         reader = self._readers[dataset]
         masks = self._masks[dataset]
-        needs_mask = data.labels or (self._has_own_sampler and "object_ids" in data.inputs)
-        if self.frame_steps is not None and not masks.flags.any():  # unlabelled data
+        needs_mask = data.labels or (self._has_user_sampler and "object_ids" in data.inputs)
+        if not self._follows_recipe and not masks.flags.any():  # unlabelled data
             needs_mask = False
         stride = data.anchor_stride.get(reader.dataset, 1)
         anchors = {}
@@ -295,17 +306,17 @@ class AnchorTable:
             if (reader.dataset, name) in self._held_out:
                 continue
             has_mask = masks.select(video)
-            frames = has_mask if needs_mask else [True] * len(has_mask)
-            if data.sample == "group":
+            is_eligible = has_mask if needs_mask else [True] * len(has_mask)
+            if data.sample == "group":  # clips that tile the video
                 cuts = self._cuts[dataset][video]
-                starts = np.array(clip_frames.find_group_starts(frames, data.clip, cuts))
+                starts = np.array(clip_frames.find_group_starts(is_eligible, data.clip, cuts))
             else:
-                starts = np.flatnonzero(frames)
+                starts = np.flatnonzero(is_eligible)
             anchors[video] = starts[::stride].astype(np.int32)
         return anchors
 
     def _explain_no_samples(self) -> DataError:
-        if self.frame_steps is None:
+        if self._follows_recipe:
             names = ", ".join(reader.dataset for reader in self._readers)
             return DataError(f"{names}: no frame has ground truth to train on.")
         return DataError(f"{few(self.videos)}: no frame has a mask. {_READ_WITHOUT_MASKS}")

@@ -41,15 +41,21 @@ def select_clip(shot: range, start: int, length: int, step: int) -> tuple[int, .
     shorter than the clip repeats its last frame.
     """
     last = shot[-1]
-    step = min(step, max(1, (len(shot) - 1) // max(1, length - 1)))
-    start = max(shot.start, min(start, last - (length - 1) * step))
+    largest_step = max(1, (len(shot) - 1) // max(1, length - 1))
+    step = min(step, largest_step)
+    latest_start = last - (length - 1) * step
+    start = max(shot.start, min(start, latest_start))
     return tuple(min(frame, last) for frame in range(start, start + length * step, step))
 
 
 def find_group_starts(
     annotated: Sequence[bool], length: int, cuts: Sequence[int] = ()
 ) -> list[int]:
-    """Return the first frames of the windows of each shot that have any ground truth."""
+    """Split each shot into windows of `length` frames, and return where the annotated ones start.
+
+    These are the samples of a recipe with `data.sample="group"`. `annotated` says which frames of
+    the video have ground truth; one such frame is enough for a window.
+    """
     starts = []
     for shot_start, shot_end in pairwise((0, *cuts, len(annotated))):
         for window in split_into_windows(shot_end - shot_start, length):
@@ -58,28 +64,32 @@ def find_group_starts(
     return starts
 
 
-def sample_references(frame_count: int, number: int, rng: np.random.Generator) -> tuple[int, ...]:
-    """Return `number` random frames of a video of `frame_count`, for training.
+def sample_references(
+    frame_count: int, reference_count: int, rng: np.random.Generator
+) -> tuple[int, ...]:
+    """Return random reference frames of a video, for training.
 
-    As in DPA, the query may be among them. Frames only repeat in videos shorter than `number`.
+    As in DPA, the query may be among them. Frames repeat only if the video has too few.
     """
-    rounds = [rng.permutation(frame_count) for _ in range(math.ceil(number / frame_count))]
-    return tuple(int(f) for f in np.concatenate(rounds)[:number]) if rounds else ()
+    rounds = [rng.permutation(frame_count) for _ in range(math.ceil(reference_count / frame_count))]
+    return tuple(int(f) for f in np.concatenate(rounds)[:reference_count]) if rounds else ()
 
 
-def select_even_references(frame_count: int, number: int) -> tuple[int, ...]:
-    """Return `number` evenly spaced frames of a video of `frame_count`, for testing.
+def select_even_references(frame_count: int, reference_count: int) -> tuple[int, ...]:
+    """Return evenly spaced reference frames for testing: 3 of 10 frames are (0, 3, 6).
 
-    As in DPA's release, they are multiples of count // number, so a video shorter than `number`
-    repeats its first frame.
+    As in DPA's release, a video with too few frames repeats its first frame.
     """
-    return tuple(i * (frame_count // number) for i in range(number))
+    return tuple(i * (frame_count // reference_count) for i in range(reference_count))
 
 
 def split_into_windows(frame_count: int, length: int, step: int = 1) -> list[range]:
-    """Return windows of `length` frames, `step` apart, that cover `frame_count` frames.
+    """Cover a video with windows of `length` frames, whose frames are `step` apart.
 
-    The last ones are shifted back to be full. In a short video, all windows are shorter.
+    The last windows are shifted back to be full. In a short video, all windows are shorter.
+
+        5 frames, length 2:           (0, 1), (2, 3), (3, 4)
+        4 frames, length 2, step 2:   (0, 2), (1, 3)
     """
     length = min(length, frame_count // step)
     span = length * step

@@ -1,6 +1,7 @@
-"""Clip samplers: functions from an anchor frame and a random generator to the frames of a clip.
+"""Clip samplers: functions that choose the frames of a clip around one frame, its *anchor*.
 
-The built-in samplers are called exactly like a user's `clip_sampler`.
+`sample_even_clip` and `sample_training_clip` are built in, and are called exactly like a user's
+`clip_sampler`. `warn_of_other_generators` and `parse_frames` check a user's sampler and its result.
 """
 
 import logging
@@ -84,9 +85,16 @@ def warn_of_other_generators(sampler: ClipSampler, anchor: Anchor) -> None:
 
 
 def parse_frames(frames: Any, video: str, frame_count: int, argument: str) -> tuple[int, ...]:
-    """Return `frames`, the value or the result of `argument`, as indices in a video.
+    """Validate frame indices from the user, and return them as a tuple of ints.
 
-    Raises UsageError unless there is at least one, and all are integers below `frame_count`.
+    Args:
+        frames: A list, array or tensor of indices.
+        video: The name of the video, for error messages.
+        frame_count: The length of the video.
+        argument: The argument that gave the frames, for error messages.
+
+    Raises:
+        UsageError: If there is no index, or one is no integer or lies outside the video.
     """
     try:
         values = frames.tolist() if hasattr(frames, "tolist") else list(frames)

@@ -34,58 +34,79 @@ class EpochPlanner:
 
     def count_by_dataset(self, clips_per_video: int) -> list[int]:
         """Return the samples per epoch of each dataset; `clips_per_video` 0 takes all clips."""
-        counts = self._count_draws(clips_per_video) if clips_per_video else self._table.counts
+        counts = (
+            self._sum_draws_by_dataset(clips_per_video) if clips_per_video else self._table.counts
+        )
         pairs = zip(counts, self._balance_weights(counts), strict=True)
         return [order.count_samples([count], [weight]) for count, weight in pairs]
 
     def plan_epoch(
-        self, seed: int, epoch: int, *, shuffle: bool, batch: int, clips_per_video: int
+        self, seed: int, epoch: int, *, shuffle: bool, batch_size: int, clips_per_video: int
     ) -> order.EpochPlan:
-        """Return the indices of `epoch` in the order that `seed` gives, and their anchors.
+        """Return the indices and samples of an epoch, in order.
 
-        With the size of a `batch` over all ranks, each part of a batch has shards of its own.
-        `clips_per_video` is that of `VideoLoader`; 0 takes all samples.
+        Args:
+            seed: Seeds the order, together with `epoch`.
+            epoch: The number of the epoch.
+            shuffle: False keeps the order of the indices.
+            batch_size: The batch size over all ranks, so that a shard window can give each rank its
+                own shards. With 0, every rank needs every shard.
+            clips_per_video: The number of samples to draw from each video; 0 takes all samples.
         """
         window = self.shard_window
-        has_several_frames = self._spec.clip_length != 1 or self._data.references
+        has_several_frames = self._spec.clip_length != 1 or bool(self._data.references)
         plan_order = partial(
             order.plan_epoch,
             seed=seed,
             epoch=epoch,
             shuffle=shuffle,
             window=0 if window is None else window.size,
-            batch=batch,
-            run=lanes.CLIP_RUN if has_several_frames else 1,
+            batch_size=batch_size,
+            shard_group_size=lanes.SHARD_GROUP_SIZE if has_several_frames else 1,
         )
         table = self._table
         if not clips_per_video:
-            return plan_order(table.counts, self.weights, blocks=window.blocks if window else None)
+            return plan_order(
+                table.counts, self.weights, shard_ids=window.shard_ids if window else None
+            )
+
+        # Draw some clips of each video, and order them as if they were the whole dataset.
         clips = table.distinct_clips
         # A child generator is independent of the generators of the order and the augmentation.
         rng = np.random.default_rng([seed, epoch]).spawn(1)[0] if shuffle else None
         draws = table.count_draws(clips_per_video)
         drawn_samples = order.draw_per_video(clips.anchors, clips.lengths, draws, rng)
-        counts = self._count_draws(clips_per_video)
-        blocks = window.blocks[drawn_samples] if window else None
-        drawn_order = plan_order(counts, self._balance_weights(counts), blocks=blocks).samples
+        counts = self._sum_draws_by_dataset(clips_per_video)
+        shard_ids = window.shard_ids[drawn_samples] if window else None
+        drawn_order = plan_order(counts, self._balance_weights(counts), shard_ids=shard_ids).samples
         samples = drawn_samples[drawn_order]
         indices = order.find_indices(table.counts, self.weights, samples)
         return order.EpochPlan(indices, samples)
 
-    def visit_index(self, index: int, epoch: int) -> Visit:
-        """Return the sample of a plain index, seeded from torch's global generator."""
+    def create_visit(self, index: int, epoch: int) -> Visit:
+        """Return the sample and the random seed for `dataset[index]`.
+
+        This is for callers other than `VideoLoader`, which bring no seed. So random numbers come
+        from torch's global generator.
+        """
         index = operator.index(index)
         if not -self.length <= index < self.length:
             raise IndexError(f"sample {index} of {self.length}")
         anchor = order.find_sample(
             self._table.counts, self.weights, index % self.length, lambda: float(torch.rand(()))
         )
-        is_random = len(self._table.frame_steps or ()) != 1 or self._spec.clip_sampler is not None
+        # Recipes (no `frame_steps`), a choice of steps, and a user's sampler need random numbers.
+        has_fixed_step = len(self._table.frame_steps or ()) == 1
+        is_random = not has_fixed_step or self._spec.clip_sampler is not None
         seed = int(torch.randint(2**62, ())) if is_random else 0
         return Visit(anchor, (seed,), epoch=epoch)
 
     def hash_order(self) -> str:
-        """Return a hash of the frames in all samples, and of what else decides their order."""
+        """Return a hash of the samples, and of the settings that decide their order.
+
+        Saved loader states contain this hash, so the form of the hashed description must not
+        change.
+        """
         steps = self._table.frame_steps
         description: tuple[object, ...] = (
             self._table.videos,
@@ -93,18 +114,20 @@ class EpochPlanner:
             steps[0] if steps and len(steps) == 1 else steps,
         )
         if self.shard_window is not None or any(weight != 1 for weight in self.weights):
-            description += (self.weights, self.shard_window and self.shard_window.size)
+            window_size = None if self.shard_window is None else self.shard_window.size
+            description += (self.weights, window_size)
         if self._spec.clip_sampler is not None:
             description += ("clip_sampler",)
         return self._table.hash_anchors(description)
 
-    def _count_draws(self, clips_per_video: int) -> list[int]:
+    def _sum_draws_by_dataset(self, clips_per_video: int) -> list[int]:
         """Return the number of samples of each dataset if each video gives `clips_per_video`."""
         draws = self._table.count_draws(clips_per_video)
         counts = np.bincount(self._table.distinct_clips.readers, draws, len(self._spec.readers))
         return [int(count) for count in counts]
 
     def _balance_weights(self, counts: Sequence[int]) -> list[float]:
+        """Return the weight of each dataset, lowered as the recipe's `data.balanced` asks."""
         names = [reader.dataset for reader in self._spec.readers]
         weights = self._spec.weights or [1.0] * len(names)
         return order.balance_weights(names, counts, weights, self._data.balanced)

@@ -23,7 +23,7 @@ Load = Callable[[Iterable[list[Visit]]], Iterable[Any]]
 
 @dataclass
 class _Loop:
-    """A loop over an epoch. Several can be open, as when one fetches a batch for its log."""
+    """A running `for batch in loader`. Loops can nest, as when one peeks at a batch to log it."""
 
     epoch: int
     step: int
@@ -35,8 +35,11 @@ class _Loop:
 class EpochSampler:
     """Divides the epochs of a dataset into the steps of a rank, and keeps the position.
 
-    An epoch has at most `max_steps` steps, and the epochs come again after `repeat_after` of them;
-    0 means no limit and never. See `VideoLoader` for the other arguments.
+    See `VideoLoader` for the arguments that are not listed here.
+
+    Args:
+        max_steps: The most steps that an epoch may have; 0 for no limit.
+        repeat_after: After this many epochs, order and seeds start again at epoch 0; 0 for never.
     """
 
     def __init__(
@@ -60,7 +63,10 @@ class EpochSampler:
         self.drop_last = drop_last
         self.clips_per_video = clips_per_video
         self.has_lanes = True
-        """False if a resumed state has the sample order of earlier versions; see `lanes.py`."""
+        """Whether each part (*lane*) of a batch reads its own remote shards; see `lanes.py`.
+
+        False only after resuming a state of an earlier version, whose order had no lanes.
+        """
         self._max_steps = max_steps
         self._repeat_after = repeat_after
         self._epoch = 0
@@ -74,7 +80,7 @@ class EpochSampler:
         """Whether `set_epoch` has named the epoch of the next loop."""
         self._loop: _Loop | None = None
         """The open loop that the position belongs to."""
-        self._looked_at: tuple[int, int] | None = None
+        self._position_before_peek: tuple[int, int] | None = None
         """The restored (epoch, step) to return to, if the only loop since then was a peek."""
 
     def __len__(self) -> int:
@@ -86,7 +92,7 @@ class EpochSampler:
         return min(steps, self._max_steps or steps)
 
     @property
-    def _lane_batch(self) -> int:
+    def _lane_batch_size(self) -> int:
         """The batch size to divide into lanes (see `lanes.py`); 0 for an order without lanes."""
         return self.batch_size if self.shuffle and self.has_lanes else 0
 
@@ -99,7 +105,7 @@ class EpochSampler:
         # a subclass may override it with the arguments of earlier versions
         extra_arguments = {"clips_per_video": self.clips_per_video} if self.clips_per_video else {}
         return self.dataset.plan_epoch(
-            self.seed, epoch, shuffle=self.shuffle, batch=self._lane_batch, **extra_arguments
+            self.seed, epoch, shuffle=self.shuffle, batch=self._lane_batch_size, **extra_arguments
         )
 
     def list_visits(self, epoch: int, start: int) -> Generator[list[Visit], None, None]:
@@ -110,28 +116,33 @@ class EpochSampler:
         if self._repeat_after:
             epoch %= self._repeat_after
         plan = self.plan_epoch(epoch)
-        count = len(plan.samples)
-        batch = self.batch_size
+        sample_count = len(plan.samples)
+        batch_size = self.batch_size
         ranks = self.ranks
 
         def make_visit(position: int) -> Visit:
             return Visit(
-                anchor=int(plan.samples[position % count]),
+                anchor=int(plan.samples[position % sample_count]),
                 seed=(self.seed, epoch, position),
-                dataset_index=int(plan.indices[position % count]),
-                is_padding=position >= count,
+                dataset_index=int(plan.indices[position % sample_count]),
+                is_padding=position >= sample_count,
                 epoch=epoch,
             )
 
         steps = range(start, len(self))
-        visits = ([*map(make_visit, ranks.find_positions(step, batch, count))] for step in steps)
+        visits = (
+            [*map(make_visit, ranks.find_positions(step, batch_size, sample_count))]
+            for step in steps
+        )
         window = self.dataset.shard_window
         if window is None or self.dataset.overrides("__len__"):
             yield from visits
             return
-        remaining = plan.samples[steps.start * batch : steps.stop * batch]
-        share = order.select_share(remaining, batch, ranks.rank, ranks.world_size)
-        yield from window.download_ahead(visits, share, self._lane_batch, ranks.world_size)
+        remaining = plan.samples[steps.start * batch_size : steps.stop * batch_size]
+        rank_samples = order.select_share(remaining, batch_size, ranks.rank, ranks.world_size)
+        yield from window.download_ahead(
+            visits, rank_samples, self._lane_batch_size, ranks.world_size
+        )
 
     def set_epoch(self, epoch: int) -> None:
         """Make the next loop that of `epoch`, counted from 0.
@@ -171,29 +182,35 @@ class EpochSampler:
         self.ranks.check_batch(self.batch_size)
         self.ranks.warn_of_assumptions(self.batch_size)
         is_inner = self._loop is not None
-        is_first = self._is_restored and not is_inner
+        is_first_after_restore = self._is_restored and not is_inner
         loop = self._start_loop()
-        start = loop.step
+        first_step = loop.step
         try:
             with closing(self.list_visits(loop.epoch, loop.step)) as visits:
                 for batch in load(visits):
                     loop.step += 1
-                    if not is_inner or loop.step > 1:
+                    may_be_peek = is_inner and loop.step <= 1
+                    if not may_be_peek:
                         self._move_to(loop)
                     yield batch
         finally:
             if self._loop is loop:
                 self._loop = None
-                if is_first and loop.step == start + 1:
-                    self._looked_at = (loop.epoch, start)
-        self._looked_at = None
+                if is_first_after_restore and loop.step == first_step + 1:
+                    self._position_before_peek = (loop.epoch, first_step)
+        # Only a loop that ran to its end gets here.
+        self._position_before_peek = None
         self._epoch = loop.epoch + 1
         self._step = 0
         self._has_started = False
         self._loop = None
 
     def _start_loop(self) -> _Loop:
-        """Return the next loop, which gets the position unless another one is open."""
+        """Decide at which epoch and step a new loop starts.
+
+        A nested loop gets a later epoch, and leaves the saved position alone. Any other loop starts
+        at the saved position, or at the next epoch if the current one was already begun or used up.
+        """
         if outer_loop := self._loop:
             outer_loop.inner_loops += 1
             return _Loop(outer_loop.epoch + outer_loop.inner_loops, 0)
@@ -206,14 +223,14 @@ class EpochSampler:
 
     def _undo_peek(self) -> None:
         """Go back to the restored position if only one batch was taken from there."""
-        if self._looked_at is not None:
-            self._epoch, self._step = self._looked_at
-            self._looked_at = None
+        if self._position_before_peek is not None:
+            self._epoch, self._step = self._position_before_peek
+            self._position_before_peek = None
             self._has_started = False
             self._is_restored = True
 
     def _move_to(self, loop: _Loop) -> None:
-        """Make the position that of `loop`."""
+        """Save the epoch and step of `loop` as the position that `state_dict` returns."""
         self._loop = loop
         self._epoch = loop.epoch
         self._step = loop.step
@@ -280,7 +297,7 @@ class EpochSampler:
             self._step = len(self)
         self._has_started = False
         self._is_restored = True
-        self._looked_at = None
+        self._position_before_peek = None
         self._loop = None
         self._is_epoch_set = False
 

@@ -1,11 +1,17 @@
-"""The order of samples in an epoch, which depends on the seed, the epoch, the data and the batch.
+"""Compute the order of the samples in an epoch; the entry point is `plan_epoch`.
 
-Each step takes the next `batch` samples, which the ranks share. So steps are the same with any
-number of ranks, threads or workers, and a position in the epoch is a single number.
+The order does not depend on the number of ranks, threads or workers: each step takes the next batch
+of the order, and the ranks share that batch (`select_share`).
 
-The entry point is `plan_epoch`. `counts` has the number of samples of each dataset, and `weights`
-how often they appear per epoch. *Samples* are numbered across all datasets. *Indices* number the
-weighted datasets, in which a sample of weight 3 has three indices.
+In all functions, `counts` has the number of samples of each dataset, and `weights` says how often
+these appear per epoch. *Samples* are numbered across all datasets. An *index* is what
+`dataset[index]` takes, and includes the repeats. With counts (2, 3) and weights (2, 1):
+
+    index    0 1 2 3 4 5 6
+    sample   0 1 0 1 2 3 4
+
+`find_sample` and `find_indices` convert between the two. Before planning, `balance_weights` can
+limit a dataset's share, and `draw_per_video` a video's.
 """
 
 import math
@@ -16,7 +22,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.stream.sampling import lanes
-from vsodpipe.stream.sampling.lanes import Blocks
+from vsodpipe.stream.sampling.lanes import ShardIds
 
 Indices = NDArray[np.int64]
 
@@ -37,41 +43,6 @@ def _count_fraction(count: int, weight: float) -> int:
     return round((weight - int(weight)) * count)
 
 
-def balance_weights(
-    names: Sequence[str], counts: Sequence[int], weights: Sequence[float], to: Mapping[str, str]
-) -> list[float]:
-    """Lower the weights so that no dataset `name` gives more samples than the dataset
-    `to[name]`.
-    """
-    samples = {name: n * w for name, n, w in zip(names, counts, weights, strict=True)}
-    bounds = [samples.get(to.get(name, ""), math.inf) for name in names]
-    return [
-        weight if count * weight <= bound else bound / count
-        for count, weight, bound in zip(counts, weights, bounds, strict=True)
-    ]
-
-
-def find_sample(
-    counts: Sequence[int], weights: Sequence[float], index: int, draw: Callable[[], float]
-) -> int:
-    """Return the sample at an index of the weighted datasets, which lie one after another.
-
-    Each index for the fractional part of a weight stands for an equal part of the dataset. `draw`
-    returns a random number in 0..1 that picks a sample from it, so all are seen over the epochs.
-    """
-    start = 0
-    for count, weight in zip(counts, weights, strict=True):
-        if index < int(weight) * count:
-            return start + index % count
-        index -= int(weight) * count
-        share = _count_fraction(count, weight)
-        if index < share:
-            return start + min(count - 1, int((index + draw()) * count / share))
-        index -= share
-        start += count
-    raise IndexError(index)
-
-
 class EpochPlan(NamedTuple):
     """What comes at each position of an epoch."""
 
@@ -88,10 +59,10 @@ def plan_epoch(
     epoch: int,
     *,
     shuffle: bool = True,
-    blocks: Blocks | None = None,
+    shard_ids: ShardIds | None = None,
     window: int = 0,
-    batch: int = 0,
-    run: int = 1,
+    batch_size: int = 0,
+    shard_group_size: int = 1,
 ) -> EpochPlan:
     """Return the samples of an epoch in order.
 
@@ -102,28 +73,30 @@ def plan_epoch(
         seed: Seeds the order, together with `epoch`.
         epoch: The number of the epoch.
         shuffle: False keeps the order of the indices.
-        blocks: The shard of each sample; only used with a `window`.
+        shard_ids: The shard of each sample; only used with a `window`.
         window: Shuffle so that a reader needs only `window` to twice as many shards at a time. 0
             shuffles all samples together.
-        batch: The batch size over all ranks, which `lanes.py` divides so that ranks need different
-            shards. With 0, every rank needs every shard, as in states saved without lanes.
-        run: The number of consecutive shards that stay in one lane.
+        batch_size: The batch size over all ranks. With a `window`, each part of a batch then draws
+            on its own shards; see `lanes.py`. With 0, every rank needs every shard.
+        shard_group_size: The number of consecutive shards that go to the same part of the batch.
     """
     rng = np.random.default_rng([seed, epoch])
-    sample_by_index = None
+    sample_by_index = None  # while all weights are 1, an index equals its sample
     if any(weight != 1 for weight in weights):
         sample_by_index = _repeat_samples(counts, weights, rng)
     total = sum(counts) if sample_by_index is None else len(sample_by_index)
     if not shuffle:
         indices = np.arange(total)
-    elif window == 0 or blocks is None or total == 0:
+    elif window == 0 or shard_ids is None or total == 0:
         indices = rng.permutation(total)
     else:
-        block_by_index = blocks if sample_by_index is None else blocks[sample_by_index]
-        if batch:
-            indices = lanes.shuffle_in_lanes(block_by_index, window, batch, run, rng)
+        shard_by_index = shard_ids if sample_by_index is None else shard_ids[sample_by_index]
+        if batch_size:
+            indices = lanes.shuffle_in_lanes(
+                shard_by_index, window, batch_size, shard_group_size, rng
+            )
         else:
-            indices = _shuffle_in_windows(block_by_index, window, rng)
+            indices = _shuffle_in_windows(shard_by_index, window, rng)
     return EpochPlan(indices, indices if sample_by_index is None else sample_by_index[indices])
 
 
@@ -139,42 +112,106 @@ def _repeat_samples(
     return np.concatenate(parts)
 
 
-def _shuffle_in_windows(blocks: Blocks, window: int, rng: np.random.Generator) -> Indices:
-    """Return an order of the samples in which all of a batch come from the same `window` blocks."""
-    used_blocks, block = np.unique(blocks, return_inverse=True)
-    block_positions = rng.permutation(len(used_blocks))
+def _shuffle_in_windows(shard_ids: ShardIds, window: int, rng: np.random.Generator) -> Indices:
+    """Deal the shards into random sets of about `window`, and shuffle the samples of each set."""
+    shards, shard_of_sample = np.unique(shard_ids, return_inverse=True)
+    shard_positions = rng.permutation(len(shards))
     # windows of equal size: samples of a small last one would be mixed less
-    windows = max(1, len(used_blocks) // window)
-    window_of_block = block_positions * windows // len(used_blocks)
-    return np.lexsort((rng.random(len(blocks)), window_of_block[block]))
+    window_count = max(1, len(shards) // window)
+    window_of_shard = shard_positions * window_count // len(shards)
+    # sort by window, and within a window by a random number
+    return np.lexsort((rng.random(len(shard_ids)), window_of_shard[shard_of_sample]))
+
+
+def balance_weights(
+    names: Sequence[str],
+    counts: Sequence[int],
+    weights: Sequence[float],
+    limited_by: Mapping[str, str],
+) -> list[float]:
+    """Return the weights, lowered so that some datasets give no more samples than others.
+
+    For example, `limited_by={"DUTS": "DAVIS"}` lowers the weight of DUTS until it gives at most as
+    many samples per epoch as DAVIS. `names` has the name of each dataset.
+    """
+    datasets = list(zip(names, counts, weights, strict=True))
+    samples_per_epoch = {name: count * weight for name, count, weight in datasets}
+    balanced_weights = []
+    for name, count, weight in datasets:
+        limit = math.inf
+        if name in limited_by:
+            limit = samples_per_epoch.get(limited_by[name], math.inf)
+        balanced_weights.append(weight if count * weight <= limit else limit / count)
+    return balanced_weights
 
 
 def draw_per_video(
-    clips: Indices, lengths: Indices, draws: Indices, rng: np.random.Generator | None
+    clips: Indices, clip_counts: Indices, draw_counts: Indices, rng: np.random.Generator | None
 ) -> Indices:
-    """Return `draws[v]` evenly spaced clips of each video v; `clips` has `lengths[v]` of each.
+    """Choose evenly spaced clips of each video, such as the clips 1, 4 and 7 of nine.
 
-    With `rng`, the start is random, and every clip of a video is as likely. A clip comes twice only
-    if all of its video come once.
+    A clip is drawn twice only if all clips of its video are drawn.
+
+    Args:
+        clips: The sample numbers of all clips, video after video.
+        clip_counts: The number of clips that each video has.
+        draw_counts: The number of clips to draw from each video.
+        rng: Shifts the draws so that all clips of a video are equally likely. None centres them.
+
+    Returns:
+        The drawn elements of `clips`.
     """
-    phases = lengths // 2 if rng is None else rng.integers(lengths)
-    video = np.repeat(np.arange(len(lengths)), draws)
-    turn = np.arange(len(video)) - (np.cumsum(draws) - draws)[video]
-    offsets = (turn * lengths[video] + phases[video]) // draws[video]
-    return np.asarray(clips[(np.cumsum(lengths) - lengths)[video] + offsets])
+    shifts = clip_counts // 2 if rng is None else rng.integers(clip_counts)
+    # The following arrays have one element per draw.
+    video = np.repeat(np.arange(len(clip_counts)), draw_counts)
+    draw_in_video = np.arange(len(video)) - _find_starts(draw_counts)[video]
+    clip_in_video = (draw_in_video * clip_counts[video] + shifts[video]) // draw_counts[video]
+    return np.asarray(clips[_find_starts(clip_counts)[video] + clip_in_video])
+
+
+def _find_starts(lengths: Indices) -> Indices:
+    """Return where consecutive segments start: the lengths (2, 3, 4) give (0, 2, 5)."""
+    return np.cumsum(lengths) - lengths
+
+
+def find_sample(
+    counts: Sequence[int], weights: Sequence[float], index: int, draw: Callable[[], float]
+) -> int:
+    """Return the sample that `dataset[index]` gives.
+
+    A fractional weight has fewer indices than samples: with 0.25, an index stands for four samples.
+    `draw` then returns a random number in 0..1 that chooses one, so all are seen over the epochs.
+    """
+    first_sample = 0
+    for count, weight in zip(counts, weights, strict=True):
+        repeated_count = int(weight) * count
+        if index < repeated_count:
+            return first_sample + index % count
+        index -= repeated_count
+        fraction_count = _count_fraction(count, weight)
+        if index < fraction_count:
+            sample_in_dataset = int((index + draw()) * count / fraction_count)
+            return first_sample + min(count - 1, sample_in_dataset)
+        index -= fraction_count
+        first_sample += count
+    raise IndexError(index)
 
 
 def find_indices(counts: Sequence[int], weights: Sequence[float], samples: Indices) -> Indices:
-    """Return an index of the weighted datasets that stands for each sample; see `find_sample`."""
-    sizes = np.array(counts)
-    lengths = np.array([count_samples([n], [w]) for n, w in zip(counts, weights, strict=True)])
-    dataset = np.searchsorted(np.cumsum(sizes), samples, "right")
-    offsets = samples - (np.cumsum(sizes) - sizes)[dataset]
-    offsets = offsets * np.minimum(lengths, sizes)[dataset] // sizes[dataset]
-    return np.asarray((np.cumsum(lengths) - lengths)[dataset] + offsets)
+    """Return an index that stands for each sample: the inverse of `find_sample`."""
+    sample_counts = np.array(counts)
+    index_counts = np.array([count_samples([n], [w]) for n, w in zip(counts, weights, strict=True)])
+    dataset = np.searchsorted(np.cumsum(sample_counts), samples, "right")
+    sample_in_dataset = samples - _find_starts(sample_counts)[dataset]
+    # With a weight below 1, several samples share an index. Otherwise this scales by 1.
+    usable_counts = np.minimum(index_counts, sample_counts)
+    index_in_dataset = sample_in_dataset * usable_counts[dataset] // sample_counts[dataset]
+    return np.asarray(_find_starts(index_counts)[dataset] + index_in_dataset)
 
 
-def select_share(order: Indices, batch: int, rank: int, world: int) -> Indices:
-    """Return what `rank` takes of the full batches in `order`, one step after another."""
-    steps = len(order) // batch
-    return order[: steps * batch].reshape(steps, world, batch // world)[:, rank].ravel()
+def select_share(order: Indices, batch_size: int, rank: int, world_size: int) -> Indices:
+    """Return the samples of `order` that one rank loads, without an incomplete last batch."""
+    steps = len(order) // batch_size
+    full_batches = order[: steps * batch_size]
+    by_step_and_rank = full_batches.reshape(steps, world_size, batch_size // world_size)
+    return by_step_and_rank[:, rank].ravel()

@@ -43,25 +43,33 @@ class Ranks:
             return self.named_rank
         return torch.distributed.get_rank() if self.world_size > 1 and is_distributed() else 0
 
-    def check_batch(self, batch: int) -> None:
-        """Raise UsageError if the ranks cannot share `batch` equally, or the rank is invalid."""
-        ranks = self.world_size
-        if batch % ranks:
-            next_valid_batch = math.ceil(batch / ranks) * ranks
+    def check_batch(self, batch_size: int) -> None:
+        """Raise UsageError if the ranks cannot share a batch equally, or the rank is invalid."""
+        world_size = self.world_size
+        if batch_size % world_size:
+            next_valid_batch = math.ceil(batch_size / world_size) * world_size
+            remedy = self.remedy.format(ranks=world_size, batch=next_valid_batch)
             raise UsageError(
-                f"{self.batch_name}: {batch} samples per step cannot be divided among {ranks} "
-                f"ranks. {self.remedy.format(ranks=ranks, batch=next_valid_batch)}"
+                f"{self.batch_name}: {batch_size} samples per step cannot be divided among "
+                f"{world_size} ranks. {remedy}"
             )
-        if not 0 <= self.rank < ranks:
-            raise UsageError(f"rank: expected 0 to {ranks - 1}, got {self.rank}.")
+        if not 0 <= self.rank < world_size:
+            raise UsageError(f"rank: expected 0 to {world_size - 1}, got {self.rank}.")
 
-    def find_positions(self, step: int, batch: int, samples: int) -> range:
-        """Return this rank's positions in an epoch of `samples`; those past its end are padding."""
-        start = step * batch
-        share = math.ceil(min(batch, samples - start) / self.world_size)
-        return range(start + self.rank * share, start + (self.rank + 1) * share)
+    def find_positions(self, step: int, batch_size: int, epoch_length: int) -> range:
+        """Return the positions in the epoch's order that this rank loads at `step`.
 
-    def warn_of_assumptions(self, batch: int) -> None:
+        With a batch size of 8 and two ranks, rank 1 gets 4..7 at step 0, and 12..15 at step 1. All
+        ranks get equally many, so the last step may pass `epoch_length`; those positions are
+        padding.
+        """
+        start = step * batch_size
+        samples_per_rank = math.ceil(min(batch_size, epoch_length - start) / self.world_size)
+        return range(
+            start + self.rank * samples_per_rank, start + (self.rank + 1) * samples_per_rank
+        )
+
+    def warn_of_assumptions(self, batch_size: int) -> None:
         """Warn once of what was assumed about the ranks of a distributed job."""
         if self.has_warned:
             return
@@ -70,7 +78,7 @@ class Ranks:
             if self.named_world_size is None and self.world_size > 1 and self.rank == 0:
                 log.warning(
                     f"VideoLoader: each of the {self.world_size} ranks of torch.distributed gets "
-                    f"{batch // self.world_size} samples of a batch of {batch}. With "
+                    f"{batch_size // self.world_size} samples of a batch of {batch_size}. With "
                     "world_size=1, a process gets all samples."
                 )
         elif self.named_rank is None and self.world_size > 1:

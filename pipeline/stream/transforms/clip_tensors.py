@@ -1,8 +1,9 @@
-"""Resize clips (`resize`), and convert them to the normalised floats of a network (`to_float`).
+"""Basic operations on clips, which are dicts of tensors (T, C, H, W) with T frames.
 
-The random parameters of the augmentation are sampled here; `augmentation` applies them.
-
-Shapes: T frames, H W rows and columns.
+- `resize` resizes each tensor with the interpolation that suits its content.
+- `to_float` converts uint8 to the normalised floats of a network. `write_floats` does the same into
+  existing memory, and `normalise` starts from floats in 0..1.
+- `sample_change` draws the parameters of an augmentation, which `augmentation.py` applies.
 """
 
 from functools import lru_cache
@@ -57,7 +58,7 @@ def _list_jitter_ranges(options: Augment) -> tuple[tuple[float, float], ...]:
 class Change(NamedTuple):
     """The parameters of one random augmentation."""
 
-    cut: tuple[int, int]
+    crop: tuple[int, int]
     """Rows and columns that the centre crop removes, in pixels of the original frame."""
     flip: bool
     angle: float
@@ -79,7 +80,7 @@ NO_CHANGE = Change((0, 0), False, 0.0, (1.0, 1.0, 1.0, 1.0))
 
 def sample_change(options: Augment, rng: np.random.Generator) -> Change:
     """Sample the parameters of an augmentation from the ranges in `options`."""
-    cut = rng.integers(0, options.crop + 1, 2).tolist() if options.crop else (0, 0)
+    crop = rng.integers(0, options.crop + 1, 2).tolist() if options.crop else (0, 0)
     flip = bool(rng.random() < options.flip)
     is_rotated = options.rotate and rng.random() < options.rotate_probability
     angle = float(rng.uniform(-options.rotate, options.rotate)) if is_rotated else 0.0
@@ -88,7 +89,7 @@ def sample_change(options: Augment, rng: np.random.Generator) -> Change:
         for bounds in _list_jitter_ranges(options)
     )
     turn_flow = options.turn_flow and (flip or bool(angle))
-    return Change((cut[0], cut[1]), flip, angle, tuple(factors), turn_flow)
+    return Change((crop[0], crop[1]), flip, angle, tuple(factors), turn_flow)
 
 
 def flip_in_place(frames: NDArray[Any]) -> None:
@@ -99,11 +100,11 @@ def flip_in_place(frames: NDArray[Any]) -> None:
     if frames.dtype != np.uint8 and frames.shape[1] == 1:
         frames[...] = frames[..., ::-1]
         return
-    vectors = frames.dtype == np.float32
-    planes = frames.reshape(-1, *frames.shape[2:]) if vectors else frames
+    are_vectors = frames.dtype == np.float32
+    planes = frames.reshape(-1, *frames.shape[2:]) if are_vectors else frames
     for plane in planes:
         cv2.flip(plane, 1, plane)
-    if vectors:
+    if are_vectors:
         np.negative(frames[:, 0], out=frames[:, 0])
 
 
@@ -112,9 +113,13 @@ def resize(
 ) -> ClipTensors:
     """Return the clip at `size` (H, W).
 
-    Images are resized by `rule`, bilinear or bicubic, with antialiasing as in Pillow, vectors
-    and scalar maps always bilinearly, masks and labels by nearest neighbour, and `soft` masks
-    bilinearly.
+    Masks and labels are resized by nearest neighbour; flow vectors and scalar maps bilinearly.
+
+    Args:
+        clip: The tensors, by key.
+        size: The new height and width.
+        rule: The interpolation of RGB images, "bilinear" or "bicubic"; antialiased as in Pillow.
+        soft: Whether `gt` has grey levels, and is resized bilinearly.
     """
     return {key: _resize_tensor(key, value, size, rule, soft) for key, value in clip.items()}
 
@@ -150,30 +155,34 @@ def is_vectors(value: Tensor) -> bool:
 
 
 def to_float(clip: ClipTensors, data: Data) -> ClipTensors:
-    """Return the clip as float32: img, and flow if the recipe says so, normalised, others 0..1.
+    """Convert a clip or batch to the float32 tensors that a network takes.
 
-    Works for tensors (..., C, H, W) of clips or batches, with keys such as `ref_img`, on any
-    device, with the same result. Floats and labels stay as they are.
+    Images become 0..1. `img` and `ref_img` are then normalised with the recipe's `data.mean` and
+    `data.std`, and so are flow images with `data.normalise_flow`. Floats and labels stay as they
+    are. The result is the same on every device.
     """
-    return {key: _to_float(key, value, data) for key, value in clip.items()}
+    return {key: _convert_tensor(key, value, data) for key, value in clip.items()}
 
 
 def _is_normalised(key: str, data: Data) -> bool:
+    """Return whether the recipe's mean and std apply to a key, and change it at all."""
     name = key.removeprefix("ref_")
     applies = name == "img" or (data.normalise_flow and name in FLOW_KEYS)
-    return applies and (any(data.mean) or any(s != 1 for s in data.std))
+    has_effect = any(data.mean) or any(std != 1 for std in data.std)
+    return applies and has_effect
 
 
 def normalise(key: str, value: Tensor, data: Data) -> Tensor:
-    """Return floats (..., C, H, W) in 0..1 as `to_float` would normalise their uint8 levels."""
+    """Apply the recipe's mean and std to floats (..., C, H, W) in 0..1, if `key` needs that."""
     if not _is_normalised(key, data) or is_vectors(value):
         return value
     mean, std = (value.new_tensor(numbers).view(3, 1, 1) for numbers in (data.mean, data.std))
     return (value - mean).div_(std)
 
 
-def _to_float(key: str, value: Tensor, data: Data) -> Tensor:
-    if value.dtype == torch.bool and value.ndim >= 3:
+def _convert_tensor(key: str, value: Tensor, data: Data) -> Tensor:
+    """Do what `to_float` does for a single key."""
+    if value.dtype == torch.bool and value.ndim >= 3:  # a mask, and not flags such as `valid`
         return value.float()
     if value.dtype != torch.uint8:
         return value
@@ -182,10 +191,8 @@ def _to_float(key: str, value: Tensor, data: Data) -> Tensor:
     if not _is_normalised(key, data):
         # a tensor, as CUDA would replace division by a number with a multiplication
         return value.float().div_(torch.full((), 255.0, device=value.device))
-    scale, shift = (
-        row[:, None, None] for row in _compute_scale_and_shift(data.mean, data.std, 1, value.device)
-    )
-    return value.float() * scale + shift
+    scale, shift = _compute_scale_and_shift(data.mean, data.std, pixels=1, device=value.device)
+    return value.float() * scale[:, None, None] + shift[:, None, None]
 
 
 @lru_cache

@@ -3,6 +3,7 @@
 Samples are wrapped in the subclasses `Image`, `Video` and `Mask`, for which this module registers
 kernels with torchvision. For each call, a `_choose_*` function returns the matching function of
 `kernels.py`, or None if the input or arguments are not covered; then torchvision does the work.
+`run_functional` is where every call arrives. A *functional* is a function of `v2.functional`.
 
 Shapes: C channels, H W rows and columns.
 """
@@ -32,13 +33,15 @@ _ROTATION_MODES = ("nearest",) if cv2.getVersionMajor() < 5 else ("nearest", "bi
 """OpenCV 4 interpolates in steps of 1/32 pixel, which is more than a difference of rounding."""
 
 
-class _StandIn(type(Tensor)):  # type: ignore[misc]
-    """Lets a class stand in for its parent, a type of torchvision, but with the kernels here.
+class _EqualToParent(type(Tensor)):  # type: ignore[misc]
+    """Metaclass for a subclass that has its own kernels, but equals its parent as a dict key.
 
-    Only subclasses can have kernels of their own. But `fill={Image: 0}` and
-    `ToDtype({Image: torch.float32})` look up the exact type, and would silently skip a subclass.
-    So the class equals its parent as a key, and torchvision's search for a kernel, along `__mro__`,
-    begins at a type that does not.
+    torchvision accepts new kernels only for subclasses of its types. But arguments such as
+    `fill={Image: 0}` look up the exact type, and would silently skip a subclass. Hence `__eq__` and
+    `__hash__`.
+
+    torchvision's registry of kernels is a dict too, and would now find the parent's kernels. It
+    searches along `__mro__`, so that begins with `kernel_type`, under which ours are registered.
     """
 
     def __eq__(cls, other: object) -> bool:
@@ -53,7 +56,10 @@ class _StandIn(type(Tensor)):  # type: ignore[misc]
 
 
 class MixingTensor(tv_tensors.TVTensor):
-    """A type that can be an operand beside any other, as in `img * gt`; torchvision's cannot."""
+    """A tensor type that can be combined with other types, as in `img * gt`.
+
+    torchvision's own types refuse that; passing no `types` to the parent skips its check.
+    """
 
     @classmethod
     def __torch_function__(
@@ -70,19 +76,19 @@ class _MaskKernels(tv_tensors.TVTensor):
     """The type for which the kernels of masks are registered."""
 
 
-class Image(tv_tensors.Image, MixingTensor, metaclass=_StandIn):
+class Image(tv_tensors.Image, MixingTensor, metaclass=_EqualToParent):
     """A frame."""
 
     kernel_type = _FrameKernels
 
 
-class Video(tv_tensors.Video, MixingTensor, metaclass=_StandIn):
+class Video(tv_tensors.Video, MixingTensor, metaclass=_EqualToParent):
     """The frames of a clip."""
 
     kernel_type = _FrameKernels
 
 
-class Mask(tv_tensors.Mask, MixingTensor, metaclass=_StandIn):
+class Mask(tv_tensors.Mask, MixingTensor, metaclass=_EqualToParent):
     """The masks of a frame or clip."""
 
     kernel_type = _MaskKernels
@@ -91,6 +97,7 @@ class Mask(tv_tensors.Mask, MixingTensor, metaclass=_StandIn):
 def _choose_colour_change(
     name: str, low: float, high: float, images: Tensor, arguments: Arguments
 ) -> Kernel | None:
+    """Return the kernel `adjust_NAME` for uint8 RGB and a factor from `low` to `high`."""
     factor = arguments.get(f"{name}_factor")
     if images.dtype != torch.uint8 or images.shape[-3] != 3:
         return None
@@ -101,16 +108,19 @@ def _choose_colour_change(
 
 
 def _choose_flip(images: Tensor, arguments: Arguments) -> Kernel | None:
+    """Return the kernel for a horizontal flip of channels-last RGB."""
     is_interleaved = images.shape[-3] == 3 and images.stride(-3) == 1  # else torch is as fast
     return (lambda image, out: cv2.flip(image, 1, out)) if is_interleaved else None
 
 
 def _choose_conversion(images: Tensor, arguments: Arguments) -> Kernel | None:
+    """Return the kernel that converts uint8 to float32 in 0..1."""
     is_to_float = (images.dtype, arguments.get("dtype")) == (torch.uint8, torch.float32)
     return kernels.convert_to_float if is_to_float and arguments.get("scale") else None
 
 
 def _choose_normalisation(images: Tensor, arguments: Arguments) -> Kernel | None:
+    """Return the kernel that normalises float32 RGB into new memory."""
     if images.dtype != torch.float32 or images.shape[-3] != 3 or arguments.get("inplace"):
         return None
     mean, std = (_spread_over_channels(arguments.get(name), 3) for name in ("mean", "std"))
@@ -118,16 +128,17 @@ def _choose_normalisation(images: Tensor, arguments: Arguments) -> Kernel | None
 
 
 def _choose_rotation(images: Tensor, arguments: Arguments) -> Kernel | None:
+    """Return the kernel for a rotation about the centre that keeps the size."""
     angle = arguments.get("angle")
     mode = arguments.get("interpolation", "nearest")
-    mode = getattr(mode, "value", mode)
+    mode = getattr(mode, "value", mode)  # an InterpolationMode becomes its string
     fill = _spread_over_channels(arguments.get("fill"), images.shape[-3])
     # at multiples of 15 degrees, whole lines of pixels can lie midway between two neighbours
     if not isinstance(angle, (int, float)) or angle % 15 == 0:
         return None
     if arguments.get("expand") or arguments.get("center") or mode not in _ROTATION_MODES:
         return None
-    if fill is None and arguments.get("fill") is not None:
+    if fill is None and arguments.get("fill") is not None:  # a fill of an unsupported form
         return None
     if fill and images.dtype == torch.uint8 and not 0 <= min(fill) <= max(fill) <= 255:
         return None
@@ -157,6 +168,7 @@ _CHOOSERS: dict[str, Callable[[Tensor, Arguments], Kernel | None]] = {
 
 
 def _is_for_opencv(images: Tensor) -> bool:
+    """Return whether OpenCV can process a tensor at all."""
     return (
         images.is_cpu
         and not images.requires_grad
@@ -168,7 +180,14 @@ def _is_for_opencv(images: Tensor) -> bool:
 
 
 def run_functional(name: str, images: Tensor, arguments: Arguments, kind: str = "image") -> Tensor:
-    """Apply torchvision's functional `name` to a plain tensor (..., C, H, W) of image or mask."""
+    """Apply a functional in OpenCV if possible, and otherwise in torchvision.
+
+    Args:
+        name: The name of the functional, such as "rotate".
+        images: A plain tensor (..., C, H, W).
+        arguments: The other arguments of the functional.
+        kind: "image" or "mask", which selects torchvision's kernel, such as `rotate_mask`.
+    """
     is_covered = name in _CHOOSERS and _is_for_opencv(images)
     kernel = _CHOOSERS[name](images, arguments) if is_covered else None
     if kernel is None:
@@ -191,6 +210,7 @@ def _interleave(frame: kernels.Image) -> kernels.Image:
 
 
 def _register_kernel(name: str, kind: str, kernel_type: type) -> None:
+    """Make torchvision send the functional `name` to `run_functional` for `kernel_type`."""
     parameters = list(signature(getattr(F, f"{name}_{kind}")).parameters)[1:]
 
     def kernel(value: Tensor, *args: Any, **options: Any) -> Tensor:

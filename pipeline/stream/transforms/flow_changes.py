@@ -1,4 +1,8 @@
-"""Adapting flow to the augmentation of its clip: flips, rotations and skipped frames.
+"""Adapt flow to the augmentation of its clip.
+
+After a flip or rotation, motion has another direction: `rotate_vectors` corrects flow vectors, and
+`rotate_colours` corrects flow images, whose hue shows the direction. For a clip that skips frames,
+`compose_vectors` chains consecutive flow fields.
 
 Shapes: T frames of a clip, H W rows and columns.
 """
@@ -28,10 +32,13 @@ _TABLE_ENTRIES = 2**16
 def rotate_vectors(
     flow: Tensor, *, mirrored: bool, angle: float = 0.0, stretch: float = 1.0
 ) -> Tensor:
-    """Return flow vectors (..., 2, H, W) that point as after a flip and a rotation.
+    """Turn flow vectors as a flip and a rotation of their frame would. Pixels do not move.
 
-    Left and right are swapped if `mirrored`, then all vectors are rotated counter-clockwise by
-    `angle` degrees. Pixels do not move. The scene in the frame is `stretch` times too wide.
+    Args:
+        flow: The vectors (u, v), (..., 2, H, W).
+        mirrored: Whether left and right are swapped first.
+        angle: The rotation in degrees, counter-clockwise.
+        stretch: The frame's width/height ratio, divided by the ratio before it was resized.
     """
     u, v = flow.unbind(-3)
     if mirrored:
@@ -44,16 +51,17 @@ def rotate_vectors(
 
 
 def rotate_colours(image: NDArray[Any], *, mirrored: bool, angle: float = 0.0) -> NDArray[Any]:
-    """Do what `rotate_vectors` does to a flow image, uint8 (H, W, 3).
+    """Recolour a flow image, uint8 (H, W, 3), as if its vectors were mirrored and rotated.
 
-    A colour is a grey plus a share of a saturated colour. `flows.colour.turned` is evaluated for
-    the saturated colours alone, and pixels look theirs up, which is several times as fast.
+    Each pixel is split as grey + chroma * saturated colour, and only the saturated colour changes.
+    Looking that up in a table is several times as fast as `flows.colour.turned` on all pixels.
     """
     if fault := opencv.find_fault():
         raise UsageError(fault)
     red, green, blue = cv2.split(image)
     grey = cv2.min(cv2.min(red, green), blue)
     chroma = cv2.max(cv2.max(red, green), blue) - grey
+    # The hue depends only on red - green and green - blue, which index a 2D table.
     column = cv2.addWeighted(red, 1, green, -1, _LEVELS, dtype=cv2.CV_32F)
     row = cv2.addWeighted(green, 1, blue, -1, _LEVELS, dtype=cv2.CV_32F)
     hues = cv2.remap(_tabulate_hues(), column, row, cv2.INTER_NEAREST)
@@ -66,7 +74,7 @@ def rotate_colours(image: NDArray[Any], *, mirrored: bool, angle: float = 0.0) -
 
 @cache
 def _tabulate_hues() -> NDArray[np.uint16]:
-    """Return the number of the hue for the row green - blue and the column red - green."""
+    """Return a table of hue numbers, indexed by [green - blue + 255, red - green + 255]."""
     green, red_minus_green = np.mgrid[-_LEVELS : _LEVELS + 1, -_LEVELS : _LEVELS + 1]
     colours = np.dstack([green + red_minus_green, green, np.zeros_like(green)]).astype(np.float32)
     degrees = cv2.cvtColor(colours - colours.min(2, keepdims=True), cv2.COLOR_RGB2HSV)[..., 0]
@@ -89,18 +97,18 @@ def _rotate_hues(mirrored: bool, angle: float) -> NDArray[np.uint8]:
     return tables
 
 
-def compose_vectors(steps: NDArray[np.float32]) -> NDArray[np.float32]:
+def compose_vectors(fields: NDArray[np.float32]) -> NDArray[np.float32]:
     """Return the flow (2, H, W) over consecutive flow fields, (T, 2, H, W).
 
     Each pixel is tracked from field to field. Outside the image, the flow of the border applies.
     """
-    height, width = steps.shape[-2:]
+    height, width = fields.shape[-2:]
     columns = np.arange(width, dtype=np.float32)
     rows = np.arange(height, dtype=np.float32)[:, None]
-    total: NDArray[np.float32] = steps[0].copy()
-    for step in steps[1:]:
+    total: NDArray[np.float32] = fields[0].copy()
+    for field in fields[1:]:
         x = columns + total[0]
         y = rows + total[1]
-        for component, plane in zip(total, step, strict=True):
+        for component, plane in zip(total, field, strict=True):
             component += cv2.remap(plane, x, y, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE)
     return total

@@ -73,7 +73,7 @@ def _list_references(item: object) -> list[object]:
         names = _list_names(item.__code__)
         references: list[object] = [*state]
         # The function may use `helpers.rng`, where `helpers` is another module of the user.
-        for value in state.variables.values():
+        for value in state.used_globals.values():
             if isinstance(value, ModuleType) and _is_user_module(vars(value)):
                 references += [vars(value).get(name) for name in names]
         return references
@@ -81,21 +81,21 @@ def _list_references(item: object) -> list[object]:
         module = sys.modules.get(item.__module__)
         is_user_class = module is None or _is_user_module(vars(module))
         return [*vars(item).values(), *item.__bases__] if is_user_class else []
-    is_vsodpipe_object = str(type(item).__module__).startswith(
-        "vsodpipe."
-    )  # such as a large manifest
+    # Our own objects, such as a large manifest, are not searched.
+    is_vsodpipe_object = str(type(item).__module__).startswith("vsodpipe.")
     if is_vsodpipe_object or isinstance(item, AnyGenerator):
         return []
     # Python lists attributes directly or as a dict, depending on the history of the object. The
     # order of the generators decides their seeds, and must be the same in every process.
-    attributes = vars(item).values() if type(item).__dictoffset__ else ()
+    has_instance_dict = bool(type(item).__dictoffset__)
+    attributes = vars(item).values() if has_instance_dict else ()
     return [*attributes, *gc.get_referents(item)]
 
 
-def _is_user_module(module: Mapping[str, Any]) -> bool:
+def _is_user_module(module_globals: Mapping[str, Any]) -> bool:
     """Return whether these globals are those of the user's own code, and not of a library."""
-    package = str(module.get("__name__")).partition(".")[0]
-    file = str(module.get("__file__"))
+    package = str(module_globals.get("__name__")).partition(".")[0]
+    file = str(module_globals.get("__file__"))
     is_installed = "site-packages" in file or "dist-packages" in file
     return not (is_installed or package == "vsodpipe" or package in sys.stdlib_module_names)
 
@@ -109,7 +109,7 @@ def _list_names(code: CodeType) -> list[str]:
     return names
 
 
-def _check_count(count: int) -> None:
+def _check_object_count(count: int) -> None:
     if count > MAX_OBJECTS:
         raise pickle.PicklingError(f"it refers to more than {MAX_OBJECTS:,} objects")
 
@@ -117,19 +117,20 @@ def _check_count(count: int) -> None:
 class _FunctionState(NamedTuple):
     """What a function can remember between calls."""
 
-    variables: dict[str, Any]
-    """The globals that it names, if it is the user's."""
+    used_globals: dict[str, Any]
+    """The global variables that its code uses; empty for a function of a library."""
     cells: list[Any]
+    """The values of its closure."""
     defaults: tuple[Any, ...] | None
     keyword_defaults: dict[str, Any] | None
     attributes: dict[str, Any]
 
     @classmethod
     def read(cls, function: FunctionType) -> "_FunctionState":
-        module = function.__globals__
-        names = _list_names(function.__code__) if _is_user_module(module) else []
+        module_globals = function.__globals__
+        names = _list_names(function.__code__) if _is_user_module(module_globals) else []
         return cls(
-            {name: module[name] for name in names if name in module},
+            {name: module_globals[name] for name in names if name in module_globals},
             [cell.cell_contents for cell in function.__closure__ or ()],
             function.__defaults__,
             function.__kwdefaults__,
@@ -143,15 +144,16 @@ class _Original(NamedTuple):
     function: FunctionType
 
 
-def _create_function(source: _Original) -> FunctionType:
-    """Return a function with the code of another, and with globals and cells of its own."""
+def _create_empty_function(source: _Original) -> FunctionType:
+    """Copy a function's code and its dict of globals; the closure is left for `_fill_function`."""
     (original,) = source
     cells = tuple(CellType() for _ in original.__closure__ or ())
     return FunctionType(original.__code__, dict(original.__globals__), closure=cells)
 
 
 def _fill_function(function: FunctionType, state: _FunctionState) -> None:
-    function.__globals__.update(state.variables)
+    """Give a function from `_create_empty_function` the copied state of its original."""
+    function.__globals__.update(state.used_globals)
     for cell, value in zip(function.__closure__ or (), state.cells, strict=True):
         cell.cell_contents = value
     function.__defaults__ = state.defaults
@@ -160,7 +162,11 @@ def _fill_function(function: FunctionType, state: _FunctionState) -> None:
 
 
 class _Pickler(pickle.Pickler):
-    """Pickles for this process: functions with their state, and shared objects as a number."""
+    """Pickles a transform for a copy within this process.
+
+    Functions are pickled with their state. Objects that need no copy are collected in `shared`, and
+    pickled as their index in that list.
+    """
 
     def __init__(self, file: io.BytesIO) -> None:
         super().__init__(file, pickle.HIGHEST_PROTOCOL)
@@ -169,7 +175,7 @@ class _Pickler(pickle.Pickler):
 
     def persistent_id(self, item: object) -> int | None:
         self._count += 1
-        _check_count(self._count)
+        _check_object_count(self._count)
         if not _is_shared(item):
             return None
         self.shared.append(item)
@@ -180,7 +186,8 @@ class _Pickler(pickle.Pickler):
             return NotImplemented
         state = _FunctionState.read(item)
         # Create first and fill later, since a function's state may refer to the function.
-        return _create_function, (_Original(item),), state, None, None, _fill_function
+        # pickle's tuple: (constructor, arguments, state, list items, dict items, state setter)
+        return _create_empty_function, (_Original(item),), state, None, None, _fill_function
 
 
 def _is_shared(item: object) -> bool:

@@ -64,6 +64,7 @@ def adjust_hue(image: Image, turns: float, out: Image | None = None) -> Image:
 
 
 def _scale_levels(image: Image, factor: float, offset: float, out: Image | None) -> Image:
+    """Return image * factor + offset as uint8, rounded down and clipped."""
     return cv2.addWeighted(image, factor, image, 0.0, offset + _TRUNCATE, out, cv2.CV_8U)
 
 
@@ -83,7 +84,8 @@ def normalize(
 def make_rotation(size: tuple[int, int], angle: float, stretch: float = 1.0) -> NDArray[Any]:
     """Return the matrix (2, 3) that rotates an image of `size` (H, W) about its centre.
 
-    `angle` is in degrees, counter-clockwise. The scene in the image is `stretch` times too wide.
+    `angle` is in degrees, counter-clockwise. For an image that was resized to another aspect ratio,
+    `stretch` is its width/height ratio divided by the original one; this avoids a shear.
     """
     linear = cv2.getRotationMatrix2D((0, 0), angle, 1.0)[:, :2] * [[1, stretch], [1 / stretch, 1]]
     centre = (np.array(size[::-1]) - 1) / 2
@@ -99,7 +101,7 @@ def warp(
     out: Image | None = None,
 ) -> Image:
     """Apply an affine `matrix` to an image of any type, bilinearly unless `nearest`."""
-    if image.shape[2:] == (2,):  # OpenCV would round positions to 1/32 pixel
+    if image.shape[2:] == (2,):  # with two channels, OpenCV would round positions to 1/32 pixel
         planes = zip(cv2.split(image), (fill[0], fill[-1]), strict=True)
         return cv2.merge(
             [warp(plane, matrix, [value], nearest=nearest) for plane, value in planes], out
@@ -129,9 +131,13 @@ def rotate(
     return rotated
 
 
-@lru_cache(1)  # all images of a sample have the same
+@lru_cache(1)  # all images of a sample share size and angle
 def _find_edge(size: tuple[int, int], angle: float) -> tuple[NDArray[np.intp], NDArray[Any]]:
-    """Return the pixels that a rotated image covers in part, (n,), and that part, (n, 1)."""
+    """Find the pixels that a rotated image covers only in part.
+
+    Returns:
+        Their flat indices, (n,), and the covered fraction of each, (n, 1).
+    """
     coverage = warp(np.ones(size, np.float32), make_rotation(size, angle), (0,), nearest=False)
     edge = np.flatnonzero((coverage > 0) & (coverage < 1))
     return edge, coverage.reshape(-1, 1)[edge]

@@ -27,23 +27,29 @@ class LoadedFlow(Flow):
     """Flow after loading. Its range is unknown, so the colours of an image cannot be adapted."""
 
 
-class Description(tv_tensors.TVTensor):
+class Metadata(tv_tensors.TVTensor):
     """A tensor that is no image, such as `valid`, which transforms leave alone."""
 
 
 def add_types(fields: Mapping[str, Any]) -> list[Any]:
-    """Return the values of a sample or batch, with a type for each plain tensor."""
+    """Return the values of a sample or batch, with each plain tensor wrapped in a tensor type.
+
+    A known key, such as `gt`, decides the type. An unknown key of the frame's size is flow if it
+    has 2 channels, an image if it has 3, and else a mask. All other tensors are `Metadata`.
+    """
     images = {k: v for k, v in fields.items() if isinstance(v, Tensor) and v.ndim >= 3}
     main_key = "img" if "img" in images else next(iter(images), None)
 
     def choose_type(key: str) -> type[Tensor]:
         if key not in images or main_key is None:
-            return Description
-        kind = tensor_types.choose_type(str(key).removeprefix("ref_"), None, clips=False)
-        if kind is not Tensor:
-            return LoadedFlow if kind is Flow else kind
+            return Metadata
+        named_type = tensor_types.choose_type(
+            str(key).removeprefix("ref_"), value=None, clips=False
+        )
+        if named_type is not Tensor:  # a known key
+            return LoadedFlow if named_type is Flow else named_type
         if images[key].shape[-2:] != images[main_key].shape[-2:]:
-            return Description
+            return Metadata
         if key == main_key:  # the frame, which a transform has renamed
             return fast_types.Image
         type_by_channels = {2: LoadedFlow, 3: AuxiliaryImage}
@@ -53,14 +59,15 @@ def add_types(fields: Mapping[str, Any]) -> list[Any]:
 
 
 @cache
-def _warn_once(change: str, argument: str) -> None:
+def _warn_once(problem: str, argument: str) -> None:
+    """Warn of a problem, and name the `argument` of `VideoDataset` that solves it."""
     log.warning(
-        f"transform after loading: {change}. To change that, pass the transform to "
+        f"transform after loading: {problem}. To change that, pass the transform to "
         f"VideoDataset(transform=..., {argument}=True)."
     )
 
 
-def _register_warning(name: str) -> None:
+def _register_warning_kernel(name: str) -> None:
     """Register a kernel for the functional `name` that warns if flow images are not adapted."""
 
     def kernel(value: LoadedFlow, *args: Any, **options: Any) -> Any:
@@ -86,6 +93,6 @@ def _refuse_subsampling(value: Tensor, num_samples: int) -> Tensor:
 
 
 for _name in (*tensor_types.ADAPTERS, "normalize"):
-    _register_warning(_name)
-for _kind in (Description, LoadedFlow):
-    F.register_kernel(F.uniform_temporal_subsample, _kind)(_refuse_subsampling)
+    _register_warning_kernel(_name)
+for _tensor_type in (Metadata, LoadedFlow):
+    F.register_kernel(F.uniform_temporal_subsample, _tensor_type)(_refuse_subsampling)

@@ -15,13 +15,18 @@ log = logging.getLogger(__name__)
 
 
 class Once:
-    """Something that happens once, also if a DataLoader starts new workers in every epoch."""
+    """A flag in shared memory, used as `if once.claim(): ...`.
+
+    It also holds if a DataLoader starts new workers in every epoch. With `has_happened=True`, no
+    claim succeeds.
+    """
 
     def __init__(self, has_happened: bool = False) -> None:
         self._has_happened = sharedctypes.RawValue(ctypes.c_bool, has_happened)
         self._lock_name = f"vsodpipe-{secrets.token_hex(8)}{record_files.LOCK}"
 
     def __reduce_ex__(self, protocol: Any) -> Any:
+        """Share the flag with a worker that is starting; any other copy gets a flag of its own."""
         if context.get_spawning_popen() is None:  # shared memory only goes to a new process
             return type(self), (self._has_happened.value,)
         return super().__reduce_ex__(protocol)
@@ -39,7 +44,7 @@ class Once:
 
 
 class WarnOnce:
-    """A warning that is logged once."""
+    """A callable that logs `message` at its first call. Keywords fill the message's fields."""
 
     def __init__(self, message: str) -> None:
         self._message = message

@@ -6,6 +6,9 @@ The difference of the two results, a `Change`, shows where the patches of each k
 *misaligned* if its patches are not where the frame's are. Further runs with shifted patches show
 how the transform turns a motion; flow that does not match is *unadapted*.
 
+`_Probe` loops over seeds and patch sizes, and a `_Trial` examines one such combination. A patch's
+*Jacobian* is the 2x2 matrix by which the transform maps a small motion there.
+
 Shapes: n patches, H W rows and columns.
 """
 
@@ -32,9 +35,9 @@ MAX_SECONDS = 2.0
 _MIN_PATCH_SIDE = 6
 """The smallest side of a patch, in pixels."""
 _SIDES_PER_FRAME = 48
-"""The short side of a large frame, in sides of the smallest patches."""
+"""In large frames, the smallest patch side is the frame's short side divided by this."""
 _ENLARGEMENTS = (1, 2, 5)
-"""Factors of that side, which are tried in turn until the patches survive the transform."""
+"""Multiples of the smallest patch side, tried in turn until the patches survive the transform."""
 _LARGE_FIRST = (2, 5, 1)
 """The order of the factors for confirming wrong flow; JPEG artefacts distort small patches."""
 _MAX_ASPECT_ERROR = 0.05
@@ -57,7 +60,7 @@ _MAX_GAIN = 4.0
 class Findings:
     """The keys of a transform's result that do not fit its frames."""
 
-    reference: str = "img"
+    frame_key: str = "img"
     """The key of the frames."""
     misaligned: set[str] = field(default_factory=set)
     """Keys whose pixels went elsewhere."""
@@ -76,13 +79,13 @@ class Findings:
         if self.misaligned:
             parts.append(
                 f"does not move {', '.join(sorted(self.misaligned))} together with "
-                f"{self.reference}. Apply each geometric change to all keys at once, and return a "
+                f"{self.frame_key}. Apply each geometric change to all keys at once, and return a "
                 "new key as tv_tensors.Mask or tv_tensors.Image. RandAugment and its relatives "
                 "move only the frame."
             )
         if unadapted := self.unadapted - self.misaligned:
             parts.append(
-                f"flips, rotates, resizes or reverses {self.reference}, but does not adapt "
+                f"flips, rotates, resizes or reverses {self.frame_key}, but does not adapt "
                 f"{', '.join(sorted(unadapted))} to the new motion. Move flow with "
                 "torchvision.transforms.v2, and pass turn_flow=True for its colours; or adapt it "
                 "yourself, and pass turn_flow=False, which also accepts unchanged colours."
@@ -108,10 +111,16 @@ def probe_transform(
     *,
     checks_colours: bool,
 ) -> Findings:
-    """Return what `transform` gets wrong in samples like `sample`, or why that is unknown.
+    """Try a copy of a transform on synthetic samples, and return what it gets wrong.
 
-    `types` and `state` are as for `typed_call.call_with_types`. Without `checks_colours`, flow
-    images may keep their colours. The transform and the random generators stay as they are.
+    The transform and the random generators stay as they are.
+
+    Args:
+        transform: The user's transform.
+        sample: A real sample, whose keys, shapes and dtypes are imitated.
+        types: The tensor type of each key: image, mask or flow.
+        state: The dataset's settings for flow.
+        checks_colours: Whether the colours of flow images must follow flips and rotations.
     """
     findings = Findings()
     try:
@@ -126,13 +135,14 @@ def probe_transform(
             _Probe(run, Scene(sample, types), checks_colours).try_seeds(findings)
     except Exception as error:  # of the user's code; real samples will show whether it matters
         findings.obstacle = " ".join(f"{type(error).__name__}: {error}".split())
-    if typed_call.follows_types(transform):  # such as a crop that is too small for the patches
+    # Pure v2 transforms are safe even if the check fails, as with a crop too small for the patches.
+    if typed_call.follows_types(transform):
         findings.obstacle = ""
     return findings
 
 
 class _Result:
-    """What a transform has returned, as far as it is images."""
+    """The images that one call of the transform returned, and what it did to flow (`state`)."""
 
     def __init__(self, tensors: Mapping[str, Tensor], state: TransformState) -> None:
         images = {key: probe_changes.view_as_image(value) for key, value in tensors.items()}
@@ -148,15 +158,15 @@ class _Result:
         }
 
 
-_Run = Callable[[int, dict[str, Tensor]], _Result]
+_RunTransform = Callable[[int, dict[str, Tensor]], _Result]
 """Transforms a sample with the random numbers of a seed."""
 
 
 class _Probe:
     """Tries a transform with several seeds."""
 
-    def __init__(self, run: _Run, scene: Scene, checks_colours: bool) -> None:
-        self._run = run
+    def __init__(self, run: _RunTransform, scene: Scene, checks_colours: bool) -> None:
+        self._run_transform = run
         self._scene = scene
         self._checks_colours = checks_colours
 
@@ -167,7 +177,7 @@ class _Probe:
         for seed in range(SEEDS):
             if seed >= MIN_SEEDS and time.thread_time() > deadline:
                 break
-            first = self._try_seed(seed, 2 * seed, _ENLARGEMENTS)
+            first = self._try_seed(seed, layout_seed=2 * seed, enlargements=_ENLARGEMENTS)
             if first is None:
                 continue
             is_conclusive |= first.is_complete
@@ -175,25 +185,34 @@ class _Probe:
             if first.misaligned <= findings.misaligned and first.unadapted <= findings.unadapted:
                 continue  # nothing new to confirm
             enlargements = _LARGE_FIRST if first.unadapted else _ENLARGEMENTS
-            if second := self._try_seed(seed, 2 * seed + 1, enlargements):
-                findings.reference = first.reference
+            second = self._try_seed(seed, layout_seed=2 * seed + 1, enlargements=enlargements)
+            if second is not None:
+                findings.frame_key = first.frame_key
                 findings.misaligned |= first.misaligned & second.misaligned
                 findings.unadapted |= first.unadapted & second.unadapted
         if not is_conclusive:
             findings.obstacle = "its results do not show where pixels went"
 
-    def _try_seed(self, seed: int, layout: int, enlargements: Sequence[int]) -> Findings | None:
-        """Try patch sizes until patches survive the transform; return the findings, or None."""
+    def _try_seed(
+        self, seed: int, layout_seed: int, enlargements: Sequence[int]
+    ) -> Findings | None:
+        """Try patch sizes until the findings are complete; None if patches are never visible.
+
+        `seed` seeds the transform, and `layout_seed` the positions of the patches.
+        """
         scene = self._scene
-        background = self._run(seed, scene.render_background())
-        smallest = max(_MIN_PATCH_SIDE, min(scene.size) // _SIDES_PER_FRAME)
+        background = self._run_transform(seed, scene.render_background())
+        smallest_side = max(_MIN_PATCH_SIDE, min(scene.size) // _SIDES_PER_FRAME)
         findings: Findings | None = None
-        for side in (factor * smallest for factor in enlargements):
-            if 3 * side <= min(scene.size) and not (findings and findings.is_complete):
-                trial = _Trial(
-                    self._run, scene, seed, background, Patches(scene.size, side, layout)
-                )
-                findings = trial.examine_keys(self._checks_colours) or findings
+        for factor in enlargements:
+            side = factor * smallest_side
+            if 3 * side > min(scene.size):  # too large for the frame
+                continue
+            patches = Patches(scene.size, side, layout_seed)
+            trial = _Trial(self._run_transform, scene, seed, background, patches)
+            findings = trial.examine_keys(self._checks_colours) or findings
+            if findings is not None and findings.is_complete:
+                break
         return findings
 
 
@@ -201,22 +220,32 @@ class _Trial:
     """The runs of a transform with one seed and one set of patches."""
 
     def __init__(
-        self, run: _Run, scene: Scene, seed: int, background: _Result, patches: Patches
+        self, run: _RunTransform, scene: Scene, seed: int, background: _Result, patches: Patches
     ) -> None:
-        self._run = run
+        self._run_transform = run
         self._scene = scene
         self._seed = seed
         self._background = background
         self._patches = patches
-        self._frame = seed % max(1, scene.frames - 1)
+        self._patched_frame = seed % max(1, scene.frame_count - 1)
+        """The frame that gets the patches; not a clip's last, as `_is_reversed` needs the next."""
 
     def _find_changes(
         self, *, with_flow: bool = False, right: int = 0, down: int = 0, later: int = 0
     ) -> dict[str, Change]:
-        """Return what the patches change, if they are shifted by so many pixels and frames."""
+        """Transform a sample with patches, and return how each key differs from the background.
+
+        Args:
+            with_flow: Whether the patches are also drawn into the flow.
+            right: Pixels by which the patches are shifted to the right.
+            down: Pixels by which they are shifted down.
+            later: Frames by which they are delayed.
+        """
         pixels = self._patches.render(right, down)
-        sample = self._scene.render_patches(pixels, self._frame + later, with_flow=with_flow)
-        return self._background.find_changes(self._run(self._seed, sample))
+        sample = self._scene.render_patches(
+            pixels, self._patched_frame + later, with_flow=with_flow
+        )
+        return self._background.find_changes(self._run_transform(self._seed, sample))
 
     def examine_keys(self, checks_colours: bool) -> Findings | None:
         """Return the keys that do not fit the frames; None if the patches cannot be located."""
@@ -226,18 +255,20 @@ class _Trial:
         shifted = self._find_changes(right=side) if self._scene.flow_channels else changes
         flow_keys = changes.keys() - shifted.keys()
         # The frames are `img`, or else preferably a key with three channels.
-        reference = max(
+        frame_key = max(
             (key for key in changes if key not in flow_keys),
             key=lambda key: (key == "img", changes[key].shape[-3:-2] == (3,)),
             default=None,
         )
-        if reference is None or not changes[reference].shows_patches():
+        if frame_key is None or not changes[frame_key].shows_patches():
             return None
-        frame_change = changes.pop(reference)
-        is_reversed = bool(flow_keys) and self._is_reversed(reference, frame_change)
-        findings = Findings(reference)
-        if frame_change.frames and frame_change.shape[0] == self._scene.frames:
-            findings.reorders_frames = self._frame not in frame_change.frames
+        frame_change = changes.pop(frame_key)
+        is_reversed = bool(flow_keys) and self._is_reversed(frame_key, frame_change)
+
+        # First, compare the positions of the patches.
+        findings = Findings(frame_key)
+        if frame_change.frames and frame_change.shape[0] == self._scene.frame_count:
+            findings.reorders_frames = self._patched_frame not in frame_change.frames
         for key, change in changes.items():
             # the flow of a reversed clip comes from a neighbouring frame
             checks_timing = key in self._scene.keys and not (is_reversed and key in flow_keys)
@@ -245,16 +276,18 @@ class _Trial:
                 checks_timing and _is_in_other_frames(change, frame_change)
             ):
                 findings.misaligned.add(key)
+
+        # Then, compare the directions of the aligned flow with the motion of the patches.
         direction_keys = [
             key
             for key in flow_keys - findings.misaligned
             if self._has_directions(changes[key], frame_change, checks_colours)
         ]
-        geometry = (
-            self._measure_geometry(reference, frame_change, shifted) if direction_keys else None
-        )
+        if not direction_keys:
+            return findings
+        geometry = self._measure_geometry(frame_key, frame_change, shifted)
         if geometry is None:
-            findings.is_complete = not direction_keys
+            findings.is_complete = False
             return findings
         if is_reversed:
             geometry = geometry._replace(jacobians=-geometry.jacobians)
@@ -270,11 +303,11 @@ class _Trial:
         is_image = key in self._scene.keys or min(map(abs, errors)) <= _MAX_ASPECT_ERROR
         return is_image and not probe_changes.do_patches_overlap(frame_change, change)
 
-    def _is_reversed(self, reference: str, frame_change: Change) -> bool:
+    def _is_reversed(self, frame_key: str, frame_change: Change) -> bool:
         """Return whether the frame after the one with the patches now comes right before it."""
-        if self._scene.frames == 1 or len(frame_change.frames) != 1:
+        if self._scene.frame_count == 1 or len(frame_change.frames) != 1:
             return False
-        later = self._find_changes(later=1).get(reference)
+        later = self._find_changes(later=1).get(frame_key)
         return later is not None and later.frames == {min(frame_change.frames) - 1}
 
     def _has_directions(self, change: Change, frame_change: Change, checks_colours: bool) -> bool:
@@ -288,27 +321,34 @@ class _Trial:
         return channels in self._scene.flow_channels.values() and (channels == 2 or checks_colours)
 
     def _measure_geometry(
-        self, reference: str, frame_change: Change, shifted: Mapping[str, Change]
+        self, frame_key: str, frame_change: Change, shifted: Mapping[str, Change]
     ) -> LocalGeometry | None:
+        """Measure the Jacobian at each patch; None if no patch stays fully visible.
+
+        `shifted` has the changes for patches that were shifted to the right.
+        """
         side = self._patches.side
-        right = shifted[reference]
-        down = self._find_changes(down=side).get(reference)
+        right = shifted[frame_key]
+        down = self._find_changes(down=side).get(frame_key)
         if down is None or not (right.shows_patches() and down.shows_patches()):
             return None
         geometry = probe_changes.measure_geometry(frame_change, right, down, side)
         return geometry if len(geometry.centres) else None
 
     def _is_unadapted(self, key: str, change: Change, geometry: LocalGeometry) -> bool:
+        """Return whether the flow in `key` contradicts how the transform has turned the frame."""
         flow = probe_changes.read_flow(change, geometry.centres)
-        is_read = flow.any(1)
+        is_readable = flow.any(1)
         inputs = self._scene.flow_channels
         # a renamed key may be any flow of the sample
         input_keys = [key] if key in inputs else list(inputs)
         motions = [-MOTION if is_backward(name) else MOTION for name in input_keys]
-        fit_colours = partial(_do_colours_fit, is_distorted=self._background.state.is_distorted)
-        fits = _do_vectors_fit if change.shape[-3] == 2 else fit_colours
-        return bool(is_read.any()) and not any(
-            fits(flow[is_read], geometry.jacobians[is_read], motion) for motion in motions
+        fit_colours = partial(
+            _colours_match_motion, is_distorted=self._background.state.is_distorted
+        )
+        fits = _vectors_match_motion if change.shape[-3] == 2 else fit_colours
+        return bool(is_readable.any()) and not any(
+            fits(flow[is_readable], geometry.jacobians[is_readable], motion) for motion in motions
         )
 
 
@@ -320,7 +360,7 @@ def _is_in_other_frames(change: Change, frame_change: Change) -> bool:
     return is_comparable and change.frames.isdisjoint(frame_change.frames)
 
 
-def _do_vectors_fit(flow: Floats, jacobians: Floats, motion: Floats) -> bool:
+def _vectors_match_motion(flow: Floats, jacobians: Floats, motion: Floats) -> bool:
     """Return whether `flow` (n, 2) is what the geometry makes of `motion`."""
     expected = jacobians @ motion
     if _are_close(motion[None], expected, _MAX_VECTOR_ERROR):
@@ -331,10 +371,11 @@ def _do_vectors_fit(flow: Floats, jacobians: Floats, motion: Floats) -> bool:
     return _are_close(normalise_rows(flow), normalise_rows(expected), _GROSS_ERROR)
 
 
-def _do_colours_fit(
+def _colours_match_motion(
     directions: Floats, jacobians: Floats, motion: Floats, *, is_distorted: bool
 ) -> bool:
     """Return whether `directions` (n, 2) follow the flips and rotations of the geometry."""
+    # Without the singular values, `left @ right` is the flip and rotation, free of scaling.
     left, _, right = np.linalg.svd(jacobians)
     original = normalise_rows(motion[None])
     expected = left @ right @ original[0]
@@ -346,6 +387,7 @@ def _do_colours_fit(
 
 
 def _are_close(measured: Floats, expected: Floats, max_median_error: float) -> bool:
+    """Return whether vectors have a small median error, and few gross errors."""
     errors = _measure_errors(measured, expected)
     gross_share = np.mean(errors > _GROSS_ERROR)
     return bool(np.median(errors) <= max_median_error and gross_share <= _MAX_GROSS_SHARE)

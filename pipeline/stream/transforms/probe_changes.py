@@ -24,7 +24,7 @@ Pixels = NDArray[np.uint8]
 """(H, W) of 0 and 1."""
 
 MIN_SIDE = 8
-"""Length below which an axis is not one of space."""
+"""The smallest height or width of an image; a shorter last axis is taken for channels."""
 MIN_AREA = 20
 """Pixels that a transformed patch needs for its place and its shift to be measured."""
 _MIN_STRENGTH = 0.4
@@ -51,7 +51,11 @@ def view_as_image(value: Tensor) -> Tensor | None:
 
 
 def find_change(before: Tensor, after: Tensor) -> "Change | None":
-    """Return what differs between two results (..., H, W) of a key; None if nothing does."""
+    """Locate the patches in one key, by subtracting two results (..., H, W) of the transform.
+
+    `before` is the result without patches, and `after` the one with them. Returns None if the two
+    are equal, or differ in shape.
+    """
     if before.shape != after.shape:
         return None
     is_clip = before.ndim == 4
@@ -62,11 +66,16 @@ def find_change(before: Tensor, after: Tensor) -> "Change | None":
         if len(transposed) == 1:
             pairs = transposed
             before = before.transpose(0, 1)
-    planes = {frame: [*map(_to_planes, pair)] for frame, pair in pairs.items()}
-    differences = {frame: second - first for frame, (first, second) in planes.items()}
-    strengths = {frame: np.abs(values).max(0) for frame, values in differences.items()}
-    for strength in strengths.values():
+    backgrounds = {}
+    differences = {}
+    strengths = {}
+    for frame, (without_patches, with_patches) in pairs.items():
+        backgrounds[frame] = _to_planes(without_patches)
+        differences[frame] = _to_planes(with_patches) - backgrounds[frame]
+        strength = np.abs(differences[frame]).max(0)
         strength[~np.isfinite(strength)] = 0
+        strengths[frame] = strength
+    # A frame has the patches if it changes more than half as much as the most changed frame.
     peaks = {frame: strength.max() for frame, strength in strengths.items()}
     frames = [frame for frame, peak in peaks.items() if peak > max(peaks.values()) / 2]
     if not frames:
@@ -74,7 +83,7 @@ def find_change(before: Tensor, after: Tensor) -> "Change | None":
     return Change(
         shape=tuple(before.shape),
         frames=frozenset(frames if is_clip else ()),
-        background=planes[frames[0]][0][0],
+        background=backgrounds[frames[0]][0],
         difference=differences[frames[0]],
         strength=reduce(np.maximum, (strengths[frame] for frame in frames)),
     )
@@ -87,6 +96,7 @@ def _find_different_slices(before: Tensor, after: Tensor) -> dict[int, tuple[Ten
 
 
 def _to_planes(value: Tensor) -> Floats:
+    """Return a tensor (..., H, W) as a float array (C, H, W)."""
     return value.reshape(-1, *value.shape[-2:]).contiguous().float().numpy()
 
 
@@ -117,10 +127,13 @@ class Change:
         """
         if self.pixels.mean() > _MAX_COVERAGE:
             return False
-        areas = cv2.connectedComponentsWithStats(self.pixels)[2][1:, cv2.CC_STAT_AREA]
-        return 2 * areas[areas >= MIN_AREA].sum() > areas.sum() and self._has_same_texture()
+        _, _, statistics, _ = cv2.connectedComponentsWithStats(self.pixels)
+        areas = statistics[1:, cv2.CC_STAT_AREA]  # component 0 is the background
+        are_mostly_large = 2 * areas[areas >= MIN_AREA].sum() > areas.sum()
+        return are_mostly_large and self._has_same_texture()
 
     def _has_same_texture(self) -> bool:
+        """Return whether the background lies at the same pixels in both results."""
         slopes = np.diff(self.background) * np.diff(self.background + self.difference[0])
         return bool(np.count_nonzero(slopes < 0) <= _MAX_OPPOSITE_SLOPES * np.count_nonzero(slopes))
 
@@ -131,11 +144,11 @@ def do_patches_overlap(first: Change, second: Change) -> bool:
     One may cover only a part of the other, as after erasing, or in an edge map.
     """
     height, width = np.minimum(first.shape[-2:], second.shape[-2:]).tolist()
-    maps = [
+    patch_masks = [
         cv2.resize(change.pixels * 255, (width, height), interpolation=cv2.INTER_AREA) > 0
         for change in (first, second)
     ]
-    for inner, outer in (maps, maps[::-1]):
+    for inner, outer in (patch_masks, patch_masks[::-1]):
         widened = cv2.dilate(outer.astype(np.uint8), _NEIGHBOURS)
         if np.count_nonzero(widened[inner]) >= _MIN_OVERLAP * np.count_nonzero(inner):
             return True
@@ -152,19 +165,30 @@ class LocalGeometry(NamedTuple):
 
 
 def measure_geometry(start: Change, right: Change, down: Change, shift: int) -> LocalGeometry:
-    """Return the geometry that the same patches show before and after two shifts, in pixels."""
-    maps = [change.pixels for change in (start, right, down)]
-    count, labels = cv2.connectedComponents(cv2.dilate(maps[0] | maps[1] | maps[2], _NEIGHBOURS))
-    areas = np.zeros((len(maps), count))
-    centres = np.zeros((len(maps), count, 2))
-    for number, pixels in enumerate(maps):
+    """Measure how the transform maps small motions, from the centres of shifted patches.
+
+    Args:
+        start: The transformed patches.
+        right: The same for patches that were drawn `shift` pixels further right.
+        down: The same for patches that were drawn `shift` pixels further down.
+        shift: That distance, before the transform.
+    """
+    patch_masks = [change.pixels for change in (start, right, down)]
+    # The three positions of a patch touch each other, so they get one label.
+    count, labels = cv2.connectedComponents(
+        cv2.dilate(patch_masks[0] | patch_masks[1] | patch_masks[2], _NEIGHBOURS)
+    )
+    areas = np.zeros((len(patch_masks), count))
+    centres = np.zeros((len(patch_masks), count, 2))
+    for number, pixels in enumerate(patch_masks):
         rows, columns = np.nonzero(pixels)
-        owners = labels[rows, columns]
-        areas[number] = np.bincount(owners, minlength=count)
-        sums = [np.bincount(owners, coordinates, count) for coordinates in (columns, rows)]
+        patch_of_pixel = labels[rows, columns]
+        areas[number] = np.bincount(patch_of_pixel, minlength=count)
+        sums = [np.bincount(patch_of_pixel, coordinates, count) for coordinates in (columns, rows)]
         centres[number] = np.stack(sums, 1) / np.maximum(areas[number, :, None], 1)
     is_whole = (areas.min(0) >= MIN_AREA) & (areas.max(0) <= _MAX_AREA_RATIO * areas.min(0))
-    is_whole[np.concatenate([labels[0], labels[-1], labels[:, 0], labels[:, -1]])] = False
+    labels_at_border = np.concatenate([labels[0], labels[-1], labels[:, 0], labels[:, -1]])
+    is_whole[labels_at_border] = False
     origin, *shifted = centres[:, is_whole]
     jacobians = np.stack([centre - origin for centre in shifted], -1) / shift
     return LocalGeometry(np.rint(origin).astype(np.intp), jacobians)
@@ -178,17 +202,20 @@ def read_flow(change: Change, centres: NDArray[np.intp]) -> Floats:
     values: Floats = np.nan_to_num(change.difference[:, centres[:, 1], centres[:, 0]].T)
     if values.shape[1] == 2:
         return values
-    directions, inks = _tabulate_colours()
-    matches = normalise_rows(-values) @ inks.T  # the background is white
-    flow: Floats = directions[matches.argmax(1)] * (
-        matches.max(1, keepdims=True) > _MIN_COLOUR_MATCH
-    )
+    directions, colour_offsets = _tabulate_colours()
+    matches = normalise_rows(-values) @ colour_offsets.T  # the background is white
+    is_flow_colour = matches.max(1, keepdims=True) > _MIN_COLOUR_MATCH
+    flow: Floats = directions[matches.argmax(1)] * is_flow_colour
     return flow
 
 
 @cache
 def _tabulate_colours() -> tuple[Floats, Floats]:
-    """Return a unit vector for each degree, and what its colour takes from white, of length 1."""
+    """Tabulate the colour wheel of flow images, one row per degree.
+
+    Returns:
+        The directions (360, 2), and white minus their colours (360, 3), both as unit vectors.
+    """
     angles = np.radians(np.arange(360, dtype=np.float32))
     directions = np.stack([np.cos(angles), np.sin(angles)], 1)
     return directions, normalise_rows(255.0 - flow_to_picture(directions[None])[0])

@@ -37,45 +37,48 @@ def is_backward(key: str) -> bool:
 
 
 class Patches:
-    """Squares of `side` pixels at random places of a frame of `size` (H, W)."""
+    """Squares of `side` pixels at random positions in a frame of `size` (H, W).
+
+    They are drawn once on a larger canvas, one per grid cell. `render` crops the frame from it.
+    """
 
     def __init__(self, size: tuple[int, int], side: int, seed: int) -> None:
         self.side = side
         self._size = size
         rng = np.random.default_rng(seed)
-        cell = _CELL_SIDES * side
-        cells = [length // cell + 3 for length in size]  # with a margin to shift in
-        self._canvas = np.zeros((cells[0] * cell, cells[1] * cell), bool)
-        corners = cell * np.argwhere(np.ones(cells))
-        for top, left in corners + rng.integers(0, cell // 2, corners.shape):
+        cell_side = _CELL_SIDES * side
+        grid_shape = [length // cell_side + 3 for length in size]  # with a margin to shift in
+        self._canvas = np.zeros((grid_shape[0] * cell_side, grid_shape[1] * cell_side), bool)
+        corners = cell_side * np.argwhere(np.ones(grid_shape))
+        for top, left in corners + rng.integers(0, cell_side // 2, corners.shape):
             self._canvas[top : top + side, left : left + side] = True
-        self._origin = side + rng.integers(0, cell, 2)
+        self._origin = side + rng.integers(0, cell_side, 2)
 
     def render(self, right: int = 0, down: int = 0) -> NDArray[np.bool_]:
-        """Return their pixels, (H, W), after a shift by at most `side`."""
+        """Return the mask (H, W) of the patches, after a shift by at most `side` pixels."""
         top, left = self._origin - (down, right)
         return self._canvas[top : top + self._size[0], left : left + self._size[1]]
 
 
 class Scene:
-    """Samples with the keys, shapes, dtypes and memory layout of a real `sample`.
+    """Renders synthetic samples with the keys, shapes, dtypes and memory layout of a real `sample`.
 
-    The `types` of the keys decide their content, so any dtype and any channels will do.
+    `types` says for each key whether it is an image, a mask or flow.
     """
 
     def __init__(self, sample: Mapping[str, Tensor], types: Mapping[str, type[Tensor]]) -> None:
         first = next(iter(sample.values()))
         self.size = (first.shape[-2], first.shape[-1])
-        self.frames = len(first) if first.ndim == 4 else 1
+        self.frame_count = len(first) if first.ndim == 4 else 1
         self.keys = tuple(sample)
         self.flow_channels = {k: v.shape[-3] for k, v in sample.items() if types[k] is Flow}
         """The keys of flow, with 2 for vectors and 3 for images."""
         self._background = {}
         self._patch = {}
-        for key, like in sample.items():
-            background, patch = _render_contents(key, like, types[key])
-            self._background[key] = torch.empty_like(like).copy_(background)
-            self._patch[key] = patch.to(like.dtype).expand(like.shape[-3:])
+        for key, template in sample.items():
+            background, patch = _render_contents(key, template, types[key])
+            self._background[key] = torch.empty_like(template).copy_(background)
+            self._patch[key] = patch.to(template.dtype).expand(template.shape[-3:])
 
     def render_background(self) -> dict[str, Tensor]:
         """Return a new sample without patches."""
@@ -84,7 +87,13 @@ class Scene:
     def render_patches(
         self, pixels: NDArray[np.bool_], frame: int, *, with_flow: bool
     ) -> dict[str, Tensor]:
-        """Return a new sample with `pixels` changed in one frame: of all keys, or all but flow."""
+        """Return a new sample with patches.
+
+        Args:
+            pixels: The mask of the patches, from `Patches.render`.
+            frame: The only frame of a clip that gets patches.
+            with_flow: Whether the flow gets patches too, like all other keys.
+        """
         sample = self.render_background()
         rows, columns = np.nonzero(pixels)
         for key, value in sample.items():
@@ -94,23 +103,28 @@ class Scene:
         return sample
 
 
-def _render_contents(key: str, like: Tensor, kind: type[Tensor]) -> tuple[Tensor, Tensor]:
-    """Return the values of a key outside of patches and inside; both broadcast to (C, H, W)."""
-    level = 1 / 255 if like.is_floating_point() else 1
-    if kind is Flow:
+def _render_contents(
+    key: str, template: Tensor, tensor_type: type[Tensor]
+) -> tuple[Tensor, Tensor]:
+    """Return (background, patch): a key's values outside and inside of patches.
+
+    Flow is at rest outside, and `MOTION` inside. Masks are 0 and 1. Images are a noisy chessboard
+    and its inverse. Both tensors broadcast to the (C, H, W) of `template`.
+    """
+    scale = 1 / 255 if template.is_floating_point() else 1
+    if tensor_type is Flow:
         motion = -MOTION if is_backward(key) else MOTION
-        if is_vectors(like):
+        if is_vectors(template):
             return torch.zeros(()), torch.from_numpy(motion).view(2, 1, 1)
         colour = torch.from_numpy(flow_to_picture(motion.reshape(1, 1, 2))).view(3, 1, 1)
-        return torch.tensor(255) * level, colour * level
-    if kind is fast_types.Mask:
-        mask = torch.zeros(like.shape[-2:])
+        return torch.tensor(255) * scale, colour * scale
+    if tensor_type is fast_types.Mask:
+        mask = torch.zeros(template.shape[-2:])
         mask[0, 0] = mask[-1, -1] = 1  # so that patches do not change its bounding box
         return mask, torch.ones(())
-    noise = np.random.default_rng(0).integers(*_NOISE_LEVELS, like.shape[-3:], np.uint8)
-    rows, columns = np.indices(like.shape[-2:]) // max(1, min(like.shape[-2:]) // _FIELDS)
+    noise = np.random.default_rng(0).integers(*_NOISE_LEVELS, template.shape[-3:], np.uint8)
+    rows, columns = np.indices(template.shape[-2:]) // max(1, min(template.shape[-2:]) // _FIELDS)
     is_bright = (rows + columns) % 2 == 1
-    background, patch = (
-        noise + np.uint8(_BRIGHT_LEVELS) * field for field in (is_bright, ~is_bright)
-    )
-    return torch.from_numpy(background) * level, torch.from_numpy(patch) * level
+    background = noise + np.uint8(_BRIGHT_LEVELS) * is_bright
+    patch = noise + np.uint8(_BRIGHT_LEVELS) * ~is_bright
+    return torch.from_numpy(background) * scale, torch.from_numpy(patch) * scale

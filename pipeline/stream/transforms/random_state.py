@@ -78,7 +78,11 @@ def seed_generators(seed: Sequence[int]) -> None:
 
 
 def group_generators(generators: Iterable[AnyGenerator]) -> GeneratorGroups:
-    """Group generators by their state: two with one seed may keep a frame and its mask together."""
+    """Group the generators that have equal states.
+
+    A user may seed two generators alike, to augment a frame and its mask in the same way. So the
+    generators of a group must always get the same seed.
+    """
     groups: dict[bytes, list[AnyGenerator]] = {}
     for generator in generators:
         state = _get_state(generator)

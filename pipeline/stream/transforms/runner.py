@@ -5,6 +5,10 @@ frames of a clip, the per-frame entries `valid`, `has_KEY` and `frame_index` mus
 out which frames remain, they are *traced*: the transform runs again with the same random numbers,
 on masks that encode these entries. The first samples are also checked; see `probe.py`.
 
+The calls nest: `run_all` > `transform_batch` > `_transform_sample` > `_call_and_update_valid` >
+`_call_transform`. `valid` says which frames count in the loss, `has_KEY` which have the map KEY,
+and `frame_index` where they are in the video.
+
 Shapes: T frames of a clip, H W rows and columns.
 """
 
@@ -24,7 +28,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.stream.arguments import ADD_NORMALIZE
 from vsodpipe.stream.batching.buffers import Buffers, view_as_tensor
 from vsodpipe.stream.batching.collate import Batch
-from vsodpipe.stream.reading.readers import Allocator, name_flag
+from vsodpipe.stream.reading.readers import Allocator, name_presence_key
 from vsodpipe.stream.transforms import isolation
 from vsodpipe.stream.transforms.clip_tensors import MASKS
 from vsodpipe.stream.transforms.once import Once, WarnOnce
@@ -46,7 +50,11 @@ _SMALL_INTEGERS = (torch.uint8, torch.int8, torch.uint16, torch.int16, torch.int
 class TransformRunner:
     """Runs transforms on samples, and keeps flow, masks and `valid` in step with the frames.
 
-    `maps` are the sparse maps among the keys, whose flags `has_KEY` are kept in step too.
+    Args:
+        clips: Whether samples are clips (T, C, H, W), and not single frames.
+        turn_flow: Whether flips and rotations recolour flow images. None means no, with a warning.
+        normalize_flow: Whether `Normalize` applies to flow images. None means no, with a warning.
+        maps: The descriptions of the optional arrays in a sample, such as `object_ids`, by key.
     """
 
     def __init__(
@@ -58,14 +66,15 @@ class TransformRunner:
         maps: Mapping[str, Array] = {},
     ) -> None:
         self._maps = maps
-        self._clips = clips
+        self._has_clips = clips
         self._turn_flow = turn_flow
         self._normalize_flow = normalize_flow
         self._label_keys = [key for key, array in maps.items() if array.role.name == "labels"]
         self._message = _WARNING
+        # Both checks are off until `start_checks`.
         self._first_batch = Once(has_happened=True)
         self._value_check = ValueCheck((), (), self._message)
-        self.take: Allocator = Buffers().take_output
+        self.allocate: Allocator = Buffers().allocate_output
         """Gives the memory of the transformed images."""
         self._warn_of_range = WarnOnce(
             "transform: Normalize changes the frames, but flow images stay in 0..1. Pass "
@@ -97,13 +106,13 @@ class TransformRunner:
         self._first_batch = Once()
         self._value_check = ValueCheck((*MASKS, *masks), self._label_keys, message)
 
-    def check(self, transform: Transform, batch: Batch) -> None:
+    def warn_of_misalignment(self, transform: Transform, batch: Batch) -> None:
         """Warn if `transform` does not move the keys of samples like those of `batch` together."""
         from vsodpipe.stream.transforms import probe
 
         sample = {key: value[0] for key, value in select_images(batch).items()}
         has_frame_index = "frame_names" in batch
-        if self._clips and has_frame_index:
+        if self._has_clips and has_frame_index:
             sample = {key: value[:PROBED_FRAMES] for key, value in sample.items()}
         findings = probe.probe_transform(
             transform,
@@ -121,9 +130,10 @@ class TransformRunner:
         A transform of single frames gets them one by one, each with the same random numbers.
         """
         runner = copy.copy(self)
-        runner.take = np.empty
-        if self._clips:
-            return runner.run_all(transform, [clip], dtype, None)[0]
+        runner.allocate = np.empty
+        if self._has_clips:
+            return runner.run_all(transform, [clip], dtype, seeds=None)[0]
+        # Treat the frames as a batch of samples that all have the same seed.
         images = {key: value[0] for key, value in select_images(clip).items()}
         valid = clip["valid"][0]
         frames = {**images, "valid": valid, "video": clip["video"] * len(valid)}
@@ -145,12 +155,12 @@ class TransformRunner:
         makes random transforms reproducible.
         """
         if self._first_batch.claim():
-            self.check(transform, batches[0])
+            self.warn_of_misalignment(transform, batches[0])
         remaining = None if seeds is None else iter(seeds)
         with nullcontext() if seeds is None else keep_random_state():
-            return [self.run(transform, batch, dtype, remaining) for batch in batches]
+            return [self.transform_batch(transform, batch, dtype, remaining) for batch in batches]
 
-    def run(
+    def transform_batch(
         self,
         transform: Transform,
         batch: Batch,
@@ -158,14 +168,14 @@ class TransformRunner:
         seeds: Iterator[Sequence[int]] | None,
     ) -> Batch:
         """Return the batch with `transform` applied to each sample; uint8 becomes `dtype`."""
-        count = len(batch["video"])
+        batch_size = len(batch["video"])
         images = select_images(batch)
         out: Batch = {key: value for key, value in batch.items() if key not in images}
-        for position in range(count):
+        for position in range(batch_size):
             if seeds is not None:
                 seed_generators(next(seeds))
             sample = {key: value[position] for key, value in images.items()}
-            transformed = self._run_and_follow(transform, sample, batch, position)
+            transformed = self._transform_sample(transform, sample, batch, position)
             if position == 0:
                 keys = transformed.keys()
             if transformed.keys() != keys:
@@ -177,7 +187,7 @@ class TransformRunner:
             for key, value in transformed.items():
                 tensor = value.as_subclass(Tensor)
                 if position == 0:
-                    out[key] = self._allocate(count, tensor, dtype)
+                    out[key] = self._allocate_batch(batch_size, tensor, dtype)
                 if out[key].shape[1:] != tensor.shape:
                     raise DataError(
                         f"transform: {key} has shape {tuple(tensor.shape)} in one sample and "
@@ -189,61 +199,66 @@ class TransformRunner:
                 is_image = may_need_scaling and self._is_image(key, value, sample.get(key))
                 _copy_into(tensor, out[key][position], scale=is_image)
         if "frame_names" in batch:
-            out["frame_names"] = _rename_frames(batch, out["frame_index"])
+            out["frame_names"] = _list_kept_names(batch, out["frame_index"])
         return out
 
-    def _run_and_follow(
+    def _transform_sample(
         self, transform: Transform, sample: dict[str, Tensor], batch: Batch, position: int
     ) -> dict[str, Tensor]:
-        """Return the transformed `sample` of `batch`, with its per-frame entries updated."""
-        flags = {key: batch[name_flag(key)][position] for key in self._maps if self._clips}
-        has_mixed_flags = any(flag.any() and not flag.all() for flag in flags.values())
+        """Transform one sample, check its mask values, and update its per-frame entries.
+
+        `sample` has the images at `position` of `batch`, from which the other entries are taken.
+        """
+        map_flags = {
+            key: batch[name_presence_key(key)][position] for key in self._maps if self._has_clips
+        }
+        has_mixed_flags = any(flag.any() and not flag.all() for flag in map_flags.values())
         checked_keys = self._value_check.choose_keys(sample)
-        may_repeat = has_mixed_flags or checked_keys or "frame_names" in batch
-        generators = RandomState.capture() if may_repeat else None
+        may_replay = has_mixed_flags or checked_keys or "frame_names" in batch
+        rng_state = RandomState.capture() if may_replay else None
         # the transform may work in place
         before = {key: value.clone() for key, value in sample.items()} if checked_keys else {}
-        result = self._run_on_sample(transform, sample, batch["valid"][position])
+        result = self._call_and_update_valid(transform, sample, batch["valid"][position])
         for key in self._label_keys:
             if key in result and result[key].dtype in _SMALL_INTEGERS:
                 result[key] = result[key].long()
         for key in checked_keys:
-            trial = partial(self._run_trial, transform, generators)
+            trial = partial(self._replay_on_copy, transform, rng_state)
             self._value_check.compare(key, before, _remove_types(result), trial)
-        tracing_state = generators if has_mixed_flags else None
-        result |= self._follow_flags(transform, sample, result, flags, tracing_state)
-        if "frame_names" in batch and generators is not None:
+        tracing_state = rng_state if has_mixed_flags else None
+        result |= self._update_map_flags(transform, sample, result, map_flags, tracing_state)
+        if "frame_names" in batch and rng_state is not None:
             indices = batch["frame_index"][position]
-            result["frame_index"] = self._follow_indices(
-                transform, sample, indices, len(result["valid"]), generators
+            result["frame_index"] = self._update_frame_index(
+                transform, sample, indices, len(result["valid"]), rng_state
             )
         return result
 
-    def _run_trial(
-        self, transform: Transform, generators: RandomState | None, sample: Mapping[str, Tensor]
+    def _replay_on_copy(
+        self, transform: Transform, rng_state: RandomState | None, sample: Mapping[str, Tensor]
     ) -> dict[str, Tensor]:
-        """Return what a copy of `transform` makes of `sample` with these random `generators`."""
+        """Run a copy of `transform` on a test sample, with the random numbers of `rng_state`."""
         from vsodpipe.stream.transforms import typed_call
 
-        assert generators is not None
+        assert rng_state is not None
         with keep_random_state():
-            generators.restore()
+            rng_state.restore()
             with isolation.isolate(transform) as duplicate:
                 types = self._choose_types(sample)
                 result = typed_call.call_with_types(duplicate, sample, types, self._create_state())
         return _remove_types(result)
 
-    def _follow_indices(
+    def _update_frame_index(
         self,
         transform: Transform,
         sample: dict[str, Tensor],
         indices: Tensor,
         frame_count: int,
-        generators: RandomState,
+        rng_state: RandomState,
     ) -> Tensor:
-        """Return the `indices` of the `frame_count` frames that a transform has kept of a clip.
+        """Return the elements of `indices` for the `frame_count` frames that the transform kept.
 
-        If it has picked frames, each bit of their positions is traced like `valid`.
+        A trace carries only one bit per frame, so the frames' positions are traced bit by bit.
         """
         if frame_count == len(indices):
             return indices
@@ -251,28 +266,28 @@ class TransformRunner:
         for bit in range((len(indices) - 1).bit_length()):
             has_bit = (torch.arange(len(indices)) >> bit) & 1
             with keep_random_state():
-                generators.restore()
-                positions += self._trace_valid(transform, sample, has_bit, frame_count) * 2**bit
+                rng_state.restore()
+                positions += self._trace_flags(transform, sample, has_bit, frame_count) * 2**bit
         return indices[positions]
 
     def _is_image(self, key: str, value: Tensor, original: Tensor | None) -> bool:
-        """Return whether a uint8 result has levels of 0 to 255, and not the labels of a mask.
+        """Return whether a uint8 result is an image, to be divided by 255, and not a mask.
 
-        Its type tells, or that of its key in the `original` sample. If neither does, it is a mask
-        if it has only 0 and 1, and is not RGB.
+        The tensor type of `value` decides, or that of the transform's input, `original`. If neither
+        tells, a tensor that has only 0 and 1 and is not RGB counts as a mask.
         """
         from vsodpipe.stream.transforms import tensor_types
 
-        kind = tensor_types.choose_type(key, original, clips=self._clips)
+        key_type = tensor_types.choose_type(key, original, clips=self._has_clips)
         if key in self._maps:
-            kind = tensor_types.choose_array_type(self._maps[key])
+            key_type = tensor_types.choose_array_type(self._maps[key])
         # Each verdict is True for a mask, False for an image, and None if the type does not tell.
-        verdicts = {tensor_types.is_mask_type(kind), tensor_types.is_mask_type(type(value))}
+        verdicts = {tensor_types.is_mask_type(key_type), tensor_types.is_mask_type(type(value))}
         if True in verdicts:
             return False
         if False in verdicts or not value.numel():
             return True
-        image_ndim = 4 if self._clips else 3
+        image_ndim = 4 if self._has_clips else 3
         is_rgb = value.ndim == image_ndim and value.shape[-3] == 3
         maximum = int(value.amax())
         is_doubtful = maximum == 1 if is_rgb else maximum > 1
@@ -280,84 +295,86 @@ class TransformRunner:
             self._warn_of_levels(key=key)
         return is_rgb or maximum > 1
 
-    def _run_on_sample(
+    def _call_and_update_valid(
         self, transform: Transform, sample: dict[str, Tensor], valid: Tensor
     ) -> dict[str, Tensor]:
-        """Return the transformed sample; for a clip, with `valid` for the frames that remain."""
-        if not self._clips:
+        """Call the transform. For a clip, add `valid` for the frames that remain.
+
+        Tracing costs a second call, so it comes last, after all cases with an evident answer.
+        """
+        if not self._has_clips:
             return self._call_transform(transform, sample)
         is_uniform = valid.all() or not valid.any()  # then it does not matter which frames remain
-        generators = None if is_uniform else RandomState.capture()
+        rng_state = None if is_uniform else RandomState.capture()
         has_object = None
-        if generators is not None and "gt" in sample:
-            has_object = _find_objects(sample["gt"])
+        if rng_state is not None and "gt" in sample:
+            has_object = _flag_nonempty(sample["gt"])
         channels = {key: value.shape[1] for key, value in sample.items()}
         result = self._call_transform(transform, sample)
-        frames = _count_frames(result, channels)
-        if frames is None:
+        frame_count = _count_frames(result, channels)
+        if frame_count is None:  # the time axis is unknown
             return {"valid": valid, **result}
         has_flow_vectors = 2 in channels.values()
-        if frames != len(valid) and has_flow_vectors:
+        if frame_count != len(valid) and has_flow_vectors:
             self._warn_of_steps()
-        if "valid" in result:
+        if "valid" in result:  # the transform has set it
             return result
-        if generators is None:
-            return {**result, "valid": valid[:1].expand(frames)}
-        if frames == len(valid) and not _may_be_reordered(result, valid, has_object):
+        if rng_state is None:  # all frames have the same flag
+            return {**result, "valid": valid[:1].expand(frame_count)}
+        if frame_count == len(valid) and not _may_be_reordered(result, valid, has_object):
             return {**result, "valid": valid}
         with keep_random_state():
-            generators.restore()
-            return {**result, "valid": self._trace_valid(transform, sample, valid, frames)}
+            rng_state.restore()
+            return {**result, "valid": self._trace_flags(transform, sample, valid, frame_count)}
 
-    def _follow_flags(
+    def _update_map_flags(
         self,
         transform: Transform,
         sample: dict[str, Tensor],
         result: dict[str, Tensor],
         flags: Mapping[str, Tensor],
-        generators: RandomState | None,
+        rng_state: RandomState | None,
     ) -> dict[str, Tensor]:
         """Return `has_KEY` for the frames of each map in the `result` of a transform.
 
-        If only some frames have a map, the transform runs once more, with the same random
-        `generators`, on maps that are 1 in these frames.
+        `flags` says which frames had each map before. If only some did, the caller passes the
+        `rng_state` of the first call, and the flags are traced; otherwise it passes None.
         """
-        if generators is not None:
+        if rng_state is not None:
             ones = {k: torch.ones_like(sample[k]) * f.view(-1, 1, 1, 1) for k, f in flags.items()}
             with keep_random_state():
-                generators.restore()
+                rng_state.restore()
                 traced = self._call_transform(transform, sample | ones)
         new_flags = {}
         for key, frame_flags in flags.items():
             value = result.get(key)
             if value is None or value.ndim != 4 or value.shape[1] != sample[key].shape[1]:
-                new_flags[name_flag(key)] = (
-                    frame_flags  # in another layout, its frames cannot be told
-                )
+                # The map is gone or has another layout, so its frames cannot be identified.
+                new_flags[name_presence_key(key)] = frame_flags
             elif frame_flags.all() or not frame_flags.any():
-                new_flags[name_flag(key)] = frame_flags[:1].expand(len(value))
+                new_flags[name_presence_key(key)] = frame_flags[:1].expand(len(value))
             else:
-                new_flags[name_flag(key)] = _find_objects(traced[key].as_subclass(Tensor))
+                new_flags[name_presence_key(key)] = _flag_nonempty(traced[key].as_subclass(Tensor))
         return new_flags
 
-    def _trace_valid(
-        self, transform: Transform, sample: dict[str, Tensor], valid: Tensor, frames: int
+    def _trace_flags(
+        self, transform: Transform, sample: dict[str, Tensor], flags: Tensor, frame_count: int
     ) -> Tensor:
-        """Return `valid` for the frames that a transform picks.
+        """Return the per-frame `flags` (T,) of the `frame_count` frames that the transform keeps.
 
-        Functions that treat all values as images could not take `valid` itself. So the transform
-        runs once more, with the same random numbers, on masks that are 1 in valid frames.
+        The flags are passed as `gt` masks of all 0 or all 1, since a transform may accept only
+        images. The caller must first restore the random state of the original call.
         """
         height, width = next(iter(sample.values())).shape[-2:]
-        flags = valid.to(torch.uint8).view(-1, 1, 1, 1).repeat(1, 1, height, width)
-        traced = self._call_transform(transform, {**sample, "gt": flags}).get("gt")
-        if traced is None or traced.ndim < 3 or len(traced) != frames:
+        masks = flags.to(torch.uint8).view(-1, 1, 1, 1).repeat(1, 1, height, width)
+        traced = self._call_transform(transform, {**sample, "gt": masks}).get("gt")
+        if traced is None or traced.ndim < 3 or len(traced) != frame_count:
             raise UsageError(
                 "transform: picks frames of a clip but does not return their gt, so it is unknown "
                 "which are valid. Return gt, or valid."
             )
         is_one = traced == 1  # padding may have another label
-        return _find_objects(is_one if is_one.any() else traced)
+        return _flag_nonempty(is_one if is_one.any() else traced)
 
     def _call_transform(self, transform: Transform, sample: dict[str, Tensor]) -> dict[str, Tensor]:
         """Call the transform on torchvision's tensor types, and warn of what it did not do."""
@@ -381,19 +398,19 @@ class TransformRunner:
         from vsodpipe.stream.transforms import tensor_types
 
         by_role = {key: tensor_types.choose_array_type(a) for key, a in self._maps.items()}
-        return tensor_types.choose_types(sample, clips=self._clips) | by_role
+        return tensor_types.choose_types(sample, clips=self._has_clips) | by_role
 
     def _create_state(self) -> TransformState:
         return TransformState(bool(self._turn_flow), bool(self._normalize_flow))
 
-    def _allocate(self, count: int, like: Tensor, dtype: torch.dtype) -> Tensor:
-        """Return memory for `count` tensors, channels-last for images."""
+    def _allocate_batch(self, batch_size: int, like: Tensor, dtype: torch.dtype) -> Tensor:
+        """Return memory for `batch_size` tensors, channels-last for images."""
         dtype = dtype if like.dtype == torch.uint8 else like.dtype
         if like.ndim < 3 or dtype not in (torch.float32, torch.uint8):
-            return torch.empty((count, *like.shape), dtype=dtype)
-        *first, channels, height, width = like.shape
-        kind = np.float32 if dtype == torch.float32 else np.uint8
-        array = self.take((count, *first, height, width, channels), kind)
+            return torch.empty((batch_size, *like.shape), dtype=dtype)
+        *leading_axes, channels, height, width = like.shape
+        numpy_dtype = np.float32 if dtype == torch.float32 else np.uint8
+        array = self.allocate((batch_size, *leading_axes, height, width, channels), numpy_dtype)
         return view_as_tensor(array).movedim(-1, -3)
 
 
@@ -410,7 +427,7 @@ def _remove_types(sample: Mapping[str, Tensor]) -> dict[str, Tensor]:
     return {key: value.as_subclass(Tensor) for key, value in sample.items()}
 
 
-def _rename_frames(batch: Batch, kept_indices: Tensor) -> list[list[str]]:
+def _list_kept_names(batch: Batch, kept_indices: Tensor) -> list[list[str]]:
     """Return the `frame_names` of a batch for the frames that a transform has kept, (B, T)."""
     kept_names = []
     for position, names in enumerate(batch["frame_names"]):
@@ -440,16 +457,20 @@ def _count_frames(result: dict[str, Tensor], channels: dict[str, int]) -> int | 
     return next(iter(counts.values()), None)
 
 
-def _find_objects(masks: Tensor) -> Tensor:
+def _flag_nonempty(masks: Tensor) -> Tensor:
     """Return which masks of a clip are not empty, (T,)."""
     return masks.flatten(1).ne(0).any(1)
 
 
 def _may_be_reordered(result: dict[str, Tensor], valid: Tensor, has_object: Tensor | None) -> bool:
-    """Return False if the masks show that the valid frames have not moved, or without masks."""
+    """Return whether the transform may have moved valid frames, so that `valid` needs a trace.
+
+    `has_object` says which masks were non-empty before. No trace is needed if exactly the valid
+    frames have non-empty masks, both before and after. Without masks, none is possible.
+    """
     if has_object is None or "gt" not in result or result["gt"].shape[:1] != valid.shape:
         return False
-    return not (has_object.equal(valid) and _find_objects(result["gt"]).equal(valid))
+    return not (has_object.equal(valid) and _flag_nonempty(result["gt"]).equal(valid))
 
 
 def _copy_into(value: Tensor, out: Tensor, *, scale: bool) -> None:

@@ -21,6 +21,8 @@ class TransformState:
     """Whether flips and rotations adapt the colours of flow images, and `Tensor.flip` all flow."""
     normalize: bool = False
     """Whether `Normalize` applies to flow images."""
+
+    # The kernels set the following fields.
     kept_colours: bool = False
     """Whether a flow image was flipped or rotated without a change of its colours."""
     kept_range: bool = False

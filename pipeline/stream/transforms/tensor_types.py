@@ -4,6 +4,9 @@ Geometric and temporal transforms apply to `Flow` and `AuxiliaryImage` as to the
 transforms do not. Importing this module registers a kernel for each functional in `ADAPTERS`, which
 moves the pixels and then corrects the flow: a horizontal flip, for example, negates u.
 `choose_types` assigns a type to each key of a sample.
+
+Flow is either *vectors* (2 channels) or a colour *image* (3 channels, white for no motion). Kernels
+read the dataset's settings from `current_state`, which is None outside of a dataset's transform.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -25,7 +28,7 @@ from vsodpipe.stream.transforms import fast_types, flow_changes
 from vsodpipe.stream.transforms.clip_tensors import is_vectors
 from vsodpipe.stream.transforms.state import current_state
 
-_COPIES = ("clone", "contiguous", "detach")
+_COPYING_METHODS = ("clone", "contiguous", "detach")
 _RANGE_MARGIN = 0.25
 """By how much a float flow image may leave 0..1, as after bicubic resizing."""
 
@@ -65,11 +68,17 @@ class Flow(AuxiliaryImage):
         state = current_state.get()
         if state is None or not state.turn_colours:
             return result
-        return _follow_flips(getattr(func, "__name__", ""), args, kwargs or {}, result)
+        return _adapt_tensor_method(getattr(func, "__name__", ""), args, kwargs or {}, result)
 
 
-def _follow_flips(name: str, args: Sequence[Any], kwargs: Mapping[str, Any], result: Any) -> Any:
-    """Keep the type `Flow` through a copy, slice or `Tensor.flip`, and adapt flipped directions."""
+def _adapt_tensor_method(
+    name: str, args: Sequence[Any], kwargs: Mapping[str, Any], result: Any
+) -> Any:
+    """Correct the `result` of the tensor method `name`, called on flow with `args` and `kwargs`.
+
+    Copies, crops and flips get the type `Flow` back, and a flip also mirrors the directions. Any
+    other result is returned unchanged.
+    """
     source = args[0] if args else kwargs.get("input")
     if not isinstance(source, Flow) or type(result) is not Tensor or result.ndim < 3:
         return result
@@ -86,7 +95,7 @@ def _follow_flips(name: str, args: Sequence[Any], kwargs: Mapping[str, Any], res
         is_crop = all(part is Ellipsis or isinstance(part, slice) for part in index)
         if not is_crop or result.shape[-3] != source.shape[-3]:
             return result
-    elif name not in _COPIES:
+    elif name not in _COPYING_METHODS:
         return result
     return result.as_subclass(Flow)
 
@@ -104,9 +113,13 @@ _NAMED_TYPES: dict[str, type[Tensor]] = {
 
 
 def choose_type(key: str, value: Tensor | None, *, clips: bool) -> type[Tensor]:
-    """Return the type of a key of a sample; `Tensor` for an unknown key without a `value`.
+    """Return the tensor type for one key of a sample.
 
-    Unless the name decides, floats and uint8 RGB (..., C, H, W) are an image, and all else labels.
+    Args:
+        key: A known key, such as `gt` or `flow`, decides the type.
+        value: Decides for an unknown key: floats and uint8 RGB are an image, and all else a mask.
+            With None, an unknown key gets the plain `Tensor`.
+        clips: Whether `img` is a clip, and not a single frame.
     """
     if key == "img":
         return fast_types.Video if clips else fast_types.Image
@@ -121,11 +134,11 @@ def choose_types(sample: Mapping[str, Tensor], *, clips: bool) -> dict[str, type
     return {key: choose_type(key, value, clips=clips) for key, value in sample.items()}
 
 
-def is_mask_type(kind: type) -> bool | None:
+def is_mask_type(tensor_type: type) -> bool | None:
     """Return True for a mask type, False for an image type, and None for any other type."""
-    if issubclass(kind, (tv_tensors.Image, tv_tensors.Video, AuxiliaryImage)):
+    if issubclass(tensor_type, (tv_tensors.Image, tv_tensors.Video, AuxiliaryImage)):
         return False
-    return True if issubclass(kind, tv_tensors.Mask) else None
+    return True if issubclass(tensor_type, tv_tensors.Mask) else None
 
 
 Arguments = dict[str, Any]
@@ -134,7 +147,11 @@ Adapt = Callable[[Tensor, Tensor, Arguments], Tensor]
 
 
 def _rotate_flow(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) -> Tensor:
-    """Change the directions of vectors or of a flow image; see `flow_changes.rotate_vectors`."""
+    """Mirror the directions of flow, and rotate them by `angle` degrees; pixels do not move.
+
+    A flow image is recoloured only if the dataset asks for that. Otherwise the state notes that its
+    colours were kept, for a later warning.
+    """
     if is_vectors(flow):
         return flow_changes.rotate_vectors(flow, mirrored=mirrored, angle=angle)
     state = current_state.get()
@@ -149,14 +166,14 @@ def _rotate_flow(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) ->
             "adapted. Flip and rotate it before you change its range, or use normalize_flow=True."
         )
     mean, std = _get_mean_and_std()
-    is_levels = flow.dtype == torch.uint8
-    levels = flow if is_levels else ((flow * std + mean) * 255).round().clamp(0, 255).byte()
+    is_uint8 = flow.dtype == torch.uint8
+    levels = flow if is_uint8 else ((flow * std + mean) * 255).round().clamp(0, 255).byte()
     images = levels.reshape(-1, *flow.shape[-3:]).permute(0, 2, 3, 1).contiguous().numpy()
     colours = [
         flow_changes.rotate_colours(image, mirrored=mirrored, angle=angle) for image in images
     ]
     result = torch.from_numpy(np.stack(colours)).permute(0, 3, 1, 2).reshape(flow.shape)
-    return result if is_levels else ((result.to(flow.dtype) / 255 - mean) / std).to(flow.dtype)
+    return result if is_uint8 else ((result.to(flow.dtype) / 255 - mean) / std).to(flow.dtype)
 
 
 def _get_mean_and_std() -> tuple[Tensor, Tensor]:
@@ -168,7 +185,7 @@ def _get_mean_and_std() -> tuple[Tensor, Tensor]:
 
 
 def _has_known_range(flow: Tensor) -> bool:
-    """Return whether a flow image is uint8, or 0..1 before the normalisation that is known."""
+    """Return whether a flow image is uint8, or about 0..1 once any `Normalize` is undone."""
     if flow.dtype == torch.uint8 or not flow.numel():
         return True
     mean, std = _get_mean_and_std()
@@ -191,6 +208,7 @@ def _normalize_flow(
         return value
     earlier_mean, earlier_std = _get_mean_and_std()
     shift, scale = (torch.as_tensor(numbers).view(-1, 1, 1) for numbers in (mean, std))
+    # Remember the combined normalisation, so that later steps can undo it.
     state.mean_and_std = (earlier_mean + earlier_std * shift, earlier_std * scale)
     if flow.dtype == torch.uint8:  # ToDtype only converts frames
         flow = fast_types.run_functional("to_dtype", flow, {"dtype": torch.float32, "scale": True})
@@ -199,16 +217,19 @@ def _normalize_flow(
 
 
 def _mirror_vertically(flow: Tensor) -> Tensor:
+    """Swap up and down in the directions of flow."""
     if is_vectors(flow):
         return _scale_vectors(flow, 1, -1)
     return _rotate_flow(flow, mirrored=True, angle=180)
 
 
-def _scale_vectors(flow: Tensor, u: float, v: float) -> Tensor:
-    return flow * flow.new_tensor([u, v]).view(2, 1, 1) if is_vectors(flow) else flow
+def _scale_vectors(flow: Tensor, u_factor: float, v_factor: float) -> Tensor:
+    """Scale the components of flow vectors; a flow image stays unchanged."""
+    return flow * flow.new_tensor([u_factor, v_factor]).view(2, 1, 1) if is_vectors(flow) else flow
 
 
 def _adapt_to_resize(before: Tensor, after: Tensor, arguments: Arguments) -> Tensor:
+    """Scale flow vectors to pixels of the new size."""
     height = arguments.get("height", before.shape[-2])  # of the crop, if there is one
     width = arguments.get("width", before.shape[-1])
     return _scale_vectors(after, after.shape[-1] / width, after.shape[-2] / height)
@@ -223,6 +244,7 @@ def _adapt_to_padding(before: Tensor, after: Tensor, arguments: Arguments) -> Te
         return after
     padding = arguments["padding"]
     sides = list(padding) if isinstance(padding, Sequence) else [padding]
+    # torchvision takes 1, 2 or 4 numbers; repeating them gives all four sides
     left, top, right, bottom = (max(0, side) for side in (sides * 4)[:4])
     height, width = after.shape[-2:]
     after = after.clone()
@@ -272,7 +294,7 @@ def _register_kernel(name: str, adapt: Adapt) -> None:
             elif is_flow or not _fits_channels(arguments.get("fill"), original):
                 arguments["fill"] = _choose_fill(original, is_flow)
         if is_flow and not is_vectors(original) and _crops_outside(name, original, arguments):
-            # crops pad with zeros, which are white in the negative
+            # Crops pad with black, but flow needs white: invert, crop, and invert again.
             white = original.new_tensor(_choose_fill(original, is_flow)).view(3, 1, 1)
             after = white - fast_types.run_functional(name, white - original, arguments)
         else:
@@ -298,9 +320,9 @@ def _crops_outside(name: str, image: Tensor, arguments: Arguments) -> bool:
     if name not in ("crop", "resized_crop"):
         return False
     top, left = arguments["top"], arguments["left"]
-    return bool(
-        min(top, left, height - top - arguments["height"], width - left - arguments["width"]) < 0
-    )
+    bottom = top + arguments["height"]
+    right = left + arguments["width"]
+    return bool(top < 0 or left < 0 or bottom > height or right > width)
 
 
 def _fits_channels(fill: object, image: Tensor) -> bool:
@@ -320,6 +342,7 @@ def _choose_fill(image: Tensor, is_flow: bool) -> list[float] | None:
     if not _has_known_range(image):
         if state := current_state.get():
             state.has_guessed_white = True
+        # guess white as the maximum of each channel
         return image.movedim(-3, 0).flatten(1).amax(1).tolist()
     mean, std = _get_mean_and_std()
     return ((1 - mean) / std).flatten().tolist()
@@ -337,8 +360,9 @@ for _name, _adapt in ADAPTERS.items():
     _register_kernel(_name, _adapt)
 F.register_kernel(F.normalize, Flow)(_normalize_flow)
 F.register_kernel(F.uniform_temporal_subsample, AuxiliaryImage)(_subsample_frames)
-# The public function refuses torchvision's own types, which a transform may make. ValueError: it
-# has a kernel of its own. Without either, masks keep all frames, which `runner` refuses.
+# A transform may create torchvision's own `Mask`, for which only a private function can register a
+# kernel. ValueError means that torchvision already has one. Without any kernel, masks keep
+# all their frames, and `runner.py` raises an error.
 with suppress(ImportError, TypeError, ValueError):
     from torchvision.transforms.v2.functional._utils import _register_kernel_internal
 

@@ -20,13 +20,19 @@ from vsodpipe.stream.transforms.once import WarnOnce
 from vsodpipe.stream.transforms.runner import Transform, TransformRunner, select_images
 
 REFERENCES = "reference frames"
-"""The key under which a batch holds its reference frames, as a batch, until the transform."""
+"""The key of a nested batch of reference frames, which become `ref_img` and `ref_flow`."""
 _RANGE_MARGIN = 0.75
 """By how much frames may leave 0..1, as with added noise, before they count as normalised."""
 
 
 class TrainingTransform:
-    """Applies the `transform` of a network to uint8 batches of a `stage` with the sparse `maps`."""
+    """Applies a network's transform to uint8 batches.
+
+    Args:
+        transform: The network's `sample_transform`.
+        stage: The stage of the recipe, which gives the normalisation.
+        maps: The descriptions of the optional arrays in a sample, such as `object_ids`, by key.
+    """
 
     def __init__(self, transform: Transform, stage: Stage, maps: Mapping[str, Array]) -> None:
         self._transform = transform
@@ -52,18 +58,21 @@ class TrainingTransform:
             return result
         sample_count = len(samples["video"])
         if seeds is not None:
-            numbers = range(1, 1 + len(references["video"]) // sample_count)
+            # Each reference gets the seed of its sample, extended by its own number.
+            references_per_sample = len(references["video"]) // sample_count
+            numbers = range(1, 1 + references_per_sample)
             seeds = [(*seed, number) for seed in seeds for number in numbers]
         references = self._transform_and_normalise(references, seeds)
         for key in ("img", "flow"):
             if key in references:
-                frames = references[key].flatten(0, -4)
+                frames = references[key].flatten(0, -4)  # (B * N, C, H, W)
                 result[f"ref_{key}"] = frames.unflatten(0, (sample_count, -1))  # (B, N, C, H, W)
         return result
 
     def _transform_and_normalise(
         self, batch: Batch, seeds: Sequence[Sequence[int]] | None
     ) -> Batch:
+        """Transform each sample, check the result, and apply the recipe's mean and std."""
         images = select_images(batch)
         images |= {key: mask.byte() for key, mask in images.items() if mask.dtype == torch.bool}
         if self._data.masks == "soft" and "gt" in images:
@@ -71,11 +80,11 @@ class TrainingTransform:
         (result,) = self._runner.run_all(self._transform, [batch | images], torch.float32, seeds)
         for key, original in images.items():
             _check_result(key, result.get(key), original)
-        lowest, highest = result["img"][0].aminmax()
+        lowest, highest = result["img"][0].aminmax()  # only the first sample is checked
         if lowest < -_RANGE_MARGIN or highest > 1 + _RANGE_MARGIN:
             self._warn_of_range()
         for key, original in images.items():
-            if original.dtype != torch.int64:
+            if original.dtype != torch.int64:  # labels, such as object IDs, stay integers
                 result[key] = clip_tensors.normalise(key, result[key].float(), self._data)
         return result
 

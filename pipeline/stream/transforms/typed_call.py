@@ -33,7 +33,10 @@ _MAY_MISALIGN_KEYS = (v2.Lambda, v2.AutoAugment, v2.RandAugment, v2.TrivialAugme
 
 
 def follows_types(transform: Any) -> bool:
-    """Return whether `transform` has only v2 steps, whose kernels move all keys together."""
+    """Return whether `transform` is known to move frames, flow and masks together.
+
+    That holds if all its steps are torchvision's v2 transforms, except `_MAY_MISALIGN_KEYS`.
+    """
     if _is_container(transform):
         steps = transform if isinstance(transform, nn.Sequential) else transform.transforms
         return all(map(follows_types, steps))
@@ -47,9 +50,13 @@ def call_with_types(
     types: Mapping[str, type[Tensor]],
     state: TransformState,
 ) -> dict[str, Tensor]:
-    """Return what `transform` makes of a sample whose keys have these `types`.
+    """Wrap the tensors of a sample in their types, and call the transform.
 
-    The kernels follow `state`, and note in it what they have done.
+    Args:
+        transform: The user's transform, which must return a dict; else UsageError is raised.
+        sample: Plain tensors, by key.
+        types: The tensor type of each key.
+        state: The settings for flow. The flow kernels also note in it what they have done.
     """
     typed_sample = {key: value.as_subclass(types[key]) for key, value in sample.items()}
     with use_state(state):
@@ -63,42 +70,52 @@ def call_with_types(
 
 
 class _KeyTypes:
-    """The type that each key last had, including the keys that a step has added or renamed."""
+    """Remembers the tensor type of each key between the steps of one call of a transform."""
 
     def __init__(self, types: Mapping[str, type[Tensor]]) -> None:
         self._types = dict(types)
         self._passed_types = dict(types)
-        """The types that the last step got. They differ for a key that has another shape now."""
+        """The types that the last step received, after `_fit_type` has adjusted them."""
 
     def call_step(self, step: Step, sample: Any) -> Any:
         """Call `step` on the sample with its types restored."""
         return step(self._restore_types(sample) if isinstance(sample, dict) else sample)
 
     def _restore_types(self, sample: dict[str, Any]) -> dict[str, Any]:
+        """Wrap plain tensors in their remembered types, and remember types that a step has set."""
         restored = {}
         for key, value in sample.items():
             if type(value) is Tensor and key in self._types:
-                if kind := _fit_type(self._types[key], value, sample):
-                    restored[key] = value.as_subclass(kind)
-                    self._passed_types[key] = kind
+                if tensor_type := _fit_type(self._types[key], value, sample):
+                    restored[key] = value.as_subclass(tensor_type)
+                    self._passed_types[key] = tensor_type
             elif tensor_types.is_mask_type(type(value)) is not None:  # a mask or an image
                 if type(value) is not self._passed_types.get(key):
                     self._types[key] = self._passed_types[key] = type(value)
         return {**sample, **restored} if restored else sample
 
 
-def _fit_type(kind: type[Tensor], value: Tensor, sample: dict[str, Any]) -> type[Tensor] | None:
-    """Return the type for what a step has made of a tensor of `kind`; None if it is no image."""
+def _fit_type(
+    previous_type: type[Tensor], value: Tensor, sample: dict[str, Any]
+) -> type[Tensor] | None:
+    """Return the type for a tensor that has lost its `previous_type`; None if it is no image.
+
+    That is the previous type, unless the shape no longer fits: a tensor (H, W) becomes a mask, and
+    flow with other channels, such as its magnitude, becomes an `AuxiliaryImage`.
+    """
     if value.ndim < 3:  # a map without channels, or else a table such as boxes
         images = (item for item in sample.values() if isinstance(item, Tensor))
         is_map = any(image.ndim >= 3 and image.shape[-2:] == value.shape for image in images)
         return fast_types.Mask if is_map else None
     is_flow = value.shape[-3] == 3 or (value.shape[-3] == 2 and value.is_floating_point())
-    return AuxiliaryImage if kind is Flow and not is_flow else kind  # such as its magnitude
+    return AuxiliaryImage if previous_type is Flow and not is_flow else previous_type
 
 
 def _wrap_steps(transform: Step, types: _KeyTypes) -> Step:
-    """Return a container as a copy whose steps get `types`, and any other transform as it is."""
+    """Return a copy of a container, such as `Compose`, that restores the types before each step.
+
+    Any other transform is returned unchanged.
+    """
     if not _is_container(transform):
         return transform
 
@@ -115,9 +132,10 @@ def _wrap_steps(transform: Step, types: _KeyTypes) -> Step:
 
 
 def _is_container(transform: Step) -> bool:
-    """Return whether a transform runs the code of a container; a subclass may have state."""
+    """Return whether a transform is one of `_CONTAINERS`, with its call not overridden."""
     method = "forward" if isinstance(transform, nn.Module) else "__call__"
-    code = getattr(type(transform), method, None)
+    implementation = getattr(type(transform), method, None)
     return any(
-        isinstance(transform, kind) and code is getattr(kind, method) for kind in _CONTAINERS
+        isinstance(transform, container_type) and implementation is getattr(container_type, method)
+        for container_type in _CONTAINERS
     )

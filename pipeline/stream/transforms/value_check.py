@@ -38,32 +38,45 @@ class ValueCheck:
     """
 
     def __init__(self, masks: Sequence[str], labels: Sequence[str], message: str) -> None:
-        self._labels = labels
-        self._remaining = dict.fromkeys((*masks, *labels), CHECKED_SAMPLES)
-        self._warnings = {key: WarnOnce(message) for key in self._remaining}
+        self._label_keys = labels
+        self._checks_left = dict.fromkeys((*masks, *labels), CHECKED_SAMPLES)
+        self._warnings = {key: WarnOnce(message) for key in self._checks_left}
 
     def choose_keys(self, sample: Sample) -> list[str]:
         """Return the keys of `sample` that are still to be checked, and have foreground."""
-        return [key for key in sample if self._remaining.get(key) and sample[key].any()]
+        return [key for key in sample if self._checks_left.get(key) and sample[key].any()]
 
     def compare(self, key: str, before: Sample, after: Sample, trial: Trial) -> None:
-        """Warn if `key` has lost its meaning between the samples `before` and `after`."""
-        self._remaining[key] -= 1
+        """Warn if the transform has destroyed the values of one key.
+
+        Args:
+            key: A key from `choose_keys`.
+            before: The sample before the transform.
+            after: The sample after it.
+            trial: Repeats the transform on a test sample.
+        """
+        self._checks_left[key] -= 1
         new_keys = [name for name in after if name not in before]
-        find_problem = _find_label_problem if key in self._labels else _find_mask_problem
-        for result_key in [key] if key in after else new_keys:  # the transform may rename a key
+        find_problem = _find_label_problem if key in self._label_keys else _find_mask_problem
+        # If the key is gone, the transform may have renamed it to any of the new keys.
+        result_keys = [key] if key in after else new_keys
+        for result_key in result_keys:
             result = after[result_key]
             if result.ndim < 2 or not result.numel():
                 continue
             if problem := find_problem(key, result_key, before, result, trial):
                 self._warnings[key](problem=problem)
-                self._remaining[key] = 0
+                self._checks_left[key] = 0
 
 
 def _find_mask_problem(
     key: str, result_key: str, before: Sample, result: Tensor, trial: Trial
 ) -> str | None:
-    """Return what has gone wrong with a mask of 0 and 1, with the remedy; None if nothing has."""
+    """Return a warning if a mask was normalised, divided by 255 or erased; else None.
+
+    `before[key]` is the original mask. `result` is what the transform returned under `result_key`,
+    which differs from `key` if the mask may have been renamed.
+    """
     lowest, highest = _measure_range(result)
     if lowest < _LOWEST_OVERSHOOT and result_key == key and not (result == 0).any():
         return (
@@ -73,7 +86,7 @@ def _find_mask_problem(
     if highest > _MAX_DIVIDED or lowest < _LOWEST_OVERSHOOT:
         return None
     # A crop may have missed the object. It cannot miss a mask that is all foreground.
-    full_mask = _try_values(trial, before, key, torch.ones_like(before[key]), result_key)
+    full_mask = _run_trial(trial, before, key, torch.ones_like(before[key]), result_key)
     if full_mask is not None:
         highest = _measure_range(full_mask)[1]
     if 0 < highest <= _MAX_DIVIDED:
@@ -92,7 +105,10 @@ def _find_mask_problem(
 def _find_label_problem(
     key: str, result_key: str, before: Sample, result: Tensor, trial: Trial
 ) -> str | None:
-    """Return what has gone wrong with integer labels, with the remedy; None if nothing has."""
+    """Return a warning if integer labels became fractions or were interpolated; else None.
+
+    The arguments are those of `_find_mask_problem`.
+    """
     remedy = (
         f"Resize and rotate {key} by nearest neighbour, as torchvision.transforms.v2 does, and "
         "keep it from ToTensor and Normalize."
@@ -101,13 +117,13 @@ def _find_label_problem(
         return (
             f"turns the integers of {key} into fractions. {remedy}" if result_key == key else None
         )
-    labels, ranks = before[key].unique(return_inverse=True)
+    labels, label_indices = before[key].unique(return_inverse=True)
     if not 1 < len(labels) <= _HIGHEST_TRIAL_LABEL // 2 or labels[-1] < 2:
         return None  # no other integer lies between 0 and 1
     # Between 0 and 2, interpolation gives 1, which may be the ID of another object. Between labels
     # that lie far apart, it gives many new values, while a renumbering of objects gives none.
-    spread = ranks * (_HIGHEST_TRIAL_LABEL // (len(labels) - 1))
-    spread_result = _try_values(trial, before, key, spread, result_key)
+    spread_labels = label_indices * (_HIGHEST_TRIAL_LABEL // (len(labels) - 1))
+    spread_result = _run_trial(trial, before, key, spread_labels, result_key)
     if result_key != key and (spread_result is None or spread_result.equal(result)):
         return None  # another key, such as the renamed frame
     values = (result if spread_result is None else spread_result).unique()
@@ -116,10 +132,13 @@ def _find_label_problem(
     return None
 
 
-def _try_values(
+def _run_trial(
     trial: Trial, sample: Sample, key: str, values: Tensor, result_key: str
 ) -> Tensor | None:
-    """Return the `result_key` of a trial in which `key` has other `values`; None if that fails."""
+    """Transform the sample with `values` in place of `key`, and return its `result_key`.
+
+    Returns None if the transform fails.
+    """
     copies = {name: value.clone() for name, value in sample.items()}
     with suppress(Exception):  # of the user's code, which need not accept such values
         return trial({**copies, key: values})[result_key]

@@ -48,10 +48,10 @@ def test_a_slice_of_a_batch_has_the_storage_of_torch(source, pinned, transform, 
 
 
 def test_a_batch_of_a_worker_has_the_storage_of_torch(pinned):
-    packer = handover.Packer()
-    packer.begin()
+    sender = handover.BatchSender()
+    sender.begin()
     tensor = torch.arange(4096.0).view(4, -1)
-    batch = handover.Unpacker(1).unpack(packer.pack(tensor))
+    batch = handover.BatchReceiver(1).restore(sender.share(tensor))
     assert batch.equal(tensor) and has_pinned_storage(batch[1], pinned)
 
 

@@ -90,7 +90,7 @@ def test_workers_are_not_used_with_another_transform_or_count(source):
 @pytest.mark.parametrize("workers", [1, 3])
 @pytest.mark.parametrize("lent", [0, 4, 99])
 def test_batches_in_use_never_change(source, monkeypatch, workers, lent):
-    monkeypatch.setattr(handover, "MAX_LENT", lent)
+    monkeypatch.setattr(handover, "MAX_VIEWED_BATCHES", lent)
     data = train(source, transform=AUGMENT)
     ours, expected = (list(load(data, count, clips_per_video=16)) for count in (workers, 0))
     assert describe(ours) == describe(expected)
@@ -231,28 +231,28 @@ def test_any_tensor_is_handed_over():
     tensor = torch.arange(24.0).view(2, 3, 4)
     tensors = [tensor[1], tensor[..., ::2], tensor.mT, tensor[:0], tensor.sum(), tensor > 3]
     tensors += [tensor.bfloat16(), tensor[:1].expand(5, 3, 4)]
-    packer = handover.Packer()
+    sender = handover.BatchSender()
     for batch in ([], tensors[:1], tensors):
-        packer.begin()
-        torch.testing.assert_close(handover.Unpacker(1).unpack(packer.pack(batch)), batch)
+        sender.begin()
+        torch.testing.assert_close(handover.BatchReceiver(1).restore(sender.share(batch)), batch)
 
 
 def test_shared_memory_is_reused_and_bounded():
-    packer = handover.Packer()
-    unpacker = handover.Unpacker(9)
+    sender = handover.BatchSender()
+    receiver = handover.BatchReceiver(9)
 
     def send(value):
-        packer.begin()
-        tensor = torch.from_numpy(packer.take((2, 2048), "float32")).fill_(value)
-        return copy.copy(packer.pack(tensor))  # rebuilt as in the receiving process
+        sender.begin()
+        tensor = torch.from_numpy(sender.allocate((2, 2048), "float32")).fill_(value)
+        return copy.copy(sender.share(tensor))  # rebuilt as in the receiving process
 
     for value in range(5):
         send(value)
-        assert unpacker.unpack(send(value)).eq(value).all()
-    assert len(packer._blocks) == 1 and len(packer._blocks[0]) == 4 * 4096 + handover.PAGE_BYTES
-    rows = [unpacker.unpack(send(value))[0] for value in range(20)]
+        assert receiver.restore(send(value)).eq(value).all()
+    assert len(sender._blocks) == 1 and len(sender._blocks[0]) == 4 * 4096 + handover.PAGE_BYTES
+    rows = [receiver.restore(send(value))[0] for value in range(20)]
     assert [int(row[0]) for row in rows] == list(range(20))
-    assert len(packer._blocks) <= handover.MAX_LENT + 1
+    assert len(sender._blocks) <= handover.MAX_VIEWED_BATCHES + 1
 
 
 @pytest.mark.parametrize("step_seconds, hints", [(0.1, 1), (9, 0)])

@@ -126,7 +126,9 @@ def test_memory_is_kept_for_whole_batches_only(source: Source) -> None:
             del kept
         shapes = {
             shape[:1] + shape[2:4]
-            for shape, _ in found._reader._builders["samples", True, False]._buffers._held
+            for shape, _ in found._reader._builders[
+                "samples", True, False
+            ]._buffers._arrays_by_shape
         }
         assert shapes == {(number, *size) for number in range(1, 6)}, (
             "expected memory for whole batches only"

@@ -154,12 +154,12 @@ def test_wrong_arguments_say_what_to_use(options, words):
 def test_shards_are_numbered_across_datasets():
     data = make_dataset(Made((2, 1)), Made((1, 2), "B"), Made((1,), "C"))
     window = ShardWindow(data.readers, data.anchors, STAGE.data, 2)
-    assert window.blocks.tolist() == [0, 0, 1, 2, 3, 3, 4]
+    assert window.shard_ids.tolist() == [0, 0, 1, 2, 3, 3, 4]
 
 
 @pytest.mark.parametrize("start", [0, 2])
 def test_all_remaining_samples_are_downloaded_ahead(start):
-    window = Mock(blocks=None, download_ahead=Mock(side_effect=lambda visits, *_: visits))
+    window = Mock(shard_ids=None, download_ahead=Mock(side_effect=lambda visits, *_: visits))
     data = make_dataset(Made((20,)))
     batches = VideoLoader(data, 4)
     batches.load_state_dict({**batches.state_dict(), "step": start})
@@ -216,7 +216,7 @@ def test_sampled_augmentations_cover_their_ranges():
     augment = Augment(crop=4, flip=0.5, rotate=30, rotate_probability=0.5, brightness=(0.5, 1.5))
     rng = np.random.default_rng(0)
     changes = [clip_tensors.sample_change(augment, rng) for _ in range(200)]
-    assert {change.cut for change in changes} == set(np.ndindex(5, 5))
+    assert {change.crop for change in changes} == set(np.ndindex(5, 5))
     angles = [change.angle for change in changes]
     assert np.quantile(angles, [0, 0.35, 0.65, 1]) == pytest.approx([-30, 0, 0, 30], abs=2)
     factors = np.quantile([change.factors for change in changes], [0, 1], axis=0)

@@ -16,7 +16,12 @@ SHARD = 64
 def shuffle(count, batch, epoch=0, run=1, weight=1):
     """Return the frames of an epoch in order; a `batch` of 0 gives the order without lanes."""
     blocks = np.arange(count) // SHARD
-    options = {"blocks": blocks, "window": order.REMOTE_WINDOW, "batch": batch, "run": run}
+    options = {
+        "shard_ids": blocks,
+        "window": order.REMOTE_WINDOW,
+        "batch_size": batch,
+        "shard_group_size": run,
+    }
     return order.plan_epoch([count], [weight], 0, epoch, **options).samples
 
 
@@ -25,13 +30,13 @@ def shuffle(count, batch, epoch=0, run=1, weight=1):
 @pytest.mark.parametrize("batch", [1, 3, 16, 20, 2000])
 def test_every_sample_comes_as_often_as_its_weight(count, batch):
     for weight in (1, 2):
-        frames = shuffle(count, batch, run=lanes.CLIP_RUN, weight=weight)
+        frames = shuffle(count, batch, run=lanes.SHARD_GROUP_SIZE, weight=weight)
         assert np.bincount(frames).tolist() == [weight] * count
 
 
 def test_the_order_is_fixed():
     """Saved states rely on it."""
-    plan = order.plan_epoch([12], [1], 5, 2, blocks=np.arange(12) // 2, window=2, batch=4)
+    plan = order.plan_epoch([12], [1], 5, 2, shard_ids=np.arange(12) // 2, window=2, batch_size=4)
     assert plan.samples.tolist() == [11, 6, 4, 5, 10, 3, 1, 0, 2, 7, 9, 8]
 
 
@@ -41,7 +46,7 @@ def test_the_order_is_fixed():
 def test_a_node_needs_its_share_of_the_shards(nodes, samples_per_node, clip):
     shards = 128
     batch = nodes * samples_per_node
-    frames = shuffle(shards * SHARD, batch, run=lanes.CLIP_RUN if clip > 1 else 1)
+    frames = shuffle(shards * SHARD, batch, run=lanes.SHARD_GROUP_SIZE if clip > 1 else 1)
     for node in range(nodes):
         firsts = order.select_share(frames, batch, node, nodes)
         needed = {*(firsts // SHARD), *((firsts + clip - 1) // SHARD)}
@@ -61,7 +66,7 @@ def test_two_windows_of_shards_are_in_use_at_a_time():
 @pytest.mark.slow
 @pytest.mark.parametrize("shards", [6, 15, 16, 23, 100])
 @pytest.mark.parametrize("length", [20, 100, 600])
-@pytest.mark.parametrize("run", [1, lanes.CLIP_RUN])
+@pytest.mark.parametrize("run", [1, lanes.SHARD_GROUP_SIZE])
 def test_a_batch_mixes_as_many_videos_as_without_lanes(shards, length, run):
     def count_videos(batch):
         epochs = [shuffle(shards * SHARD, batch, epoch, run) for epoch in range(8)]
@@ -116,6 +121,6 @@ def test_a_state_without_lanes_keeps_its_order(site, tmp_path):
     for epoch, start in ((0, 3), (1, 0)):
         batches = VideoLoader(data, 3, shuffle=True)
         batches.load_state_dict(state)
-        indices = order.plan_epoch([9], [1], 0, epoch, blocks=np.arange(9), window=8).samples
+        indices = order.plan_epoch([9], [1], 0, epoch, shard_ids=np.arange(9), window=8).samples
         assert sum(list_frames(batches), []) == [names[index] for index in indices[start:]]
         state = batches.state_dict()

@@ -33,7 +33,7 @@ def test_samples_appear_according_to_their_weight(
 ) -> None:
     weights = weights[: len(counts)]
     blocks = np.arange(sum(counts)) // width
-    found = order.plan_epoch(counts, weights, seed, 1, blocks=blocks, window=window).samples
+    found = order.plan_epoch(counts, weights, seed, 1, shard_ids=blocks, window=window).samples
     assert len(found) == order.count_samples(counts, weights)
     often = Counter(found.tolist())
     first = 0
@@ -75,7 +75,9 @@ def test_the_order_is_pinned() -> None:
     assert order.plan_epoch([12], [1], 5, 2).samples.tolist() == FULL
     assert order.plan_epoch([8, 4], [0.5, 1.25], 5, 2).samples.tolist() == WEIGHTED
     blocks = np.arange(12) // 3
-    assert order.plan_epoch([12], [1], 5, 2, blocks=blocks, window=2).samples.tolist() == WINDOWED
+    assert (
+        order.plan_epoch([12], [1], 5, 2, shard_ids=blocks, window=2).samples.tolist() == WINDOWED
+    )
 
 
 @pytest.mark.slow
@@ -115,10 +117,10 @@ def test_a_batch_that_ranks_cannot_share() -> None:
 
 def test_a_window_of_shards_is_read_at_a_time() -> None:
     blocks = np.arange(960) // 10  # 96 shards
-    found = order.plan_epoch([960], [1], 0, 0, blocks=blocks, window=8).samples
+    found = order.plan_epoch([960], [1], 0, 0, shard_ids=blocks, window=8).samples
     for start in range(0, 960, 80):
         assert len(set(blocks[found[start : start + 80]])) == 8
-    other = order.plan_epoch([960], [1], 0, 1, blocks=blocks, window=8).samples
+    other = order.plan_epoch([960], [1], 0, 1, shard_ids=blocks, window=8).samples
     assert set(blocks[found[:80]]) != set(blocks[other[:80]]), (
         "the same shards are mixed in every epoch"
     )
@@ -133,7 +135,7 @@ def test_a_window_shuffles_nearly_as_well_as_a_full_shuffle() -> None:
     def mixed(window: int) -> float:
         blocks = np.arange(total) // 128
         orders = [
-            order.plan_epoch([total], [1], 0, e, blocks=blocks, window=window).samples
+            order.plan_epoch([total], [1], 0, e, shard_ids=blocks, window=window).samples
             for e in range(20)
         ]
         batches = [video[o][: total // 16 * 16].reshape(-1, 16) for o in orders]
@@ -151,6 +153,6 @@ def test_a_window_shuffles_nearly_as_well_as_a_full_shuffle() -> None:
 def test_a_million_samples_take_about_a_second() -> None:
     blocks = np.arange(10**6) // 128
     start = time.process_time()
-    found = order.plan_epoch([10**6], [1], 0, 0, blocks=blocks, window=8).samples
+    found = order.plan_epoch([10**6], [1], 0, 0, shard_ids=blocks, window=8).samples
     assert time.process_time() - start < 5, "too slow (0.2 s on an idle core)"
     assert len(np.unique(found)) == 10**6

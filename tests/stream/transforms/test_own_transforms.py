@@ -30,7 +30,9 @@ def make_batch():
 
 
 def run(transform, **options):
-    return TransformRunner(clips=True, **options).run(transform, make_batch(), torch.float32, None)
+    return TransformRunner(clips=True, **options).transform_batch(
+        transform, make_batch(), torch.float32, None
+    )
 
 
 def on_all(function):
@@ -92,7 +94,9 @@ def test_turn_flow_follows_the_flip_of_a_cropped_single_frame():
     vectors = make_batch()["flow_vectors"][:, 0]
     frames = Fields({k: v if k == "video" else v[:, 0] for k, v in make_batch().items()})
     runner = TransformRunner(clips=False, turn_flow=True)
-    batch = runner.run(on_all(lambda value: value[:, 2:].flip(-1)), frames, torch.float32, None)
+    batch = runner.transform_batch(
+        on_all(lambda value: value[:, 2:].flip(-1)), frames, torch.float32, None
+    )
     signs = torch.tensor([-1, 1]).view(2, 1, 1)
     assert batch["flow_vectors"].equal(vectors[..., 2:, :].flip(-1) * signs)
 
@@ -176,7 +180,7 @@ def test_renamed_added_and_reshaped_keys_keep_moving():
 def test_any_key_of_a_sample_moves_and_keeps_its_values(dtype, channels):
     own = torch.randint(4, (2, 3, channels, 8, 10), generator=torch.Generator()).to(dtype)
     steps = [on_all(lambda value: value[..., 1:]), FLIP, v2.RandomInvert(1), v2.Pad(1)]
-    batch = TransformRunner(clips=True, turn_flow=False).run(
+    batch = TransformRunner(clips=True, turn_flow=False).transform_batch(
         v2.Compose([*steps, on_all(lambda value: value[..., 1:-1, 1:-1])]),
         {**make_batch(), "own": own},
         torch.float32,
@@ -205,7 +209,7 @@ def test_every_padding_of_a_flow_image_is_white(pad, white):
     transform = v2.Compose([*steps, pad])
     runner = TransformRunner(clips=True, normalize_flow=white == 3.0)
     batch = {**make_batch(), "flow": make_batch()["img"]}
-    padded = runner.run(transform, batch, torch.uint8, None)
+    padded = runner.transform_batch(transform, batch, torch.uint8, None)
     assert padded["flow"][..., 0, :].float().allclose(torch.tensor(float(white)))
     assert not padded["flow_vectors"][..., 0, :].any()
 
@@ -281,7 +285,9 @@ def test_renamed_keys_get_their_types_from_their_shapes():
 
 def test_padding_is_filled_with_no_motion_and_maps_get_the_fill():
     batch = {**make_batch(), "depth": make_batch()["img"]}
-    padded = TransformRunner(clips=True).run(v2.Pad(1, fill=7), batch, torch.uint8, None)
+    padded = TransformRunner(clips=True).transform_batch(
+        v2.Pad(1, fill=7), batch, torch.uint8, None
+    )
     for key, fill in {"img": 7, "flow": 255, "flow_vectors": 0, "depth": 7}.items():
         assert padded[key][..., 0].eq(fill).all() and padded[key][..., 1:-1, 1:-1].equal(batch[key])
 
@@ -330,7 +336,7 @@ def test_valid_follows_reordered_frames_also_without_an_object(transform, valid,
     batch = make_batch()
     batch["valid"][:, 1:] = False
     batch["gt"].zero_()[:, 0] = label
-    result = TransformRunner(clips=True).run(transform, batch, torch.uint8, None)
+    result = TransformRunner(clips=True).transform_batch(transform, batch, torch.uint8, None)
     assert result["valid"].tolist() == [valid] * 2
 
 
@@ -341,7 +347,9 @@ def test_valid_is_traced_with_the_same_random_numbers():
     batch = make_batch()
     batch["valid"][:, 1] = batch["gt"][:, 1] = 0
     for _ in range(5):
-        result = TransformRunner(clips=True).run(shuffle, batch, torch.uint8, None)
+        result = TransformRunner(clips=True).transform_batch(shuffle, batch, torch.uint8, None)
         assert result["valid"].equal(result["gt"].flatten(2).bool().any(2))
     with pytest.raises(UsageError, match="does not return their gt"):
-        TransformRunner(clips=True).run(lambda s: {"img": s["img"][:2]}, batch, torch.uint8, None)
+        TransformRunner(clips=True).transform_batch(
+            lambda s: {"img": s["img"][:2]}, batch, torch.uint8, None
+        )

@@ -41,7 +41,9 @@ def check(caplog):
             dtype = torch.float32 if CHANNELS[key] == 2 else torch.uint8
             tensors[key] = torch.zeros(1, *frames, CHANNELS[key], 64, 96, dtype=dtype)
         caplog.clear()
-        TransformRunner(clips=bool(frames), turn_flow=turn_flow).check(transform, tensors)
+        TransformRunner(clips=bool(frames), turn_flow=turn_flow).warn_of_misalignment(
+            transform, tensors
+        )
         assert len(caplog.records) <= 1
         return caplog.text
 
@@ -274,7 +276,7 @@ def test_the_workers_of_all_epochs_check_once_together(source, tmp_path, monkeyp
         with (tmp_path / "checks").open("a") as file:
             file.write("x")
 
-    monkeypatch.setattr(TransformRunner, "check", note_check)
+    monkeypatch.setattr(TransformRunner, "warn_of_misalignment", note_check)
     data = VideoDataset(source.file, "train", transform=dict)
     batches = kind(data, 2, num_workers=2, multiprocessing_context="fork")
     assert len([*batches, *batches]) == 10 and data[0]

@@ -160,9 +160,11 @@ def test_a_composition_is_true_by_warping_or_gets_a_warning(seed, library, caplo
         names.insert(rng.randint(0, len(names)), rng.choice(list(wrong)))
     transform = v2.Compose([{**right, **wrong}[name] for name in names])
     runner = TransformRunner(clips=True, turn_flow=False)
-    runner.check(transform, make_batch())
+    runner.warn_of_misalignment(transform, make_batch())
     is_warned = "check_transform=False" in caplog.text
-    results = (runner.run(transform, make_batch(), torch.uint8, iter([(n,)])) for n in range(6))
+    results = (
+        runner.transform_batch(transform, make_batch(), torch.uint8, iter([(n,)])) for n in range(6)
+    )
     if is_right:
         assert not is_warned and all(map(is_true_by_warping, results)), names
     else:
@@ -173,5 +175,7 @@ def test_a_composition_is_true_by_warping_or_gets_a_warning(seed, library, caplo
 def test_warping_exposes_each_wrong_step(name):
     step = list_steps(None)[1][name]
     runner = TransformRunner(clips=True, turn_flow=False)
-    results = (runner.run(step, make_batch(), torch.uint8, iter([(n,)])) for n in range(8))
+    results = (
+        runner.transform_batch(step, make_batch(), torch.uint8, iter([(n,)])) for n in range(8)
+    )
     assert not all(map(is_true_by_warping, results))

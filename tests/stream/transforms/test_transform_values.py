@@ -31,7 +31,7 @@ def run(transform):
     batch |= {"object_ids": ids, "distance": ids / 2, "valid": torch.ones(3), "video": [*"abc"]}
     runner = TransformRunner(clips=False, maps=MAPS)
     runner.start_checks()
-    return runner.run(transform, batch, torch.float32, None)
+    return runner.transform_batch(transform, batch, torch.float32, None)
 
 
 def change(key, function, new_key=None):
@@ -139,7 +139,9 @@ def test_a_transform_moves_all_parts_of_a_tuple_batch(loader):
 
 def test_a_transform_that_reorders_chosen_frames_gets_a_warning(caplog):
     batch = {"img": torch.zeros(1, 3, 3, 48, 64).byte(), "frame_names": [[*"abc"]]}
-    TransformRunner(clips=True).check(v2.RandomHorizontalFlip(), batch)
+    TransformRunner(clips=True).warn_of_misalignment(v2.RandomHorizontalFlip(), batch)
     assert not caplog.text
-    TransformRunner(clips=True).check(lambda sample: {"img": sample["img"].flip(0)}, batch)
+    TransformRunner(clips=True).warn_of_misalignment(
+        lambda sample: {"img": sample["img"].flip(0)}, batch
+    )
     assert "Choose the order in clip_sampler" in caplog.text
