@@ -102,7 +102,7 @@ def measure_project(rounds: int) -> Iterator[tuple[str, str]]:
     """Yield the name and the result of each situation."""
     dataset = Path("datasets/clips")
     dataset.mkdir(parents=True)
-    source_record.record_source_paths(dataset, filter(os.path.isdir, ["clips", "masks"]))
+    source_record.scan_and_record(dataset, filter(os.path.isdir, ["clips", "masks"]))
     check_import = partial(changes.compare_dataset, dataset)
     check_store = partial(changes.find_earliest_change, Store(str(STORE)))
     yield "import", measure_check(check_import, rounds, is_cached=True)

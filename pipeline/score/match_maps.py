@@ -130,7 +130,7 @@ def find_folders(
 def propose_pattern(folder: Path, splits: Sequence[Split]) -> str:
     """Return a sentence with a pattern for the maps in `folder`; nothing if there is none."""
     videos = {video.name for split in splits for video in split.videos}
-    pattern = advice.propose_for_files(folder, videos, images.IMAGE_SUFFIXES)
+    pattern = advice.propose_label_pattern(folder, videos, images.IMAGE_SUFFIXES)
     is_usable = pattern and ("{video}" in pattern or len(videos) == 1)
     return f" A pattern can name other files: {pattern}" if is_usable else ""
 

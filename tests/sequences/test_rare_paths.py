@@ -74,10 +74,10 @@ def test_a_folder_of_flow_has_the_name_of_its_video():
 
 def test_a_list_of_images_of_a_rare_format_loses_only_its_header():
     Path("rows.txt").write_text("img gt\na/0.jp2 a/0.pgx\n")
-    header, lines = list_rows._split_lines(Path("rows.txt"))
+    header, lines = list_rows._read_titles_and_data(Path("rows.txt"))
     assert [len(header), len(lines)] == [1, 1]
     Path("rows.txt").write_text("a/0.pgx a/0.pgx\nb b\n")
-    assert list_rows._split_lines(Path("rows.txt"))[0] == []
+    assert list_rows._read_titles_and_data(Path("rows.txt"))[0] == []
 
 
 def test_a_list_of_videos_keeps_names_of_any_encoding():

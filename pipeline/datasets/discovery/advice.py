@@ -1,8 +1,8 @@
 """Infer path patterns from a user's files, to propose them in error messages and warnings.
 
 From `gt/cat_001.png` and `gt/dog_002.png`, `build_template` infers `gt/{video}_{frame}.png`. The
-`propose_` functions help where discovery found nothing, and `list_doubts` warns where frames could
-be grouped into videos in another way. `patterns.py` explains the syntax.
+`propose_` functions help where discovery found nothing, and `list_grouping_warnings` where frames
+could be grouped into videos in another way. `patterns.py` explains the syntax.
 """
 
 import os
@@ -51,9 +51,8 @@ class NameTemplate:
     def guess_frame_column(self) -> int | None:
         """Return the position of the number with the widest range; None without numbers."""
         positions = reversed(range(len(self.columns)))
-        return max(
-            positions, key=lambda n: max(self.columns[n]) - min(self.columns[n]), default=None
-        )
+        ranges = [max(column) - min(column) for column in self.columns]
+        return max(positions, key=lambda position: ranges[position], default=None)
 
     def format(
         self, frame_column: int | None, frame: str = "{frame}", second_number: str = "{object}"
@@ -79,7 +78,13 @@ class NameTemplate:
 
 
 def build_template(files: Sequence[str], videos: Container[str], source: str = "") -> NameTemplate:
-    """Return the template of `files`. Names of `videos` below folder `source` become {video}."""
+    """Infer the common form of some file paths.
+
+    Args:
+        files: The paths or URLs.
+        videos: Video names, which are replaced by {video} where a path contains them.
+        source: The folder below which video names are searched. Default: the files' common folder.
+    """
     files = list(map(use_slashes, files))
     base = os.path.commonprefix(files).rpartition("/")[0]
     top_folder = use_slashes(source) if source and base.startswith(use_slashes(source)) else base
@@ -94,8 +99,9 @@ def build_template(files: Sequence[str], videos: Container[str], source: str = "
 
 
 def _insert_video(path: str, videos: Container[str]) -> str:
-    """Return `path` with {video} for the longest name of a video that is made of whole words."""
+    """Replace the longest video name in a path: `gt/cat_001.png` -> `gt/{video}_001.png`."""
     stem, extension = os.path.splitext(path)
+    # A word is a number, a sequence of letters, or any other single character.
     words = re.findall(r"[0-9]+|[^\W\d_]+|.", stem)
     spans = combinations(range(len(words) + 1), 2)
     substrings = ("".join(words[start:stop]) for start, stop in spans)
@@ -103,15 +109,17 @@ def _insert_video(path: str, videos: Container[str]) -> str:
     name = max(names, key=len, default="")
     if not name:
         return path
+    # The name, without a letter or digit on either side.
     whole_word = rf"(?<![^\W_]){re.escape(name)}(?![^\W_])"
-    count = 1 if name.isdecimal() else 0  # a frame may have the same number
+    # Replace a numeric name only once, as a frame may have the same number. 0 replaces all.
+    count = 1 if name.isdecimal() else 0
     new_stem = re.sub(whole_word, "{video}", stem, count=count)
     if new_stem == stem:  # no separator around the name, as in cat0001
         new_stem = stem.replace(name, "{video}", 1)
     return new_stem + extension
 
 
-def propose_for_files(source: Path, videos: Container[str], suffixes: Container[str]) -> str:
+def propose_label_pattern(source: Path, videos: Container[str], suffixes: Container[str]) -> str:
     """Return a pattern for the masks or maps of `videos` in the folder `source`, or nothing."""
     files = _sample_files(source, suffixes)
     if not files:
@@ -124,13 +132,12 @@ def propose_for_files(source: Path, videos: Container[str], suffixes: Container[
     return pattern if "{" in pattern else ""
 
 
-def propose_for_frames(folder: Path) -> str:
+def propose_video_pattern(folder: Path) -> str:
     """Return a sentence with a pattern for the videos below `folder`, or nothing."""
     files = _sample_files(folder, images.IMAGE_SUFFIXES | images.VIDEO_SUFFIXES)
     is_export = any(roboflow.is_exported(Path(file).stem) for file in files)
-    if is_export or os.path.exists(
-        folder / record_files.UNFINISHED_IMPORT
-    ):  # a pattern would not help
+    is_unfinished = os.path.exists(folder / record_files.UNFINISHED_IMPORT)
+    if is_export or is_unfinished:  # a pattern would not help
         return ""
     jpegs = [file for file in files if file.lower().endswith(images.JPEG_SUFFIXES)]
     videos = list(filter(locations.is_video_file, files))
@@ -138,15 +145,20 @@ def propose_for_frames(folder: Path) -> str:
         depth = len(Path(videos[0]).relative_to(folder).parents) - 1
         pattern = shell(shorten_location(f"{folder}/{'*/' * depth}*{Path(videos[0]).suffix}"))
     elif files:
-        pattern = _propose_for_images(jpegs or files, folder)  # masks are rarely JPEG
+        pattern = _infer_frame_pattern(jpegs or files, folder)  # masks are rarely JPEG
     else:
         return ""
     return f" To say which files to read, name them as in {pattern}" if pattern else ""
 
 
-def _propose_for_images(files: Sequence[str], folder: Path) -> str:
-    """Return a pattern in which the prefix of the files, or else a folder, is the video."""
+def _infer_frame_pattern(files: Sequence[str], folder: Path) -> str:
+    """Return a pattern for the image `files` below `folder`; empty if they have no numbers.
+
+    {video} is the start of the file names if that varies, as in `cat_001.jpg`. Otherwise it is the
+    folder level with the most names. Other folder levels that vary become `*`.
+    """
     paths = [Path(file).relative_to(folder) for file in files]
+    # Ignore mask folders, and files at another depth than the first file.
     paths = [p for p in paths if "gt" not in map(folders.guess_kind, p.parents)] or paths
     paths = [path for path in paths if len(path.parts) == len(paths[0].parts)]
     names_by_depth = [
@@ -180,8 +192,12 @@ def _sample_files(folder: Path, suffixes: Container[str]) -> list[str]:
     return images.sample_evenly(files, MAX_EXAMINED_FILES)
 
 
-def list_doubts(videos: Sequence[FoundVideo]) -> Iterator[str]:
-    """Yield a warning for each way in which the frames may form other videos than were guessed."""
+def list_grouping_warnings(videos: Sequence[FoundVideo]) -> Iterator[str]:
+    """Yield warnings if the frames may have been grouped into the wrong videos.
+
+    One folder may hold two series of frames, or the folders train and test may be parts of one
+    video. Videos that the user named with a pattern are not checked.
+    """
     guessed_videos = [video for video in videos if video.frames and not video.pattern]
     for video in guessed_videos:
         if boundary := frame_names.find_series_boundary([frame.name for frame in video.frames]):

@@ -47,7 +47,7 @@ class Footage:
         return videos_by_alias
 
     @cached_property
-    def frame_owners(self) -> dict[str, list[FoundVideo]]:
+    def videos_by_frame(self) -> dict[str, list[FoundVideo]]:
         """The stem of each image file -> the videos that have such a frame."""
         owners: dict[str, list[FoundVideo]] = {}
         for video in self.videos:
@@ -89,25 +89,28 @@ class Footage:
             return False
         return locations.is_video_file(str(path)) or folders.find_frame_folder(path) is not None
 
-    def match_videos(self, names: Iterable[str]) -> set[str]:
+    def filter_video_names(self, names: Iterable[str]) -> set[str]:
         """Return the file or folder `names` that refer to one of the indexed videos."""
         video_names = [*self.by_alias, *self.neighbours]
+        # Reuse the matching of masks to still images, with video names in place of image names.
         matches = frame_names.match_names(video_names, names, stills=True).frames
         return {name for name, alias in matches.items() if alias in self.by_alias}
 
     def select_masks(self, paths: Collection[str]) -> set[str]:
-        """Return the `paths` of masks, such as `cat/00000`, without those of other videos.
+        """Filter mask paths, such as `cat/00000`, to those that may belong to the indexed videos.
 
-        If no folder is named like one of the videos, all are kept for the only video.
+        A path is kept if one of its folders is named like a video, or if it has no folder. If no
+        path has such a folder, all are kept. Masks from the labelling tool Roboflow are matched by
+        their unique file names instead.
         """
         folder_names = dict.fromkeys(name for path in paths for name in path.split("/")[:-1])
-        video_folders = self.match_videos(folder_names)
-        has_exported_frames = any(map(roboflow.is_exported, self.frame_owners))
+        video_folders = self.filter_video_names(folder_names)
+        has_exported_frames = any(map(roboflow.is_exported, self.videos_by_frame))
         selected = set()
         for path in paths:
             *parents, stem = path.split("/")
             if has_exported_frames and roboflow.is_exported(stem):
-                is_selected = stem in self.frame_owners
+                is_selected = stem in self.videos_by_frame
             else:
                 is_selected = (
                     not video_folders or not parents or not video_folders.isdisjoint(parents)
@@ -124,7 +127,8 @@ class Footage:
             folder_names: The folders in the path of the label file, the outermost first.
         """
         aliases = (name for name in map(make_name_key, folder_names) if name in self.by_alias)
-        candidates = [self.frame_owners.get(stem, [])]
+        # Clues, best first: a frame with this name, then folder names from the innermost outwards.
+        candidates = [self.videos_by_frame.get(stem, [])]
         for alias in reversed(list(aliases)):
             namesakes = self.by_alias[alias]
             same_parent = [video for video in namesakes if video.path.parent.name in folder_names]

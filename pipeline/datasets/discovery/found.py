@@ -29,11 +29,11 @@ class FileSet:
     """A path or URL that is listed on demand, as a job may have millions of masks."""
     files: tuple[str, ...] = ()
     placed: tuple[PatternFile, ...] = ()
-    """Files whose frame and object are already known, as from a pattern."""
+    """Files that are already assigned to a frame and an object, as by a pattern."""
     source: str = ""
     """The folder, file or pattern where the files were found; empty in a known layout."""
     is_named: bool = False
-    """Whether the user has named the `source`."""
+    """True if the user gave the `source` on the command line, False if it was found nearby."""
     is_among_videos: bool = False
     """Whether `source` is the video's parent folder, which may hold unrelated files too."""
     origins: Mapping[str, str] = field(default_factory=dict, hash=False)
@@ -99,7 +99,10 @@ class FoundVideo:
         return any(frame.gt for frame in self.frames)
 
     def locate_outer_path(self) -> Path:
-        """Return the file or folder that is only this video's: `cat` for `cat/RGB`."""
+        """Return the outermost path that belongs to this video alone.
+
+        That is `cat` for the frames in `cat/RGB`, and `cat.mp4` for the file `cat.mp4`.
+        """
         path = self.path
         is_inner = folders.guess_kind(path) == "img" or is_named_by_folder(self.name, path)
         return path.parent if is_inner else path
@@ -116,6 +119,7 @@ def list_aliases(name: str, path: Path, is_file: bool) -> list[str]:
     """Return what the masks and maps of the video at `path` may be called, the best name first."""
     plain_name = path.stem if is_file else path.name
     aliases = [name]
+    # Videos of the same name have got their parent folders as a prefix, as in `day1-cat`.
     if is_file or name.endswith(f"-{plain_name}"):
         aliases.append(plain_name)
     if is_named_by_folder(name, path):
@@ -124,12 +128,12 @@ def list_aliases(name: str, path: Path, is_file: bool) -> list[str]:
 
 
 def describe_file(url: str, stamp: str | None = None) -> FoundVideo:
-    """Return the video file at an absolute path or a URL."""
+    """Create the `FoundVideo` of a video file, given its absolute path or URL."""
     return FoundVideo(url, locations.to_path(url).stem, stamp)
 
 
 def describe_local(videos: Sequence[VideoFiles]) -> Iterator[FoundVideo]:
-    """Yield the videos of a dataset with absolute paths, and without their flow."""
+    """Convert the videos of a `Dataset` to `FoundVideo`s, with absolute paths and without flow."""
     videos_per_folder = Counter(video.frames[0].img.parent for video in videos if video.frames)
     for video in videos:
         if video.file is not None:

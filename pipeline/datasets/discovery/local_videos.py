@@ -28,13 +28,17 @@ from vsodpipe.runtime.progress import Reporter
 def find_videos(
     names: Sequence[str], root: Path, reporter: Reporter | None = None, *, takes_lists: bool = False
 ) -> Dataset:
-    """Return the videos with these `names`, in order and without duplicates.
+    """Return the named videos as one dataset, in order and without duplicates.
 
-    A name is a dataset or group of the data root, or anything that `find_at_paths` takes: a file,
-    folder, glob (relative to the working folder, else to the data root) or archive, which is
-    unpacked beside itself. Videos with the same name get parts of their path in front. Raises the
-    errors of `catalogue.find` and `find_at_paths`. If the command `takes_lists`, a list of frames
-    stands for its whole videos.
+    Videos with the same name get parts of their path as a prefix. Raises the errors of
+    `catalogue.find` and `find_at_paths`.
+
+    Args:
+        names: Datasets or groups of the data root, files, folders, patterns, globs or archives.
+            An archive is unpacked into a folder beside it.
+        root: The data root. Globs without a match in the working folder are also tried here.
+        reporter: Receives notes on what was assumed or left out.
+        takes_lists: Also accept txt lists of frames. Their videos are returned with all frames.
     """
 
     def is_path(name: str) -> bool:
@@ -85,6 +89,7 @@ def _fall_back_to_root(name: str, root: Path) -> str:
 
 def _merge_videos(datasets: Sequence[Dataset]) -> tuple[VideoFiles, ...]:
     """Return the videos of all `datasets`, without duplicates and with unique names."""
+    # The flow folder identifies a video, however the user has named it.
     by_flow_folder: dict[Path, tuple[Dataset, VideoFiles]] = {}
     for dataset in datasets:
         for video in dataset.videos:
@@ -184,9 +189,14 @@ def find_at_paths(
 ) -> list[Dataset]:
     """Return the videos at `paths`, with a Dataset for each file, folder or layout.
 
-    Images of one folder that have frame numbers are one video. Archives are unpacked to the
-    folder `locate_unpacked(archive)`, again with `force`. What is left out or assumed is reported.
     Raises UsageError for a glob without a match, and DataError for a path without videos.
+
+    Args:
+        paths: Files, folders, globs, patterns or archives. Numbered images of one folder form
+            one video.
+        reporter: Receives notes on what was assumed or left out.
+        locate_unpacked: Returns the folder into which an archive is unpacked.
+        force: Unpack archives again, even if that was done before.
     """
     datasets: list[Dataset] = []
     matches: list[Path] = []
@@ -203,6 +213,7 @@ def find_at_paths(
     masks = _select_masks(matches, reporter)
     matches = [path for path in matches if path not in masks]
     clips = _group_images_into_clips(matches, reporter)
+    # From here on, the folder stands for all images of such a clip.
     for number, path in enumerate(matches):
         if path.parent in clips and path.suffix.lower() in images.IMAGE_SUFFIXES:
             matches[number] = path.parent
@@ -220,8 +231,8 @@ def find_at_paths(
             datasets.append(catalogue.find(str(path), path.parent))
     for dataset in datasets:
         for video in dataset.videos:
-            if video.frames and (levels := images.levels(video.frames[0].img)):
-                reporter.say(f"note: {video.name}: the images {levels}")
+            if video.frames and (level_note := images.levels(video.frames[0].img)):
+                reporter.say(f"note: {video.name}: the images {level_note}")
     return datasets
 
 
@@ -277,7 +288,7 @@ def _find_or_advise(folder: Path, reporter: Reporter) -> list[Dataset]:
     except DataError as error:
         if not str(error).endswith("."):  # the message already ends with a command or pattern
             raise
-        raise DataError(f"{error}{advice.propose_for_frames(folder)}") from error
+        raise DataError(f"{error}{advice.propose_video_pattern(folder)}") from error
 
 
 def _find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset]:
@@ -289,7 +300,7 @@ def _find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset
         return [catalogue.find(str(folder), folder.parent)]
     if export := roboflow.find_clips(folder, name, reporter):
         return [export]
-    if flat.find_frame_folder(folder):
+    if flat.find_frame_folder(folder):  # the frames of all videos share one folder
         return [catalogue.find(str(folder), folder.parent, matched=False)]
     entries = sorted(folders.list_entries(folder), key=lambda path: images.natural_key(path.name))
     masks = _select_masks(entries, reporter)
@@ -306,19 +317,23 @@ def _find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset
         path: frame_folder for path in entries if (frame_folder := folders.find_frame_folder(path))
     }
     image_folders = [path for path in clips if folders.guess_kind(path) == "img"]
+
     frame_folder = None
     if stills:
         frame_folder = folders.find_frame_folder(folder)
     elif len(image_folders) == 1:  # such as RGB or images
         frame_folder = image_folders[0]
     if frame_folder and len(folders.list_images(frame_folder)) >= len(video_files):
+        # The folder is one video.
         used_entries = {*stills, frame_folder}
         datasets = [_load_clip(frame_folder, folder, name)]
     elif catalogue.layout_of(folder):
+        # The folder is a dataset in a known layout. Its masks are matched to frames later.
         used_entries = {*entries}
         datasets = [catalogue.find(str(folder), folder.parent, matched=False)]
         datasets += [catalogue.find(str(path), folder) for path in video_files]
     elif video_files or clips:
+        # Each video file and each folder of frames is a video.
         used_entries = {*video_files, *clips}
         datasets = []
         for path in entries:
@@ -327,23 +342,28 @@ def _find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset
             elif path in used_entries:
                 datasets.append(catalogue.find(str(path), folder))
     else:
-        subfolders = [path for path in entries if folders.is_folder(path)]
-        if len(subfolders) == 1:  # as in most archives
-            return _find_in_folder(subfolders[0], subfolders[0].name, reporter)
-        if class_folders := [
-            path for path in subfolders if has_video_files(path)
-        ]:  # as in Kinetics
-            _report_ignored(folder, entries, class_folders, reporter)
-            return [
-                dataset
-                for path in class_folders
-                for dataset in _find_in_folder(path, path.name, reporter)
-            ]
+        return _search_one_level_down(folder, entries, reporter)
+    _report_ignored(folder, entries, used_entries, reporter)
+    return datasets
+
+
+def _search_one_level_down(
+    folder: Path, entries: Sequence[Path], reporter: Reporter
+) -> list[Dataset]:
+    """Return the videos in the subfolders of a folder whose own `entries` are no videos."""
+    subfolders = [path for path in entries if folders.is_folder(path)]
+    if len(subfolders) == 1:  # as in most archives
+        return _find_in_folder(subfolders[0], subfolders[0].name, reporter)
+    class_folders = [path for path in subfolders if has_video_files(path)]  # as in Kinetics
+    if not class_folders:
         raise DataError(
             f"{folder}: no videos found. Expected frames, video files, or folders of frames."
             f"{folders.suggest_conversion(folder)}"
         )
-    _report_ignored(folder, entries, used_entries, reporter)
+    _report_ignored(folder, entries, class_folders, reporter)
+    datasets = []
+    for path in class_folders:
+        datasets += _find_in_folder(path, path.name, reporter)
     return datasets
 
 
@@ -371,7 +391,7 @@ def _is_sidecar(path: Path) -> bool:
     return kind not in (None, "img") and folders.is_folder(path)
 
 
-def _load_clip(frames: Path, folder: Path, name: str) -> Dataset:
-    """Return the video called `name` in `folder`, whose images are in the folder `frames`."""
-    (video,) = catalogue.find(str(frames), folder).videos
+def _load_clip(frame_folder: Path, folder: Path, name: str) -> Dataset:
+    """Return a dataset with the root `folder` and one video: the images in `frame_folder`."""
+    (video,) = catalogue.find(str(frame_folder), folder).videos
     return Dataset(name, folder, (replace(video, name=name),))

@@ -42,7 +42,7 @@ def get_folder(url: str) -> str:
 
 
 def locate_file(url: str, stamp: str) -> Location:
-    """Return a video file for the decoder; `stamp` is from `read_stamp`."""
+    """Return what the video decoder opens: a `RemoteFile` for a URL, else the path itself."""
     return RemoteFile.locate(url, stamp) if "://" in url else url
 
 
@@ -60,7 +60,7 @@ def read_stamp(url: str) -> str:
 
 
 def list_files(folder: str) -> dict[str, str]:
-    """Return path or URL and stamp of the files in a folder; none if there is no such folder."""
+    """Return a dict from each file in a folder to its stamp; empty if the folder is missing."""
     if "://" not in folder:
         paths = folders.list_entries(Path(folder))
         stamps = {str(path): read_stamp(str(path)) for path in paths if path.is_file()}
@@ -71,7 +71,7 @@ def list_files(folder: str) -> dict[str, str]:
 
 
 def list_images(folder: str) -> dict[str, str]:
-    """Return path or URL and stamp of the images in a folder."""
+    """Like `list_files`, but only for images."""
     return {url: stamp for url, stamp in list_files(folder).items() if is_image_file(url)}
 
 

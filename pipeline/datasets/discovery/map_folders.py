@@ -26,8 +26,9 @@ SUFFIXES = images.IMAGE_SUFFIXES | {array_files.NUMPY_SUFFIX}
 class MapFolder:
     """The files of one map, by video.
 
-    In a folder, a file belongs to the video whose name is in the file's path or begins its name. A
-    single video needs neither. Subfolders that are named like the map are preferred.
+    The files of the video `cat` are `SOURCE/cat/0001.png` or `SOURCE/cat_0001.png`. If there is
+    only one video, `SOURCE/0001.png` works too. If some subfolders are named like the map, as in
+    `SOURCE/cat/depth`, the other subfolders are ignored.
 
     Args:
         name: The name and role of the map.
@@ -50,11 +51,12 @@ class MapFolder:
         self._aliases = aliases
         self._pattern = patterns.PathPattern(source) if patterns.is_pattern(source) else None
         self._unused: list[str] = []
+        """Files that match the pattern, but belong to no video."""
         self.files: dict[str, FileSet] = {}
         """The files of each video that has any."""
         if self._pattern is None:
             for video, by_folder in self._group_files().items():
-                files = tuple(map(str, self._choose_folder(video, by_folder)))
+                files = tuple(map(str, self._require_single_folder(video, by_folder)))
                 self.files[video] = FileSet(files=files, source=str(source), is_named=True)
         elif self._pattern.has("object") or not self._pattern.has("frame"):
             raise UsageError(
@@ -78,14 +80,17 @@ class MapFolder:
     def _group_files(self) -> dict[str, dict[PurePosixPath, list[Path]]]:
         """Return video -> folder -> the video's files in that folder."""
         tree = self._scan_folders()
-        videos_of = patterns.index_aliases(self._aliases)
-        video_of = {alias: videos[0] for alias, videos in videos_of.items() if len(videos) == 1}
+        videos_by_alias = patterns.index_aliases(self._aliases)
+        video_by_unique_alias = {
+            alias: videos[0] for alias, videos in videos_by_alias.items() if len(videos) == 1
+        }
         groups: dict[str, dict[PurePosixPath, list[Path]]] = {}
         for folder, files in tree.items():
             for file in files:
                 prefix = frame_names.parse_video_name(file.stem)
+                # Try the folders from the innermost outwards, and then the file name.
                 for name in (*reversed(folder.parts), prefix, file.stem):
-                    if video := video_of.get(make_name_key(name)):
+                    if video := video_by_unique_alias.get(make_name_key(name)):
                         groups.setdefault(video, {}).setdefault(folder, []).append(file)
                         break
         if groups or len(self._aliases) != 1:
@@ -101,14 +106,17 @@ class MapFolder:
         }
         return {only_video: by_folder} if by_folder else {}
 
-    def _choose_folder(self, video: str, files: Mapping[PurePosixPath, list[Path]]) -> list[Path]:
-        if len(files) > 1:
+    def _require_single_folder(
+        self, video: str, files_by_folder: Mapping[PurePosixPath, list[Path]]
+    ) -> list[Path]:
+        """Return the files of a video's only folder. Raises DataError if it has several folders."""
+        if len(files_by_folder) > 1:
             raise DataError(
                 f"--map {self.name.key}: {video} has files in "
-                f"{few([str(self.root / folder) for folder in files])}. Call the right folders "
-                f"{self.name.key}, or move the others away.{self._propose_pattern()}"
+                f"{few([str(self.root / folder) for folder in files_by_folder])}. Call the right "
+                f"folders {self.name.key}, or move the others away.{self._propose_pattern()}"
             )
-        return next(iter(files.values()))
+        return next(iter(files_by_folder.values()))
 
     def require_files(self, reporter: Reporter) -> None:
         """Raise DataError if no video has a file, and warn of a pattern's files without a video."""
@@ -125,7 +133,8 @@ class MapFolder:
             reporter.warn(self._pattern.describe_unused(self._unused))
 
     def _propose_pattern(self) -> str:
-        pattern = advice.propose_for_files(self.root, self._aliases, SUFFIXES)
+        """Return a sentence for error messages that suggests a pattern; empty if none fits."""
+        pattern = advice.propose_label_pattern(self.root, self._aliases, SUFFIXES)
         if not pattern:
             return ""
         return f" A pattern can name other files: --map {self.name.key}={pattern}"

@@ -22,11 +22,15 @@ from vsodpipe.runtime.progress import Reporter
 
 
 class MaskFinder:
-    """Finds the masks of the videos of `footage`.
+    """Finds the masks of some videos.
 
-    `may_be_part` says that the videos may be a few of a larger collection. A single video then gets
-    no nearby masks that could belong to another video, and a damaged file that only lies near the
-    videos causes a warning instead of an error.
+    Args:
+        footage: The videos, indexed by name.
+        request: The values of `--masks` and `--class`, and folders for temporary files.
+        reporter: Receives notes on which masks were taken.
+        may_be_part: Whether the videos may be a subset of a larger collection. If True, nearby
+            masks that could belong to another video are not used, and a damaged nearby source
+            that is not private causes a warning instead of an error.
     """
 
     def __init__(
@@ -53,16 +57,17 @@ class MaskFinder:
         return {url: file_set for url, file_set in masks.items() if file_set is not None}
 
     def _find_for_video(self, video: FoundVideo) -> FileSet | None:
+        """Search a video's Roboflow export, then `--masks` or else the nearby sources."""
         named_source = self._request.source
         if _is_roboflow_clip(video) and (named_source or not (video.has_masks or video.pattern)):
             export = roboflow.locate_export(video.frames[0].img)
             source = self._open_source(named_source or str(export), self._footage)
-            masks = source.find_exported_masks(video)
+            masks = source.find_roboflow_masks(video)
             if masks or self._clips_per_export[export] > 1:  # a single clip may have other names
                 return masks
         if named_source is not None:
             source = self._open_source(named_source, self._footage)
-            return self._take_masks(video, source, is_private=named_source == video.url)
+            return self._find_in_source(video, source, is_private=named_source == video.url)
         for path in self._nearby_sources.get(video.url, ()):
             if path not in self._unreadable_sources and (masks := self._search_nearby(video, path)):
                 return masks
@@ -70,12 +75,16 @@ class MaskFinder:
 
     @cached_property
     def _clips_per_export(self) -> Counter[Path]:
+        """The number of videos in each export folder of the labelling tool Roboflow."""
         clips = filter(_is_roboflow_clip, self._footage.videos)
         return Counter(roboflow.locate_export(clip.frames[0].img) for clip in clips)
 
     @cached_property
     def _nearby_sources(self) -> dict[str, list[Path]]:
-        """The URL of a video -> the sources to search, the nearest first."""
+        """The URL of a video -> the sources to search, the nearest first.
+
+        The first access also fills `_siblings`, and adds to `_unused_sources`.
+        """
         sources_of = {}
         for video in self._footage.videos:
             if "://" in video.url or (video.has_masks and not self._request.classes):
@@ -100,6 +109,10 @@ class MaskFinder:
         return videos_of
 
     def _open_source(self, source: str, footage: Footage, is_beside: bool = False) -> MaskSource:
+        """Open a source, with a cache.
+
+        `is_beside` means that it also holds the frames or videos.
+        """
         if (source, is_beside) not in self._open_sources:
             self._open_sources[source, is_beside] = MaskSource(
                 source, footage, self._request, self._reporter, is_beside=is_beside
@@ -125,22 +138,26 @@ class MaskFinder:
             self._unreadable_sources.add(path)
             self._reporter.warn(f"no masks are taken from {shorten_location(str(path))}: {error}")
             return None
-        masks = self._take_masks(video, source, is_private)
+        masks = self._find_in_source(video, source, is_private)
         if masks is not None and path == video_path.parent:
             return replace(masks, is_among_videos=True)
         return masks
 
-    def _take_masks(
+    def _find_in_source(
         self, video: FoundVideo, source: MaskSource, is_private: bool
     ) -> FileSet | None:
-        """Return the masks of `video` in `source`, or None. A private source needs no names."""
+        """Return the masks of `video` in an open source, or None.
+
+        A folder or image that is named after the video is preferred. Other folders are only
+        considered if the source is private, or if there is just one video.
+        """
         if named_folders := source.list_named_folders(video):
             candidates = source.drop_namesakes(video, named_folders)
-            folder = source.index.choose_folder(video.name, candidates, belongs=bool(candidates))
-        elif first_mask := source.find_first_mask(video):
-            return first_mask
+            folder = source.index.choose_folder(video.name, candidates, is_certain=bool(candidates))
+        elif first_frame_mask := source.find_first_frame_mask(video):
+            return first_frame_mask
         elif is_private:
-            folder = source.index.choose_folder(video.name, [], belongs=True)
+            folder = source.index.choose_folder(video.name, named_folders=[], is_certain=True)
         elif len(self._footage.videos) == 1:
             folder = self._choose_for_only_video(video, source)
         else:
@@ -153,24 +170,31 @@ class MaskFinder:
         if is_nearby and self._may_be_part and source.index.names:
             footage = self._footage
             has_neighbour = any(map(footage.is_other_video, footage.neighbours))
-            if has_neighbour or any(source.index.names.values()):
+            has_named_folders = any(source.index.names.values())
+            if has_neighbour or has_named_folders:  # the masks may be those of another video
                 self._unused_sources.add(Path(source.source))
                 return None
-        folder = source.index.choose_folder(video.name, [], belongs=True)
+        folder = source.index.choose_folder(video.name, named_folders=[], is_certain=True)
         if folder is None or source.has_files_of_neighbour(video, folder):
             return None
+        self._report_guess(video, source, folder)
+        return folder
+
+    def _report_guess(self, video: FoundVideo, source: MaskSource, folder: PurePosixPath) -> None:
+        """Tell the user if the chosen mask folder has another name, or lies above the video."""
         location = source.index.locate(folder)
+        # Do not show the folder of converted or unpacked masks.
         origin = location if location.startswith(source.source) else source.source
         has_other_name = bool(source.index.names.get(folder))
-        is_far = is_nearby and video.locate_outer_path().parent.parent == Path(source.source).parent
+        grandparent = video.locate_outer_path().parent.parent
+        is_found_above = self._request.source is None and Path(source.source).parent == grandparent
         message = f"{video.name}: taking the masks in {redact(origin)}"
-        if has_other_name and "://" in video.url:  # its neighbours are unknown
+        if has_other_name and "://" in video.url:  # the videos beside it are unknown
             self._reporter.warn(f"{message}, although that folder has another name.")
-        elif has_other_name or is_far:
+        elif has_other_name or is_found_above:
             self._reporter.say(f"note: {message}")
-        return folder
 
 
 def _is_roboflow_clip(video: FoundVideo) -> bool:
-    """Return whether a video is a clip of Roboflow."""
+    """Return whether all frames have file names as the labelling tool Roboflow exports them."""
     return bool(video.frames) and all(roboflow.is_exported(f.img.stem) for f in video.frames)

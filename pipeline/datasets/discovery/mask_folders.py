@@ -26,7 +26,10 @@ def is_object_folder(name: str) -> bool:
 
 
 def list_masks(folder: str) -> dict[str, str]:
-    """Return path and stamp of the masks in a video's folder, or else in those of its objects."""
+    """Return a dict from each mask of a video's folder to its stamp.
+
+    If the folder has no images itself, the masks come from its object subfolders.
+    """
     masks = locations.list_images(folder)
     if masks or not ("://" in folder or os.path.isdir(folder)):
         return masks
@@ -48,7 +51,7 @@ class MaskFolders:
     Args:
         root: The path or URL of the source.
         paths: The folders with images, relative to it.
-        stem: The name of the source, which is not taken for that of a video.
+        source_name: The name of the source, which is not taken for that of a video.
         videos: The names of the videos that get masks.
         neighbours: The names of other videos, whose masks are left out.
     """
@@ -57,7 +60,7 @@ class MaskFolders:
         self,
         root: str,
         paths: Iterable[str],
-        stem: str,
+        source_name: str,
         videos: Sequence[str],
         neighbours: Collection[str] = (),
     ) -> None:
@@ -66,12 +69,14 @@ class MaskFolders:
         for path in map(PurePosixPath, paths):
             # exports have the masks of classes and of objects, and sometimes the frames
             if folders.guess_kind(path) in (None, "gt") and "SegmentationObject" not in path.parts:
-                names_by_folder[path] = [part for part in path.parts if _may_name_video(part, stem)]
+                names_by_folder[path] = [
+                    part for part in path.parts if _may_name_video(part, source_name)
+                ]
         all_names = dict.fromkeys(chain.from_iterable(names_by_folder.values()))
+        # Folder name -> video name, by the rules that match masks to still images.
         video_of = frame_names.match_names([*videos, *neighbours], all_names, stills=True).frames
-        for (
-            names
-        ) in names_by_folder.values():  # the object 002 of the video 001 is not the video 002
+        for names in names_by_folder.values():
+            # In `001/002`, the folder 002 is an object of the video 001, and not the video 002.
             if len(names) > 1 and names[-2] in video_of and is_object_folder(names[-1]):
                 names.pop()
         self.names: dict[PurePosixPath, set[str]] = {}
@@ -89,20 +94,21 @@ class MaskFolders:
         return self._by_name.get(video, [])
 
     def choose_folder(
-        self, video: str, named_folders: Sequence[PurePosixPath], belongs: bool
+        self, video: str, named_folders: Sequence[PurePosixPath], is_certain: bool
     ) -> PurePosixPath | None:
-        """Return the folder of a video's masks, or None.
+        """Return the one folder that holds a video's masks; None if there is none.
 
-        That is the outermost candidate, or the parent if the candidates are folders of objects.
+        The candidates `cat` and `cat/extra` give the outermost, `cat`. The object folders `cat/1`
+        and `cat/2` give their parent. `a/cat` and `b/cat` are ambiguous.
 
         Args:
             video: The name of the video.
-            named_folders: The candidates, which have the video's name in their path.
-            belongs: Whether the masks are known to belong to the video. Then all folders are
-                candidates if none is named, and unrelated candidates raise DataError.
+            named_folders: The candidates, as from `list_named`.
+            is_certain: Whether the source is known to hold this video's masks. If True, empty
+                `named_folders` make all folders candidates, and ambiguity raises DataError.
         """
         candidates = named_folders
-        if belongs and not named_folders:
+        if is_certain and not named_folders:
             candidates = list(self.names)
         outermost = min(candidates, key=lambda path: len(path.parts), default=None)
         if outermost is None or all(path.is_relative_to(outermost) for path in candidates):
@@ -111,7 +117,7 @@ class MaskFolders:
         has_one_parent = all(path.parent == outermost.parent for path in candidates)
         if is_named and has_one_parent and all(is_object_folder(path.name) for path in candidates):
             return outermost.parent
-        if belongs:
+        if is_certain:
             listing = few([self.locate(path) for path in candidates])
             raise DataError(f"{video}: has masks in {listing}. Name one of them with --masks.")
         return None

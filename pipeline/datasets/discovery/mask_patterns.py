@@ -22,9 +22,14 @@ from vsodpipe.runtime.progress import Reporter
 def find_masks(
     pattern: PathPattern, footage: Footage, request: MaskRequest, reporter: Reporter
 ) -> dict[str, FileSet]:
-    """Return the masks by the URL of their video. Raises UsageError and DataError.
+    """Return a dict from each video's URL to its masks. Raises UsageError and DataError.
 
-    Without {frame}, a match is the folder, export, array or mask video of a whole video.
+    Args:
+        pattern: The value of `--masks`. With {frame}, each match is a mask image or the label file
+            of one frame. Without it, each match holds all masks of a video.
+        footage: The videos, indexed by name.
+        request: The selected classes, and the folder for temporary masks.
+        reporter: Receives warnings.
     """
     if pattern.has("object") and not pattern.has("frame"):
         raise UsageError(f"{pattern}: has {{object}}, but no {{frame}}. Add that.")
@@ -39,7 +44,7 @@ def find_masks(
         if video.url not in files_by_url:
             continue
         files = files_by_url[video.url]
-        if not pattern.has("frame"):
+        if not pattern.has("frame"):  # then a video has exactly one match
             masks[video.url] = _read_whole_video(video, files[0].file, request, reporter)
             continue
         mask_files = [entry for entry in files if locations.is_image_file(entry.file)]
@@ -47,6 +52,7 @@ def find_masks(
         origins = {}
         if labels:
             origins = _convert_labels(labels, footage.read_size(video), request, review)
+        # A rendered mask takes over the frame and object of its label file.
         mask_files += (labels[origin]._replace(file=mask) for mask, origin in origins.items())
         if mask_files:
             masks[video.url] = FileSet(
@@ -74,7 +80,7 @@ def assign_to_footage(pattern: PathPattern, footage: Footage) -> Assignment:
 def _convert_labels(
     files: Collection[str], size: tuple[int, int], request: MaskRequest, review: LabelReview
 ) -> dict[str, str]:
-    """Convert the label files of a video; return each mask with the file that it comes from."""
+    """Render label files to masks of this (height, width); return mask path -> label file."""
     _check_local(next(iter(files)))
     masks = annotation_masks.read_frame_labels(list(map(Path, files)), size, review)
     origins = annotation_masks.write_masks(request.name_work_folder(), masks)
@@ -88,7 +94,9 @@ def _read_whole_video(
     """Return the masks in `file`: a folder, export, array or mask video of the whole `video`."""
     _check_local(file)
     source = MaskSource(file, Footage([video], has_neighbours=False), request, reporter)
-    folder = source.index.choose_folder(video.name, source.list_named_folders(video), belongs=True)
+    folder = source.index.choose_folder(
+        video.name, source.list_named_folders(video), is_certain=True
+    )
     if folder is None:
         raise DataError(
             f"{shorten_location(file)}: is no folder, export, array or video of masks. For the "

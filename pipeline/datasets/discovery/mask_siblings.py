@@ -34,13 +34,14 @@ def select_masks(paths: Collection[Path]) -> set[Path]:
 def find_masks(video_path: Path) -> Path | None:
     """Return the folder or video file with the masks of the video at `video_path`, or None."""
     stem = strip_suffix(video_path)
-    suffixes = dict.fromkeys(("", video_path.name.removeprefix(stem.name), ".mp4"))
+    video_suffix = video_path.name.removeprefix(stem.name)
+    suffixes = dict.fromkeys(("", video_suffix, ".mp4"))  # "" is for a folder
     paths = (Path(f"{stem}{ending}{suffix}") for ending in _ENDINGS for suffix in suffixes)
     return next((path for path in paths if path.exists() and _shows_masks(path)), None)
 
 
 def list_masked_names(folder: Path) -> set[str]:
-    """Return the names of the videos for which `find_masks` may find something in `folder`."""
+    """Return `cat` for each entry of `folder` with a name like `cat_mask`. Reads no pixels."""
     matches = (
         _MASK_NAME.fullmatch(strip_suffix(path).name) for path in folders.list_entries(folder)
     )
@@ -63,4 +64,4 @@ def _shows_masks(path: Path) -> bool:
         counts = [pixel_measures.count_levels(frame) for frame in frames]
     except DataError:  # reported when it is read as a video
         return False
-    return bool(counts) and None not in counts
+    return bool(counts) and None not in counts  # None: too many levels for a mask

@@ -45,10 +45,18 @@ class MaskRequest:
 
 
 class MaskSource:
-    """The masks that `source`, an absolute path or a URL, has for the videos of `footage`.
+    """An opened source of masks. Raises DataError for damaged labels.
 
-    `is_beside` says that `source` is the folder with the frames or videos themselves. Then only
-    exports of labelling tools count, not images. Raises DataError for damaged labels.
+    Args:
+        source: An absolute path or a URL.
+        footage: The videos that need masks, indexed by name.
+        request: The selected classes, and the folders for temporary files.
+        reporter: Receives warnings about the labels.
+        is_beside: Whether `source` is the folder of the frames or videos themselves. Then only
+            label files are read, since its images are not masks.
+
+    Attributes:
+        index: The folders that have mask images, by the video names in their paths.
     """
 
     def __init__(
@@ -65,14 +73,15 @@ class MaskSource:
         self._request = request
         self._review = LabelReview(request.classes)
         self._origins: dict[str, str] = {}
+        """Each converted mask -> its label file."""
         self._root = source
         """The folder with the mask images."""
         if "://" in source:
             tree = locations.scan_tree(source)
         else:
-            tree = self._read_local(self._unpack(Path(source), reporter), is_beside)
+            tree = self._scan_or_convert(self._unpack(Path(source), reporter), is_beside)
             self._review.report(source, reporter)
-        self._top_files = tree.get("", [])
+        self._top_files = tree.get("", [])  # the tree maps subfolders to file names; "" is the root
         self._image_folders = [f for f in tree if any(map(locations.is_image_file, tree[f]))]
         stem = locations.to_path(source).stem
         self.index = MaskFolders(
@@ -93,8 +102,11 @@ class MaskSource:
         wrapper = folder / archive.strip_suffixes(path)
         return wrapper if folders.list_entries(folder) == [wrapper] else folder
 
-    def _read_local(self, path: Path, is_beside: bool) -> file_tree.Tree:
-        """Return the mask images at `path`, after converting its labels if it has any."""
+    def _scan_or_convert(self, path: Path, is_beside: bool) -> file_tree.Tree:
+        """Return the tree of mask images at `path`, and set `_root` to their folder.
+
+        Label files are first rendered into a temporary folder, which also sets `_origins`.
+        """
         self._root = str(path)
         tree: file_tree.Tree = {}
         if path.is_file():
@@ -106,7 +118,8 @@ class MaskSource:
             if not self._request.classes and _has_only_mask_images(path, tree):
                 return tree
             files = [path / (folder + name) for folder, names in tree.items() for name in names]
-        files = sorted(file for file in files if os.path.abspath(file) not in self._footage.aliases)
+        video_paths = self._footage.aliases.keys()
+        files = sorted(file for file in files if os.path.abspath(file) not in video_paths)
         target = self._request.name_work_folder() / path.name
         origins = annotation_masks.convert_annotations(
             path, files, target, self._footage, self._review, is_beside=is_beside
@@ -152,6 +165,7 @@ class MaskSource:
         names = {*path.parent.parts, *self._footage.aliases[video.url]}
 
         def is_other_parent(name: str) -> bool:
+            """Return whether `name` is the folder of another video, as `dogs` above."""
             namesake = path.parent.parent / name / path.name
             is_video = os.path.exists(namesake) and not namesake.is_relative_to(self._root)
             return is_video or name in self._footage.parent_names
@@ -175,25 +189,33 @@ class MaskSource:
         """Return the masks in one of the folders of `index`."""
         return self._add_source_details(FileSet(folder=self.index.locate(folder)))
 
-    def find_first_mask(self, video: FoundVideo) -> FileSet | None:
+    def find_first_frame_mask(self, video: FoundVideo) -> FileSet | None:
         """Return the first frame's mask if it is named like the video, as `cat.png`; else None."""
         files = self._top_images.get(video.name)
         if not files or any(frame.name == video.name for frame in video.frames):
             return None
         return self._add_source_details(FileSet(files=tuple(files)))
 
-    def find_exported_masks(self, video: FoundVideo) -> FileSet | None:
-        """Return the masks of a clip of Roboflow, which have the unique names of its frames."""
+    def find_roboflow_masks(self, video: FoundVideo) -> FileSet | None:
+        """Return the masks of a video from the labelling tool Roboflow; None without any.
+
+        Roboflow's frame names are unique, so the masks are looked up by name in all folders.
+        """
         mask_files = []
         for frame in video.frames:
             stems = (frame.img.stem + roboflow.MASK_SUFFIX, frame.img.stem)
             files = (file for stem in stems for file in self._all_images.get(stem, ()))
             if mask := next((file for file in files if not file.samefile(frame.img)), None):
                 mask_files.append(PatternFile(str(mask), frame=frame.name))
-        return self._add_source_details(FileSet(placed=tuple(mask_files))) if mask_files else None
+        return (
+            self._add_source_details(FileSet(placed=tuple(mask_files)))
+            if mask_files
+            else None
+        )
 
     @cached_property
     def _top_images(self) -> dict[str, list[str]]:
+        """File stem -> the images with that stem directly in the root folder."""
         by_stem: dict[str, list[str]] = {}
         for name in filter(locations.is_image_file, self._top_files):
             by_stem.setdefault(os.path.splitext(name)[0], []).append(f"{self._root}/{name}")
@@ -201,6 +223,7 @@ class MaskSource:
 
     @cached_property
     def _all_images(self) -> dict[str, list[Path]]:
+        """File stem -> the images with that stem in any mask folder."""
         by_stem: dict[str, list[Path]] = {}
         for folder in self.index.names:
             for file in folders.list_images(Path(self.index.locate(folder))):

@@ -54,11 +54,12 @@ class Matcher:
     """What precedes a pattern for these files on the command line."""
 
     def match(self, frames: Sequence[str] | int, *, assume_zero: bool = False) -> FrameMatch:
-        """Match the files to the names of `frames`, or to a video file of this length.
+        """Assign each file to a frame. Raises DataError for files without a frame.
 
-        The files of a video file may be numbered from 0 or from 1. If the first is 1 and the last
-        frame would have none, that is an error, or with `assume_zero` a warning. Also raises
-        DataError for files without a frame.
+        Args:
+            frames: The frame names, or the number of frames of a video file.
+            assume_zero: What to do if the files of a video file start at 1, and may count from 0 or
+                from 1. True assumes 0, with a warning. False raises DataError.
         """
         if self.file_set.placed:
             names = _name_frames(frames) if isinstance(frames, int) else frames
@@ -66,7 +67,7 @@ class Matcher:
         if isinstance(frames, int):
             return self._match_video_file(frames, assume_zero)
         match = self._match_names(frames)
-        match.doubt = match.doubt or self._describe_ultralytics(frames, match)
+        match.doubt = match.doubt or self._find_yolo_doubt(frames, match)
         return match
 
     @cached_property
@@ -76,7 +77,11 @@ class Matcher:
 
     @cached_property
     def _template(self) -> advice.NameTemplate | None:
-        """The form of the names of the user's files; None if no pattern can name these."""
+        """The common form of the file names, from which messages build patterns.
+
+        None if the names have no numbers, or if converted masks are not named like their label
+        files.
+        """
         files = [self.file_set.origins.get(url, url) for url in self._urls.values()]
         stems = [locations.to_path(file).stem for file in files]
         if not files or stems != [path.stem for path in self._urls]:
@@ -89,12 +94,17 @@ class Matcher:
         return template if template.columns else None
 
     def _format_option(self, column: int | None = None, frame: str = "{frame}") -> str:
-        """Return the option with a pattern in which number `column` of the names is the frame."""
+        """Return an option to suggest, such as `--masks 'gt/{frame}.png'`.
+
+        Args:
+            column: Which number in the file names is the frame. None guesses it.
+            frame: The placeholder to write for that number.
+        """
         assert self._template is not None
         column = self._template.guess_frame_column() if column is None else column
         return self.option + self._template.format(column, frame)
 
-    def _describe_starts(self) -> str:
+    def _suggest_both_numberings(self) -> str:
         """Return the options for files that count from 0 and from 1."""
         return (
             f"If the files count from 0, use {self._format_option()}; if from 1, "
@@ -102,6 +112,7 @@ class Matcher:
         )
 
     def _match_pattern_files(self, names: Sequence[str]) -> FrameMatch:
+        """Match files whose frames a pattern gives. Raises DataError for an unknown frame."""
         match, extra = assign_pattern_files(self.file_set.placed, names)
         if extra:
             file = shorten_location(self.file_set.origins.get(extra[0].file, extra[0].file))
@@ -113,6 +124,7 @@ class Matcher:
         return match
 
     def _match_names(self, names: Sequence[str]) -> FrameMatch:
+        """Match the files by `name_rules`. If that fails, add suggested patterns to the error."""
         try:
             paths_by_frame, notes = match_to_frames(self.location, names, list(self._urls))
         except DataError as error:
@@ -121,21 +133,21 @@ class Matcher:
             columns = self._list_frame_columns(names)
             options = " or ".join(map(self._format_option, columns))
             remedy = (
-                f"Or say what the names mean: {options}" if options else self._describe_starts()
+                f"Or say what the names mean: {options}"
+                if options
+                else self._suggest_both_numberings()
             )
             raise DataError(f"{error} {remedy}") from error
         files = {
             name: tuple(self._urls[p] for p in paths) for name, paths in paths_by_frame.items()
         }
-        return FrameMatch(
-            files, notes=notes, doubt=self._describe_two_numbers(names, paths_by_frame)
-        )
+        return FrameMatch(files, notes=notes, doubt=self._find_column_doubt(names, paths_by_frame))
 
     def _match_video_file(self, length: int, assume_zero: bool) -> FrameMatch:
         """Match the files to a video file's frames, deciding whether they count from 0 or 1."""
         paths = {path.stem: path for path in self._urls}
-        positions, _ = match_by_position(self.location, _name_frames(length), list(self._urls))
-        has_frame_numbers = not positions and not frame_names.are_times(paths)
+        position_match, _ = match_by_position(self.location, _name_frames(length), list(self._urls))
+        has_frame_numbers = not position_match and not frame_names.are_times(paths)
         numbers = frame_names.parse_frame_numbers(paths) if has_frame_numbers else {}
         first_number = min(numbers.values(), default=0)
         # Only a file whose number equals the length proves that the count starts at 1.
@@ -144,15 +156,18 @@ class Matcher:
         match.files = {f"{int(name) - start:05d}": files for name, files in match.files.items()}
         if not first_number or f"{first_number - start:05d}" not in match.files:
             return match
-        path = paths[list(numbers)[-1 if start else 0]]
+
+        # No file has the number 0, so tell the user which numbering was assumed.
+        stems = list(numbers)
+        example = paths[stems[-1] if start == 1 else stems[0]]
         if first_number == 1 and not start and not assume_zero:
-            raise self._make_start_error(path)
+            raise self._make_start_error(example)
         frame = "the last frame" if start else f"frame {first_number}"
-        match.notes = [f"masks are numbered from {start}; {path.name} is {frame}"]
+        match.notes = [f"masks are numbered from {start}; {example.name} is {frame}"]
         if not start and not match.doubt and self._template is not None:
             match.doubt = (
-                f"{self._format_origin(path)} is taken as frame {first_number} of {self.name}, "
-                f"numbered from 0. {self._describe_starts()}"
+                f"{self._format_origin(example)} is taken as frame {first_number} of {self.name}, "
+                f"numbered from 0. {self._suggest_both_numberings()}"
             )
         return match
 
@@ -162,8 +177,9 @@ class Matcher:
         return redact(shorten_location(self.file_set.origins.get(url, url)))
 
     def _make_start_error(self, path: Path) -> DataError:
+        """Return the error for a file with the number 1, which may be the first or second frame."""
         if self._template is not None:
-            remedy = self._describe_starts()
+            remedy = self._suggest_both_numberings()
         else:
             command = shell("ffmpeg", "-i", self.location, "-start_number", 1, "FRAMES/%05d.png")
             remedy = (
@@ -181,10 +197,10 @@ class Matcher:
         columns = self._template.columns if self._template else []
         return [position for position, column in enumerate(columns) if numbers.issuperset(column)]
 
-    def _describe_two_numbers(
+    def _find_column_doubt(
         self, names: Sequence[str], paths_by_frame: Mapping[str, Sequence[Path]]
     ) -> str:
-        """Return a warning if the number that was taken for the frame may be an object's."""
+        """Return a warning if frame and object may have been swapped, as in `1_2.png`; else ""."""
         frame_of = {path: name for name, paths in paths_by_frame.items() for path in paths}
         is_certain = len(paths_by_frame) == len(names) or all(
             p.stem == frame_of[p] for p in frame_of
@@ -196,6 +212,7 @@ class Matcher:
         columns = self._template.columns
         if matched_numbers not in columns:
             return ""
+        # Small numbers without gaps, such as 1, 2, 3, look like object IDs.
         may_count_objects = max(matched_numbers) <= len(set(matched_numbers))
         alternative_columns = [
             position
@@ -211,24 +228,25 @@ class Matcher:
             f"frame, use {self._format_option(alternative_columns[0])}"
         )
 
-    def _describe_ultralytics(self, names: Sequence[str], match: FrameMatch) -> str:
-        """Return a warning for labels VIDEO_N.txt, counted from 1, on images counted from 0."""
+    def _find_yolo_doubt(self, names: Sequence[str], match: FrameMatch) -> str:
+        """Return a warning if YOLO's labels may be off by one frame; else "".
+
+        Ultralytics numbers its files VIDEO_N.txt from 1, whereas the images may count from 0.
+        """
         origins = [Path(file) for file in self.file_set.origins.values()]
         are_predictions = all(
             path.suffix == ".txt" and re.fullmatch(r".+_[1-9][0-9]*", path.stem) for path in origins
         )
-        if (
-            not origins
-            or not are_predictions
-            or origins[0].stem in names
-            or names[0] in match.files
-        ):
+        if not origins or not are_predictions:
+            return ""
+        is_named_like_frame = origins[0].stem in names
+        if is_named_like_frame or names[0] in match.files:
             return ""
         if self._template is None or 0 not in frame_names.parse_frame_numbers(names).values():
             return ""
         return (
             f"the labels of {self.name} are matched to frames of the same number, but Ultralytics "
-            f"counts from 1. {self._describe_starts()}"
+            f"counts from 1. {self._suggest_both_numberings()}"
         )
 
 
@@ -267,7 +285,7 @@ def assign_pattern_files(
 
 
 def describe_pair(video: str, files_of: Mapping[str, Sequence[str]], file_set: FileSet) -> str:
-    """Return a line that shows one frame of a video with its file, given the files by frame."""
+    """Return an example of the matching for the user: `frame 7 of cat <- gt/0007.png`."""
     (frame,) = images.sample_evenly(sorted(files_of, key=images.natural_key), 1)
     file = file_set.origins.get(files_of[frame][0], files_of[frame][0])
     return f"frame {patterns.strip_zeros(frame)} of {video} <- {redact(shorten_location(file))}"

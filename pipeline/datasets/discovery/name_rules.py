@@ -15,7 +15,9 @@ from vsodpipe.datasets.naming import folders, frame_names
 from vsodpipe.errors import DataError
 
 _POSITION = re.compile(r"position-(\d+)")
+"""Names that `annotation_masks` gives to masks of which only the position is known."""
 _CVAT_POSITION = re.compile(r"cvat-(\d+)")
+"""Names that `annotation_masks` gives to the masks of CVAT's tracks."""
 _CVAT_FRAME = re.compile(r"frame_(\d{6})")
 """Names that CVAT gives to the frames of a video, by position."""
 
@@ -44,32 +46,36 @@ def match_to_frames(
         files for files in matches.files.values() if len({f.with_suffix("") for f in files}) > 1
     ]
     has_folders = len({mask.parent for mask in masks}) > 1
-    # Several masks of a frame are objects if they are in separate folders, or if that is the rule.
+    # Several masks of a frame are objects if they are in separate folders, or if most frames
+    # have several.
     threshold = 0 if has_folders else len(matches.files) / 2
     if len(mask_groups) > threshold:
         max_masks = max(map(len, mask_groups))
         notes.append(f"up to {max_masks} masks per frame are combined, such as {mask_groups[0][1]}")
     elif position_match is None:
-        matches.require_one_per_frame()
+        matches.require_one_per_frame()  # raises DataError otherwise
     has_mask = [name in matches.files for name in names]
-    if 1 < sum(has_mask) < len(names) and all(has_mask[: sum(has_mask)]):
-        notes.append(
-            f"only the first {sum(has_mask)} frames have masks, according to their numbers"
-        )
+    mask_count = sum(has_mask)
+    if 1 < mask_count < len(names) and all(has_mask[:mask_count]):
+        notes.append(f"only the first {mask_count} frames have masks, according to their numbers")
     return matches.files, notes
 
 
 def _check_leading_numbers(matches: frame_names.FileMatch[Path], names: set[str]) -> None:
-    """Raise DataError if masks are matched by their last number, but begin with a frame's name."""
+    """Raise DataError if masks such as `0003_0001.png` were matched to the frame 0001.
+
+    If every mask also begins with the name of a frame, the last number may be an object instead.
+    """
     prefix_and_frame = {
         file: (file.stem.rpartition("_")[0], frame)
         for frame, files in matches.files.items()
         for file in files
     }
-    if all(
+    all_begin_with_frame = all(
         prefix in names and prefix != file.parent.name
         for file, (prefix, _) in prefix_and_frame.items()
-    ):
+    )
+    if all_begin_with_frame:
         for file, (prefix, frame) in prefix_and_frame.items():
             if prefix != frame and file.stem.endswith(f"_{frame}"):
                 raise DataError(
@@ -87,16 +93,10 @@ def match_by_position(
         The match (None if the masks are not named that way), and notes on what was assumed.
     """
     stems = {mask.stem for mask in masks}
-    if len(masks) == 1 and stems.isdisjoint(names) and _is_named_like(masks[0], location):
+    if len(masks) == 1 and stems.isdisjoint(names) and _is_named_like_video(masks[0], location):
         note = f"{masks[0].name} is named like the video, and is taken as its first frame's mask"
         return frame_names.FileMatch({names[0]: (masks[0],)}, (), 0), [note]
-    # probably by CVAT, for a video whose frames had no names
-    is_cvat = bool(stems) and not stems & set(names)
-    is_cvat = is_cvat and all(
-        _CVAT_FRAME.fullmatch(mask.stem)
-        and (mask.parent.name == VOC_CLASS_FOLDER or annotation_masks.FOLDER in mask.parts)
-        for mask in masks
-    )
+    is_cvat = bool(stems) and stems.isdisjoint(names) and all(map(_is_named_by_cvat, masks))
     notes: list[str] = []
     tasks = {}
     for mask in masks:
@@ -108,7 +108,7 @@ def match_by_position(
     elif stems and all(map(_CVAT_POSITION.fullmatch, stems)):
         positions = _find_cvat_positions(names, masks)
     elif is_cvat or all(map(_POSITION.fullmatch, stems)):
-        positions = {mask: int(mask.stem[-6:]) for mask in masks}
+        positions = {mask: int(mask.stem[-6:]) for mask in masks}  # both end with six digits
         notes = ["frame_000000 of CVAT is taken as the first frame"] if is_cvat else []
     else:
         return None, []
@@ -120,7 +120,14 @@ def match_by_position(
     return frame_names.FileMatch(files, extra, 0), notes
 
 
-def _is_named_like(mask: Path, location: str) -> bool:
+def _is_named_by_cvat(mask: Path) -> bool:
+    """Return whether a mask is called like `frame_000007`, and comes from a labelling tool."""
+    is_from_export = mask.parent.name == VOC_CLASS_FOLDER or annotation_masks.FOLDER in mask.parts
+    return is_from_export and _CVAT_FRAME.fullmatch(mask.stem) is not None
+
+
+def _is_named_like_video(mask: Path, location: str) -> bool:
+    """Return whether a mask is `cat.png` for the video `cat.mp4` or `cat/video.mp4`."""
     video = Path(location)
     return mask.stem in (video.stem, video.parent.name if folders.is_inner_name(video) else None)
 
@@ -130,10 +137,11 @@ def _find_task_positions(
 ) -> tuple[dict[Path, int], list[str]]:
     """Return the frame position of Label Studio's masks, and notes on what was assumed.
 
-    Of several annotations of a task, the last one counts, as in JSON exports.
+    Label Studio calls each image a task, and `tasks` has the parsed file name of each mask. The
+    n-th task is taken as the n-th frame. Of several annotations of a task, the last one counts.
     """
     numbers = {mask: (int(name["task"]), int(name["annotation"])) for mask, name in tasks.items()}
-    last_annotations = dict(sorted(numbers.values()))
+    last_annotations = dict(sorted(numbers.values()))  # task -> its highest annotation
     if len(last_annotations) != len(names):
         raise DataError(
             f"{location}: Label Studio names masks by task, not by frame, and there are "
@@ -149,9 +157,10 @@ def _find_task_positions(
 
 
 def _find_cvat_positions(names: Sequence[str], masks: Sequence[Path]) -> dict[Path, int]:
-    """Return the frame position of masks from CVAT's tracks, which count the whole video from 0.
+    """Return the index in `names` for each mask of CVAT's tracks.
 
-    A task with a start frame or a step exports only its own frames, named by these numbers.
+    The mask `cvat-000010` normally has the index 10. But CVAT may have exported only some frames of
+    the video, and then the mask belongs to the frame called `frame_000010`.
     """
     positions = {mask: int(mask.stem.removeprefix("cvat-")) for mask in masks}
     numbers = [int(match[1]) for name in names if (match := _CVAT_FRAME.fullmatch(name))]

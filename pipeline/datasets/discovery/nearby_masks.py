@@ -36,14 +36,14 @@ class NearbyMasks:
         """
         parent = video.parent
         sources = []
-        exports = []
+        label_folders = []
         for folder in [parent] if is_file else [video, parent]:
             mask_entries, has_labels = self._inspect_folder(folder)
             sources += mask_entries
             if has_labels:
-                exports.append(folder)
+                label_folders.append(folder)
         sources_above, _ = self._inspect_folder(parent.parent)
-        return [*sources, *sources_above, *exports]
+        return [*sources, *sources_above, *label_folders]
 
     def find_sibling(self, video: Path) -> Path | None:
         """Return the masks that are named after a video, as `cat_mask` beside `cat`, if any."""

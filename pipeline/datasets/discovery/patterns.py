@@ -27,9 +27,11 @@ from vsodpipe.io.text import make_name_key
 from vsodpipe.redaction import redact
 
 _PLACEHOLDER = re.compile(r"\{(?:video|frame|object)[^{}/]*\}")
+"""Anything that is meant as a placeholder, even if misspelt, such as {frames}."""
 _VALID_PLACEHOLDER = re.compile(r"\{(?:video|object|frame([+-][0-9]{1,9})?)\}")
 _FRAME = re.compile(r"\{frame([+-][0-9]+)?\}")
 _RESULT_NAME = re.compile(r"_FLOW(_[A-Z_]+)?$|\.vsod\.")
+"""Names of the flow folders and overlays that vsodpipe writes beside videos."""
 _MEDIA_EXTENSIONS = "|".join(sorted(s[1:] for s in images.IMAGE_SUFFIXES | images.VIDEO_SUFFIXES))
 
 
@@ -73,7 +75,10 @@ def _split_base(text: str) -> tuple[str, str]:
 
 
 class PathPattern:
-    """A pattern and its files. Raises UsageError for an unknown placeholder."""
+    """A pattern and its matching files. Raises UsageError for an unknown placeholder.
+
+    `parse_path` parses one match. `assign_to_videos` parses all, given the names of the videos.
+    """
 
     def __init__(self, text: str | Path) -> None:
         self.base, rest = _split_base(str(text))
@@ -109,6 +114,7 @@ class PathPattern:
         that vsodpipe writes beside videos, never match.
         """
         stem, extension = file_tree.split_extension(self._template)
+        # List candidates with a glob that has * for each placeholder; then filter them by regex.
         literals = re.split(r"(?:\{\w+\}|\*)+", stem)
         wildcards = "*".join(map(glob.escape, literals)) + (".*" if extension else "")
         if "://" in self.base:
@@ -118,7 +124,7 @@ class PathPattern:
         else:
             names = glob.glob(wildcards, root_dir=self.base)
             paths = {os.path.join(self.base, name): use_slashes(name) for name in names}
-        regex = self._compile((), is_lazy=False)
+        regex = self._compile(numeric=(), is_lazy=False)
         matches = [
             file
             for file, path in paths.items()
@@ -164,12 +170,12 @@ class PathPattern:
                 return sorted(map(shorten_location, files))
         return []
 
-    def read_file(self, file: str) -> PatternFile | None:
+    def parse_path(self, file: str) -> PatternFile | None:
         """Parse the path of one of the `files`; None unless {frame} is a number.
 
         Raises DataError if the path can be parsed in two ways.
         """
-        return self._choose_reading(self._list_readings(file, ("frame",)))
+        return self._require_unambiguous(self._list_readings(file, numeric=("frame",)))
 
     def assign_to_videos(
         self,
@@ -180,7 +186,8 @@ class PathPattern:
         """Return the files of each video.
 
         Args:
-            aliases: A key for each video -> what {video} may be for it, its own name first.
+            aliases: The names that {video} may match, by a key of each video, such as
+                `{"/day1/cat.mp4": ["day1-cat", "cat"]}`. The first name is the main one.
             list_frames: Returns the names of the frames for a key. {frame} is a number, or else
                 one of these names.
             neighbours: The names of other videos, whose files are passed over.
@@ -192,6 +199,7 @@ class PathPattern:
         if len(aliases) > 1 and not self.has("video"):
             names = few([names[0] for names in aliases.values()])
             raise UsageError(f"{self}: is for one video, but there are {names}. Add {{video}}.")
+        # Without {video}, every file has the empty video name, and belongs to the only video.
         keys_by_name = index_aliases(aliases) if self.has("video") else {"": list(aliases)}
         get_frames = cache(lambda key: set(list_frames(key)))
 
@@ -234,9 +242,10 @@ class PathPattern:
             numeric = ("frame",)
         readings = self._list_known_readings(file, numeric, is_video_name)
         if not readings and not self.offset:
-            name_readings = self._list_known_readings(file, numeric[1:], is_video_name)
+            numeric_without_frame = tuple(name for name in numeric if name != "frame")
+            name_readings = self._list_known_readings(file, numeric_without_frame, is_video_name)
             readings = list(filter(has_frame, name_readings))
-        return self._choose_reading(readings)
+        return self._require_unambiguous(readings)
 
     def check_distinct(self, files: list[PatternFile]) -> None:
         """Raise DataError if two `files` of a video have the same frame and object."""
@@ -256,6 +265,7 @@ class PathPattern:
         """Return the readings of a path in which {video} is a known video."""
         readings = self._list_readings(file, numeric)
         if len(readings) > 1 and self.has("video"):
+            # The path is ambiguous, so try each video name that occurs in it as {video}.
             candidates = dict.fromkeys(_list_substrings(self.files[file]))
             videos = (text for text in candidates if is_video_name(make_name_key(text)))
             return [r for video in videos for r in self._list_readings(file, numeric, video)]
@@ -276,7 +286,8 @@ class PathPattern:
             if match := self._compile(numeric, is_lazy, video).fullmatch(self.files[file]):
                 values = match.groupdict()
                 frame = values.get("frame", "")
-                readings[match.regs] = PatternFile(
+                group_spans = match.regs
+                readings[group_spans] = PatternFile(
                     file,
                     make_name_key(values.get("video", video)),
                     str(int(frame) - self.offset) if self.offset else frame,
@@ -284,7 +295,7 @@ class PathPattern:
                 )
         return list(readings.values())
 
-    def _choose_reading(self, readings: list[PatternFile]) -> PatternFile | None:
+    def _require_unambiguous(self, readings: list[PatternFile]) -> PatternFile | None:
         """Return the only reading, or None. Raises DataError if there are different readings."""
         distinct = list(dict.fromkeys(readings))
         if len(distinct) > 1:
@@ -296,6 +307,7 @@ class PathPattern:
         return distinct[0] if distinct else None
 
     def _compile(self, numeric: tuple[str, ...], is_lazy: bool, video: str = "") -> re.Pattern[str]:
+        """Return the pattern as a regex, with lazy or greedy wildcards; see `_list_readings`."""
         return _compile_template(self._template, numeric, is_lazy, video)
 
 
@@ -312,7 +324,10 @@ def _compile_template(
 
 
 def index_aliases(aliases: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
-    """Return each name -> the keys of its videos. A video's own name goes before an alias."""
+    """Invert a dict from video key to names, giving a dict from name to video keys.
+
+    The first name of a video is its main name, which hides equal aliases of other videos.
+    """
     by_name: dict[str, list[str]] = {}
     by_alias: dict[str, list[str]] = {}
     for key, (name, *further_names) in aliases.items():
@@ -338,5 +353,6 @@ def _list_substrings(path: str) -> Iterator[str]:
 
 
 def _describe_values(entry: PatternFile) -> str:
+    """Return a text such as `object 1 of frame 7 of video cat`."""
     values = {"object": entry.object, "frame": strip_zeros(entry.frame), "video": entry.video}
     return " of ".join(f"{name} {value}" for name, value in values.items() if value)

@@ -19,16 +19,18 @@ SPLITS = ("train", "valid", "test")
 MASK_SUFFIX = "_mask"
 """What the name of a mask adds to that of its frame."""
 _EXPORTED = re.compile(r"(?P<original>.+?)(?i:_(?:jpe?g|png|bmp|webp))?\.rf\.[0-9A-Za-z]{16,}")
+"""A file stem of Roboflow: `ORIGINAL_jpg.rf.HASH`."""
 _NUMBERED = re.compile(r"(?P<clip>.*?)(?P<number>[0-9]+)(?P<rest>[^0-9]*)")
+"""Splits a name at its last number."""
 
 
 def is_exported(stem: str) -> bool:
-    """Return whether Roboflow has named a frame."""
+    """Return whether a file stem has the form of Roboflow's exports."""
     return _EXPORTED.fullmatch(stem) is not None
 
 
 def locate_export(frame: Path) -> Path:
-    """Return the folder of the export that has a frame."""
+    """Return the top folder of an export, given the path of one of its frames."""
     split = _locate_split(frame)
     return split.parent if split.name in SPLITS else split
 
@@ -55,6 +57,7 @@ def find_clips(folder: Path, name: str, reporter: Reporter) -> Dataset | None:
     if not (files := list_frames(folder)):
         return None
     clips = _group_frames(files, name)
+    # One clip that fills one folder is an ordinary folder of frames.
     if len(clips) == 1 and set(folders.list_images(files[0].parent)) == set(files):
         return None
     if stills := [frames[0].name for frames in clips.values() if len(frames) == 1]:
@@ -83,15 +86,20 @@ def find_clips(folder: Path, name: str, reporter: Reporter) -> Dataset | None:
     return Dataset(name, folder, tuple(videos))
 
 
-def _group_frames(files: list[Path], default: str) -> dict[str, list[Path]]:
+def _group_frames(files: list[Path], default_name: str) -> dict[str, list[Path]]:
     """Return the frames of each clip in order. The last number of a name is that of the frame."""
     clips: dict[str, dict[int, Path]] = {}
     for file in files:
         original = _EXPORTED.sub(r"\g<original>", file.stem)
         parts = _NUMBERED.fullmatch(original)
-        clip = (parts["clip"].rstrip("-_. ") + parts["rest"]).strip("-_. ") if parts else original
-        frames = clips.setdefault(clip or default, {})
-        first = frames.setdefault(int(parts["number"]) if parts else 0, file)
+        if parts:
+            clip = (parts["clip"].rstrip("-_. ") + parts["rest"]).strip("-_. ")
+            number = int(parts["number"])
+        else:  # a still image
+            clip = original
+            number = 0
+        frames = clips.setdefault(clip or default_name, {})
+        first = frames.setdefault(number, file)
         if first != file:
             raise DataError(
                 f"{file}: is the same frame as {first.name}: an augmented copy, or one of another "

@@ -52,7 +52,7 @@ _MASK_SUFFIXES = {
 
 @dataclass(frozen=True)
 class ImportRules:
-    """For `import`: every name is a path, and no video is renamed to tell it from a namesake."""
+    """For `import`: every name is a path, and videos with the same name get no prefix."""
 
     work: Path
     """The folder into which archives are unpacked."""
@@ -82,11 +82,14 @@ class Discovery:
     missing: Sequence[FoundVideo] = ()
     """Video files that are named but not there, such as dangling links."""
     may_be_part: bool = True
-    """Whether the videos may be a few of a collection, whose other masks may lie nearby."""
+    """Whether the videos may be a subset of a collection, so nearby masks may be of others."""
 
     @cached_property
     def videos(self) -> list[FoundVideo]:
-        """All videos, each once, with only the masks that are a part of a known layout."""
+        """All videos, without duplicates.
+
+        They only have masks if a standard layout, such as VIDEO/GT, gives them; see `find_masks`.
+        """
         videos = (*self.listed, *found.describe_local(self.dataset.videos), *self.missing)
         return list({redact(video.url): video for video in videos}.values())
 
@@ -105,13 +108,14 @@ class Discovery:
             request = replace(request, source=pattern.text)
             masks = mask_patterns.find_masks(pattern, self._footage, request, self.reporter)
         else:
-            request = replace(request, source=source and _locate_masks(source))
+            if source:
+                request = replace(request, source=_locate_masks(source))
             finder = MaskFinder(self._footage, request, self.reporter, may_be_part=self.may_be_part)
             masks = finder.find_masks()
         if request.source is not None and request.is_required and not masks:
             raise self._make_no_masks_error(request.source)
         videos = [replace(v, masks=masks[v.url]) if v.url in masks else v for v in self.videos]
-        for doubt in advice.list_doubts(videos):
+        for doubt in advice.list_grouping_warnings(videos):
             self.reporter.warn(doubt)
         return videos
 
@@ -134,7 +138,7 @@ class Discovery:
         else:
             remedy = folders.suggest_conversion(Path(source))
             names = {*self._footage.by_alias, *self._footage.neighbours}
-            if pattern := advice.propose_for_files(Path(source), names, _MASK_SUFFIXES):
+            if pattern := advice.propose_label_pattern(Path(source), names, _MASK_SUFFIXES):
                 remedy += f" A pattern can name other files: --masks {pattern}"
         return DataError(
             f"{shorten_location(source)}: no masks found. Expected a folder of images for each "
@@ -151,10 +155,15 @@ def discover_videos(
     *,
     takes_frame_lists: bool = False,
 ) -> Discovery:
-    """Return the videos of `names`: datasets of the data root `root`, paths, globs and patterns.
+    """Find the named videos. Raises UsageError or DataError for a name without videos.
 
-    With `takes_frame_lists`, a list of frames stands for its whole videos. Raises UsageError or
-    DataError for a name without videos.
+    Args:
+        names: Datasets of the data root, paths, globs and patterns.
+        root: The data root.
+        reporter: Receives notes on what was assumed or left out.
+        rules: The special rules of `import` or `pack`; None for other commands.
+        takes_frame_lists: Also accept txt lists of frames. Their videos are returned with all
+            frames. Only applies without `rules`.
     """
     if isinstance(rules, PackRules):
         return _discover_for_pack(names, root, reporter, rules)
@@ -170,6 +179,7 @@ def discover_videos(
 def _discover_for_pack(
     names: Sequence[str], root: Path, reporter: Reporter, rules: PackRules
 ) -> Discovery:
+    """Find videos for `pack`, which also takes URLs, video lists and read-only archives."""
     listed_videos: list[FoundVideo] = []
     local_names: list[str] = []
     missing_videos: list[FoundVideo] = []
@@ -193,6 +203,8 @@ def _discover_for_pack(
             existing_names, missing_files = _split_off_missing(name, rules.skip_bad)
             local_names += existing_names
             missing_videos += (found.describe_file(os.path.abspath(file)) for file in missing_files)
+
+    # Check an estimate of the count before the slow search, and the exact count after it.
     glob_count = sum(
         len(glob.glob(name, recursive=True)) for name in local_names if glob.has_magic(name)
     )
@@ -217,6 +229,9 @@ def _locate_masks(source: str) -> str:
 
 def _split_off_missing(name: str, skip_bad: bool) -> tuple[list[str], list[str]]:
     """Separate missing video files, such as dangling links, from a local path or glob.
+
+    Dangling links that are named directly or by a glob are always separated. With `skip_bad`, so
+    are a path that does not exist, and dangling links in the top two levels of a folder.
 
     Returns:
         The paths or globs to search for videos, and the missing video files.

@@ -17,10 +17,11 @@ from vsodpipe.io import remote, text
 from vsodpipe.runtime.progress import Reporter
 
 _QUOTED_CELL = re.compile(r'(?:^|(?<=[,;\t])) *"[^"]*+(?:""[^"]*+)*+"(?=[,;\t]|$)', re.MULTILINE)
+"""A whole CSV cell in double quotes, which may contain line breaks and doubled quotes."""
 _TIME_COLUMN = re.compile(
     r"(time|clip|segment|frame|t)?(start|begin|end|stop)(time(stamp)?|sec(ond)?s?|m?s|frame)?"
 )
-"""The letters in the name of a column with the start or the end of a segment."""
+"""Column names such as `start_time` or `end_sec`, after removing all but their letters."""
 
 
 def is_video_list(list_file: str) -> bool:
@@ -45,7 +46,11 @@ def is_video_list(list_file: str) -> bool:
 def read_videos(
     list_file: str, reporter: Reporter, check_count: Callable[[int], None]
 ) -> list[str]:
-    """Return the paths and URLs in a list. `check_count` first gets the number of rows."""
+    """Return the absolute path or URL of each video in a list.
+
+    `check_count` is called with the number of rows before they are parsed, and raises an error if
+    there are too many.
+    """
     rows = _read_rows(list_file)
     check_count(len(rows))
     urls = list(_parse_list(list_file, rows, reporter))
@@ -54,7 +59,7 @@ def read_videos(
 
 
 def _read_rows(list_file: str) -> list[tuple[int, str]]:
-    """Return the number of the first line and the text of each row; cells may have line breaks."""
+    """Return (line number, text) for each row. Line breaks inside quoted cells become spaces."""
     content = text.read_text(list_file, file_names=True)
     # a text has no NUL, so it can stand for the line breaks inside cells
     content = _QUOTED_CELL.sub(lambda cell: cell[0].replace("\n", "\0"), content)
@@ -76,6 +81,7 @@ def _find_video(row: str) -> str | None:
             cells = text.split_cells(row, separator)
             if videos := [cell for cell in cells if is_video_file(cell)]:
                 return videos[0]
+    # A path may contain spaces, so take the longest start of the row that names a video file.
     words = row.split(" ")
     prefixes = (" ".join(words[:count]) for count in range(len(words), 0, -1))
     return next(filter(is_video_file, prefixes), None)
@@ -85,18 +91,20 @@ def _parse_list(
     list_file: str, rows: Sequence[tuple[int, str]], reporter: Reporter
 ) -> Iterator[str]:
     """Yield the videos of a list as URLs or absolute paths; relative ones start at the list."""
-    first = next(position for position, (_, row) in enumerate(rows) if _find_video(row))
-    if first > 1:
+    header_count = next(position for position, (_, row) in enumerate(rows) if _find_video(row))
+    if header_count > 1:
+        first_line, _ = rows[header_count]
         reporter.say(
-            f"note: {list_file}: the {first} rows above line {rows[first][0]} are read as headers"
+            f"note: {list_file}: the {header_count} rows above line {first_line} are read as "
+            "headers"
         )
-    for number, row in rows[first:]:
+    for line_number, row in rows[header_count:]:
         video = _find_video(row)
         is_ambiguous = video != row and is_video_file(row)  # `Surf, day 1.mp4`, or `surfing,a.mp4`
         if video is None and re.search(r"[\s,;]", row):
             raise DataError(
-                f"{list_file}: line {number} names no video file. Write the path or URL of one "
-                "video on each line; other columns are ignored."
+                f"{list_file}: line {line_number} names no video file. Write the path or URL of "
+                "one video on each line; other columns are ignored."
             )
         if video is None or (is_ambiguous and _is_one_name(list_file, row)):
             video = row
@@ -106,14 +114,22 @@ def _parse_list(
 def _warn_of_segments(
     list_file: str, rows: Sequence[str], urls: Sequence[str], reporter: Reporter
 ) -> None:
-    """Warn if a list seems to name parts of its videos. Its last `rows` have these `urls`."""
+    """Warn if a list seems to give time segments, because `pack` only takes whole videos.
+
+    Args:
+        list_file: The list, for the message.
+        rows: The text of all rows, including the headers.
+        urls: The video of each row below the headers.
+        reporter: Receives the warning.
+    """
     headers = rows[: -len(urls)]
     entries = rows[-len(urls) :]
     cells = (cell for row in headers for cell in re.split(r"[\s,;]+", row))
     time_columns = [
         cell for cell in cells if _TIME_COLUMN.fullmatch(re.sub("[^a-z]", "", cell.lower()))
     ]
-    rows_per_video = Counter(dict(zip(entries, urls, strict=True)).values())
+    url_by_distinct_row = dict(zip(entries, urls, strict=True))
+    rows_per_video = Counter(url_by_distinct_row.values())
     if time_columns:
         finding = f"the columns {few(time_columns)} are ignored"
     elif all(map(_has_time_span, entries)):
@@ -129,12 +145,16 @@ def _warn_of_segments(
 
 
 def _has_time_span(row: str) -> bool:
-    """Return whether a number or a time such as 0:01.5 is followed by a larger one."""
-    times = [
-        list(map(float, cell.split(":"))) if re.fullmatch(r"(\d+:)*\d+(\.\d+)?", cell) else None
-        for cell in re.split(r"[\s,;\"]+", row)
-    ]
+    """Return whether two adjacent cells look like a start and a later end: `0:01.5, 0:04`."""
+    times = [_parse_time(cell) for cell in re.split(r"[\s,;\"]+", row)]
     return any(start and end and start < end for start, end in pairwise(times))
+
+
+def _parse_time(cell: str) -> list[float] | None:
+    """Return [1, 2.5] for `1:02.5` and [7] for `7`; None for other text."""
+    if not re.fullmatch(r"(\d+:)*\d+(\.\d+)?", cell):
+        return None
+    return [float(part) for part in cell.split(":")]
 
 
 def _is_one_name(list_file: str, row: str) -> bool:
@@ -156,7 +176,6 @@ def _locate_entry(list_file: str, entry: str) -> str:
             f"{list_file}: lists the local file {entry}. Copy the list to this machine."
         )
     # Drop the query of a signed URL: it may have slashes, and is not valid for the videos.
-    folder = (
-        list_file.partition("?")[0] if remote.is_web_url(list_file) else list_file
-    ).rpartition("/")[0]
+    list_url = list_file.partition("?")[0] if remote.is_web_url(list_file) else list_file
+    folder = list_url.rpartition("/")[0]
     return entry if "://" in entry else f"{folder}/{entry.lstrip('/')}"

@@ -27,16 +27,17 @@ def find_local_videos(pattern: PathPattern, reporter: Reporter) -> Dataset:
     Raises DataError if no file matches, or if two files are the same frame or video.
     """
     base = Path(pattern.base)
-    title_folder = base.parent if folders.guess_kind(base) == "img" else base  # cat for cat/RGB
-    title = title_folder.name.lstrip(".") or "video"
+    dataset_folder = base.parent if folders.guess_kind(base) == "img" else base  # cat for cat/RGB
+    dataset_name = dataset_folder.name.lstrip(".") or "video"
     videos = []
+    # Without {video}, there is one group with an empty name.
     for name, files in _group_files(pattern, reporter).items():
         if pattern.has("frame"):
-            video = _describe_frames(pattern, name or title, files)
+            video = _build_video_from_frames(pattern, name or dataset_name, files)
         else:
-            video = _describe_path(pattern, Path(files[0].file))
-        videos.append(replace(video, name=name or title, pattern=pattern.text))
-    return Dataset(title, base, tuple(videos))
+            video = _open_single_video(pattern, Path(files[0].file))
+        videos.append(replace(video, name=name or dataset_name, pattern=pattern.text))
+    return Dataset(dataset_name, base, tuple(videos))
 
 
 def find_remote_videos(pattern: PathPattern, reporter: Reporter) -> list[FoundVideo]:
@@ -58,7 +59,7 @@ def _group_files(pattern: PathPattern, reporter: Reporter) -> dict[str, list[Pat
         folder = locations.get_folder(file) if pattern.has("frame") else file
         if "://" not in file and is_result(folder):
             continue
-        if (entry := pattern.read_file(file)) is None:
+        if (entry := pattern.parse_path(file)) is None:
             unnumbered.append(shorten_location(file))
         elif folders.is_hidden(entry.video):
             raise DataError(f"{file}: a video cannot be called {entry.video}. Correct {pattern}.")
@@ -73,7 +74,10 @@ def _group_files(pattern: PathPattern, reporter: Reporter) -> dict[str, list[Pat
     return {name: groups[name] for name in sorted(groups, key=images.natural_key)}
 
 
-def _describe_frames(pattern: PathPattern, name: str, files: Sequence[PatternFile]) -> VideoFiles:
+def _build_video_from_frames(
+    pattern: PathPattern, name: str, files: Sequence[PatternFile]
+) -> VideoFiles:
+    """Return the video with these image files, sorted by frame number."""
     frames = []
     for entry in sorted(files, key=lambda entry: int(entry.frame)):
         if not locations.is_image_file(entry.file):
@@ -85,7 +89,8 @@ def _describe_frames(pattern: PathPattern, name: str, files: Sequence[PatternFil
     return VideoFiles(name, flow, frames=tuple(frames))
 
 
-def _describe_path(pattern: PathPattern, path: Path) -> VideoFiles:
+def _open_single_video(pattern: PathPattern, path: Path) -> VideoFiles:
+    """Return the video in a file or folder. Raises DataError unless there is exactly one."""
     videos = catalogue.find(str(path), path.parent, matched=False).videos
     if len(videos) != 1:
         raise DataError(f"{path}: has {len(videos)} videos, not one. Correct {pattern}.")

@@ -29,9 +29,16 @@ DISCOVERED = DownloadLayout(img="")
 
 
 def may_be_copy(card: Card, cards: Iterable[Card], tree: Tree, name: str) -> bool:
-    """Return whether a folder called `name` has videos of `card`, and is no other download.
+    """Return whether a folder may be a repackaged copy of a benchmark.
 
+    It must have videos of the benchmark, and must not be the official download of another one.
     Editions of a benchmark share videos, but not masks, so they must not stand in for each other.
+
+    Args:
+        card: The card of the benchmark.
+        cards: All known cards.
+        tree: The file names in the folder, by subfolder.
+        name: The name of the folder.
     """
     if not _has_known_videos(card, tree):
         return False
@@ -69,22 +76,24 @@ def find_splits(
     for base in locate.iter_base_folders(card, tree):
         splits = {}
         for key, split in card.splits.items():
-            for root in filter(None, (*split.roots, key, card.get_dataset_name(key))):
+            folder_names = (*split.roots, key, card.get_dataset_name(key))
+            for root in filter(None, folder_names):
+                # The user may have passed the folder of the split itself.
                 is_base = root == (Path(base).name or name)
                 path = folder / base / ("" if is_base else root)
-                if videos := _discover(path, reporter):
-                    splits[key] = _describe_split(card, split, videos, folder, root)
+                if videos := _find_masked_videos(path, reporter):
+                    splits[key] = _build_split_files(card, split, videos, folder, root)
                     break
-        if not splits and (videos := _discover(folder / base, reporter)):
+        if not splits and (videos := _find_masked_videos(folder / base, reporter)):
             for key, split in card.splits.items():
-                splits[key] = _describe_split(card, split, videos, folder, "")
+                splits[key] = _build_split_files(card, split, videos, folder, root="")
         if splits := {key: files for key, files in splits.items() if files.videos}:
             return splits
     return {}
 
 
-def _discover(folder: Path, reporter: Reporter) -> list[FoundVideo]:
-    """Return the videos of image files in `folder`; none unless some have mask images."""
+def _find_masked_videos(folder: Path, reporter: Reporter) -> list[FoundVideo]:
+    """Return the image sequences in `folder`; an empty list unless some have mask images."""
     if not folders.is_folder(folder):
         return []
     with TemporaryDirectory(prefix="vsodpipe-copy-") as temporary, suppress(DataError, UsageError):
@@ -92,16 +101,22 @@ def _discover(folder: Path, reporter: Reporter) -> list[FoundVideo]:
         discovery = search.discover_videos(
             [str(folder)], folder, reporter, search.ImportRules(work)
         )
-        videos = discovery.find_masks(MaskRequest(None, work, lambda file: work / file.name))
+        request = MaskRequest(source=None, work=work, locate_unpacked=lambda file: work / file.name)
+        videos = discovery.find_masks(request)
         has_converted = work.exists()  # a copy with other labels is not the benchmark
         if not has_converted and any(video.masks or video.has_masks for video in videos):
             return [video for video in videos if video.frames]
     return []
 
 
-def _describe_split(
+def _build_split_files(
     card: Card, split: CardSplit, videos: Sequence[FoundVideo], folder: Path, root: str
 ) -> SplitFiles:
+    """Convert discovered videos to `SplitFiles`, with paths relative to `folder`.
+
+    `root` is the name of the split's subfolder, or empty if it has none.
+    """
+
     def index_files(paths: Sequence[str | Path]) -> Files:
         return {str(path): (os.path.relpath(path, folder),) for path in paths}
 

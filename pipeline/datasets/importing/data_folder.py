@@ -1,11 +1,11 @@
-"""Write the folder of an imported dataset, and record the import commands that made it.
+"""Write the folder of an imported dataset.
 
     DATASET/VIDEO/RGB/     links to the frames
     DATASET/VIDEO/GT/      masks, white on black; maps, such as depth, have further folders
-    DATASET/import.json    an `ImportCall` for each import: its arguments and videos
 
-Importers call `import_video` for each video, and then `write_record`. A `rule` says how source
-masks are read (`mask_rules`), and `target` is the folder of one video.
+Importers call `import_video` for each video. Three context managers guard that: `lock_data_root`
+the whole command, `mark_unfinished` a dataset, and `drop_leftovers` a video. A `rule` says how
+source masks are read (`mask_rules`), and `target` is the folder of one video.
 """
 
 import functools
@@ -94,7 +94,7 @@ class ImportFrame:
 
     def describe_size_mismatch(self) -> str | None:
         """Describe a mask that differs in size from the frame; None if there is none."""
-        masks = [mask for mask in self.masks if mask.suffix != ".dat"]
+        masks = [mask for mask in self.masks if mask.suffix != ".dat"]  # FBMS's index
         height, width = images.image_size(self.img) if masks else (0, 0)
         for mask in masks:
             mask_height, mask_width = images.image_size(mask)
@@ -140,9 +140,10 @@ def lock_data_root(root: Path, reporter: Reporter) -> Iterator[None]:
 
 @contextmanager
 def mark_unfinished(folder: Path, force: bool) -> Iterator[None]:
-    """Mark the dataset in `folder` as unfinished during the block.
+    """Mark the dataset in `folder` as unfinished while the `with` block runs.
 
-    After an error, the mark stays unless the dataset is unchanged.
+    After an error, the mark stays unless the dataset has the same entries as before. With `force`,
+    existing videos may have been overwritten, so the mark of such a dataset always stays.
     """
     marker = folder / record_files.UNFINISHED_IMPORT
     names_before = {path.name for path in folders.list_entries(folder)}
@@ -202,16 +203,15 @@ def drop_leftovers(target: Path, say: Callable[[str], None]) -> Iterator[None]:
     lost_frames = old_frames - _list_frame_names(target)
     for folder in folders.list_entries(target):
         if lost_frames and (folder / record_files.FLOW).is_file():
-            if folder.name == "FLOW":
+            if folder.name == "FLOW":  # keep the record of how the deleted flow was computed
                 record = read_bytes(folder / record_files.FLOW)
                 write_bytes(target.parent / record_files.DELETED_FLOW, record)
             remove_atomically(folder)
             say(f"{folder}: deleted, because the video has lost frames.")
         elif folders.guess_kind(folder) not in (None, "img", "flow"):
             files = folders.list_images(folder)
-            if stale_files := [
-                file for file in files if file.stem in lost_frames or not file.exists()
-            ]:
+            stale_files = [file for file in files if file.stem in lost_frames or not file.exists()]
+            if stale_files:
                 for path in [folder] if stale_files == files else stale_files:
                     remove_atomically(path)
                 count = counted(len(stale_files), "file")
@@ -231,24 +231,23 @@ def import_maps(target: Path, frames: Sequence[ImportFrame], force: bool) -> Non
     for kind, files in files_of.items():
         array = arrays.get_file_array(kind)
         _link_files(array, target, files, force)
-        for existing_kind, folder in folders.list_map_folders(
-            target
-        ):  # the same map in another role
+        # Delete an earlier import of the same map in another role, as `edge.mask`.
+        for existing_kind, folder in folders.list_map_folders(target):
             if existing_kind != kind and arrays.get_file_array(existing_kind).key == array.key:
                 remove_atomically(folder)
 
 
 def _link_files(array: arrays.Array, target: Path, files: Mapping[str, Path], force: bool) -> None:
-    """Link `files` by their new names into the folder of an `array`; convert those of NumPy."""
+    """Fill an array's folder with links, given new name -> file. NumPy files are converted."""
     if force or not has_exact_files(target / array.folder, files):
-        with replace_atomically(target / array.folder) as partial:
-            partial.mkdir()
+        with replace_atomically(target / array.folder) as draft:
+            draft.mkdir()
             for name, file in files.items():
                 if file.suffix.lower() != array_files.NUMPY_SUFFIX:
-                    link_or_copy(file, partial / name, relative=True)
+                    link_or_copy(file, draft / name, relative=True)
                     continue
                 suffix, data = array_files.encode_array(array, array_files.read_array(array, file))
-                (partial / name).with_suffix(suffix).write_bytes(data)
+                (draft / name).with_suffix(suffix).write_bytes(data)
 
 
 def import_masks(
@@ -278,6 +277,7 @@ def import_masks(
         return False
 
     def fingerprint_inputs() -> dict[str, str]:
+        """Return the rule, and a hash of the source files of each mask."""
         files = ({str(n): file for n, file in enumerate(f.masks)} for f in masked_frames.values())
         encoding = f"{rule}, compared with the frames" if cut_outs.is_lossy(rule) else str(rule)
         # the key is stored in records
@@ -287,6 +287,7 @@ def import_masks(
         }
 
     def is_whole(_: derived.Record) -> bool:
+        """Return whether GT has exactly the expected masks, with links to the right files."""
         complete = {path.name for path in folders.list_images(gt)} == masked_frames.keys()
         sources = {
             gt / name: frame.masks[0] for name, frame in masked_frames.items() if frame.masks
@@ -303,7 +304,7 @@ def import_masks(
         is_whole=is_whole,
         say=say,
     ) as draft:
-        if draft is None:
+        if draft is None:  # up to date; otherwise `draft` is the temporary folder to fill
             return has_overlap
 
         def write_mask(name: str, frame: ImportFrame) -> None:
@@ -344,6 +345,7 @@ def _import_objects(
     different objects overlap.
     """
     frames = [frame for frame in masked_frames.values() if frame.masks]
+    # If each object has its own files, their IDs come from a pattern or else from their names.
     id_by_file = {file: n for f in frames for file, n in zip(f.masks, f.object_ids, strict=False)}
     if not id_by_file and rule != "fbms":
         id_by_file = objects.number_files(frame.masks for frame in frames)
@@ -359,12 +361,11 @@ def _import_objects(
         return fingerprint_masks() | {"IDs": f"{ids} {list(id_by_file.values())}"}
 
     def is_whole(record: derived.Record) -> bool:
-        counts = [
-            len(folders.list_images(target / array.folder)) for array in (id_array, void_array)
-        ]
+        id_count = len(folders.list_images(target / id_array.folder))
+        void_count = len(folders.list_images(target / void_array.folder))
         if id_by_file and "overlaps" not in record.made:  # painted by an older rule
             return False
-        return counts[0] == len(masked_frames) and counts[1] >= record.made.get("void", 0)
+        return id_count == len(masked_frames) and void_count >= record.made.get("void", 0)
 
     record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
     record_file = target / id_array.folder / record_files.CONVERTED_MASKS
@@ -388,21 +389,27 @@ def _import_objects(
             else:
                 object_ids, ignore = mask_rules.read_objects(rule, frame.masks)
                 if ignore.any():
-                    void_files[name] = array_files.encode_array(void_array, ignore)[1]
-            (draft / name).write_bytes(array_files.encode_array(id_array, object_ids)[1])
+                    _, void_png = array_files.encode_array(void_array, ignore)
+                    void_files[name] = void_png
+            _, id_png = array_files.encode_array(id_array, object_ids)
+            (draft / name).write_bytes(id_png)
 
         _convert_frames(write_objects, masked_frames)
         record.made.update(void=len(void_files), overlaps=len(overlapping_frames))
-        _remove_converted(target / void_array.folder)
-        if void_files and not (target / void_array.folder).exists():  # or it is a map of the user
-            with replace_atomically(target / void_array.folder) as partial:
-                partial.mkdir()
-                for name, data in {
-                    **void_files,
-                    record_files.CONVERTED_MASKS: record.dump(),
-                }.items():
-                    (partial / name).write_bytes(data)
+        _replace_void_folder(target / void_array.folder, void_files, record)
     return bool(overlapping_frames)
+
+
+def _replace_void_folder(folder: Path, files: Mapping[str, bytes], record: derived.Record) -> None:
+    """Replace the images of void pixels, unless the user has imported that folder as a map."""
+    _remove_converted(folder)
+    if not files or folder.exists():
+        return
+    with replace_atomically(folder) as draft:
+        draft.mkdir()
+        for name, data in files.items():
+            (draft / name).write_bytes(data)
+        (draft / record_files.CONVERTED_MASKS).write_bytes(record.dump())
 
 
 def _remove_objects(target: Path) -> None:
@@ -412,6 +419,7 @@ def _remove_objects(target: Path) -> None:
 
 
 def _remove_converted(folder: Path) -> None:
+    """Delete a folder if an import has derived it from masks."""
     if (folder / record_files.CONVERTED_MASKS).is_file():
         remove_atomically(folder)
 
@@ -450,6 +458,7 @@ class ImportCall:
     stride: int | None = None
     damaged: bool = False
     maps: tuple[str, ...] = ()
+    """The values of `--map`, each as `KEY[:ROLE]=FOLDER`."""
     videos: tuple[str, ...] | None = None
     """The videos that the import wrote; None if unknown."""
     removed: tuple[str, ...] = ()
@@ -531,7 +540,11 @@ class ImportCall:
 
 
 def _supersedes(new: str | None, old: str | None) -> bool:
-    """Return whether a `new` source of masks or maps is the `old` one, or corrects its pattern."""
+    """Return whether a `new` source of masks or maps makes the `old` source obsolete.
+
+    It does if there was no old source, if both are equal, or if the new source is a pattern in the
+    same folder, which is taken as a correction.
+    """
     if old is None or old == new:
         return True
     if new is None or not patterns.is_pattern(new):
@@ -574,7 +587,7 @@ def write_record(
             removed = tuple(name for name in earlier.removed if name not in (call.videos or ()))
             calls.append(replace(earlier, removed=removed))
     if card is None:
-        source_record.record_source_paths(folder, [*call.list_paths(), *map(str, files)])
+        source_record.scan_and_record(folder, [*call.list_paths(), *map(str, files)])
         source_record.forget_patterns(folder, (p for c in (*calls, call) for p in c.list_paths()))
     else:
         source_record.record_source_files(folder, files, {})
@@ -590,6 +603,7 @@ def replace_calls(folder: Path, calls: Sequence[ImportCall]) -> None:
 
 
 def _write_calls(folder: Path, record: Mapping[str, object], calls: Sequence[ImportCall]) -> None:
+    """Write `record` and `calls` as import.json. Paths inside the project become relative."""
     relative_calls = (
         call.convert_paths(lambda path: name_in_project(path, folder)) for call in calls
     )

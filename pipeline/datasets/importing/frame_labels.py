@@ -33,10 +33,14 @@ class FrameLabeller:
         """An example for `--masks`, and for each `--map`."""
         self._frame_count = 0
         self._omitted_count = 0
+        """Frames that the labels omit, so that they may be either empty or unlabelled."""
         self._map_counts: Counter[str] = Counter()
 
     def label_images(self, video: FoundVideo, step: int) -> list[ImportFrame]:
-        """Return the frames of a video of image files whose numbers are `step` apart."""
+        """Return the frames of an image sequence with their masks and maps.
+
+        `step` is `--stride`.
+        """
         by_name = {
             frame.name: ImportFrame(
                 frame.img, (frame.gt,) if frame.gt else (), frame.maps, frame.name
@@ -44,15 +48,23 @@ class FrameLabeller:
             for frame in video.frames
         }
         selected_names = frame_names.subsample_frames(list(by_name), step)
-        return self._label_frames(video, [by_name[name] for name in selected_names], list(by_name))
+        return self._attach_masks_and_maps(
+            video, [by_name[name] for name in selected_names], list(by_name)
+        )
 
     def label_decoded(
         self, video: FoundVideo, length: int, files: Mapping[str, Path]
     ) -> list[ImportFrame]:
-        """Return the frames in `files`, which were decoded from a video file of this `length`."""
-        return self._label_frames(video, list(map(ImportFrame, files.values())), length)
+        """Return the decoded frames of a video file with their masks and maps.
 
-    def _label_frames(
+        Args:
+            video: The video file.
+            length: Its number of frames, before `--stride` is applied.
+            files: Frame name -> decoded image, for the frames that are imported.
+        """
+        return self._attach_masks_and_maps(video, list(map(ImportFrame, files.values())), length)
+
+    def _attach_masks_and_maps(
         self, video: FoundVideo, frames: list[ImportFrame], all_frames: Sequence[str] | int
     ) -> list[ImportFrame]:
         """Return `frames` with their masks and maps.
@@ -90,6 +102,15 @@ class FrameLabeller:
         option: str,
         title: str,
     ) -> matching.FrameMatch:
+        """Match files to frames, and keep the notes, warnings and one example for later.
+
+        Args:
+            video: The video.
+            files: Its masks, or the files of one map.
+            all_frames: The names of all frames, or the length of a video file.
+            option: The text before a suggested pattern, such as `--masks ` or `--map depth=`.
+            title: The prefix of the notes.
+        """
         match = matching.Matcher(video.name, str(video.path), files, option).match(all_frames)
         if match.notes:
             self._notes.append(f"{title}: {'; '.join(match.notes)}")

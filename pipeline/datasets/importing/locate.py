@@ -65,7 +65,13 @@ class _Mismatch(NamedTuple):
 
 
 def find_splits(card: Card, source: Tree, name: str) -> dict[str, SplitFiles]:
-    """Return the files of each split of `card` in `source`, a folder or archive called `name`."""
+    """Return the files of each split of a card; empty if the download has none.
+
+    Args:
+        card: The card of the dataset.
+        source: The file names in the download, by folder.
+        name: The name of the download's folder or archive.
+    """
     for base in iter_base_folders(card, source):
         files = {
             key: _find_split(card, split, source, base, name) for key, split in card.splits.items()
@@ -83,13 +89,13 @@ def find_splits(card: Card, source: Tree, name: str) -> dict[str, SplitFiles]:
 def _find_denser(
     card: Card, split: CardSplit, split_files: SplitFiles, source: Tree
 ) -> SplitFiles | None:
-    """Return another folder of the split with more frames, if the usual package skips frames."""
+    """Return another folder of the split that has more frames, or None; see `SplitFiles.denser`."""
     if card.step == 1:
         return None
     with_other_roots = replace(
         split, roots=tuple(root for root in split.roots if root != split_files.root)
     )
-    candidate = _find_split(card, with_other_roots, source, split_files.base, "")
+    candidate = _find_split(card, with_other_roots, source, split_files.base, name="")
     return (
         candidate if candidate and candidate.count_frames() > split_files.count_frames() else None
     )
@@ -121,7 +127,7 @@ def _find_split(
     for root in split.roots:
         root_name = root.rpartition("/")[2]
         # the user may have passed the folder of the split
-        is_split_folder = root and root_name == (base.rstrip("/").rpartition("/")[2] or name)
+        is_split_folder = bool(root) and root_name == _get_base_name(base, name)
         paths = [f"{base}{root}/" if root else base]
         if is_split_folder:
             paths.append(base)
@@ -149,6 +155,11 @@ def _find_split(
     return None
 
 
+def _get_base_name(base: str, download_name: str) -> str:
+    """Return the name of the folder `base`, which is the download itself if `base` is empty."""
+    return base.rstrip("/").rpartition("/")[2] or download_name
+
+
 def _collect_videos(
     card: Card, layout: DownloadLayout, source: Tree, path: str, root: str
 ) -> dict[str, dict[str, Files]]:
@@ -159,6 +170,7 @@ def _collect_videos(
     kind_patterns = [(kind, pattern) for kind in patterns for pattern in patterns[kind]]
     for kind, pattern in kind_patterns:
         for values, file in file_tree.match_pattern(source, pattern, {"root": root}, path):
+            # All other placeholders together form the name of the video.
             parts = [v for k, v in values.items() if k not in ("frame", "object", "root")]
             video = card.get_official_name("_".join(parts))
             if kind == "img" or video in files_of:
@@ -176,10 +188,17 @@ def check_download(
     download_path: str,
     cards: Iterable[Card],
 ) -> None:
-    """Raise DataError if the download is not the dataset of `card`; suggests others of `cards`.
+    """Raise DataError if the download is not the expected dataset, and suggest a better card.
 
-    Videos are recognised by the names on the card, else by its pattern for names, still images by
-    their number. Without a list of videos in the download, the names of all splits are accepted.
+    Videos are recognised by the names or the name pattern on the card, and stills by their number.
+
+    Args:
+        card: The card of the expected dataset.
+        splits: The result of `find_splits`.
+        source: The file names in the download, by folder.
+        name: The name of the download's folder or archive.
+        download_path: Its path, for messages.
+        cards: All known cards.
     """
     other_cards = [candidate for candidate in cards if candidate is not card]
     if not splits:
@@ -200,8 +219,8 @@ def check_download(
         )
     for key, split in splits.items():
         if card.kind == "image":
-            label = split.base.rstrip("/").rpartition("/")[2] or name
-            mismatch = _diagnose_images(card, key, split.count_frames(), label, other_cards)
+            folder_name = _get_base_name(split.base, name)
+            mismatch = _diagnose_images(card, key, split.count_frames(), folder_name, other_cards)
         else:
             mismatch = _diagnose_videos(card, split, other_cards)
         if mismatch:
@@ -219,6 +238,7 @@ def _list_roots(card: Card) -> list[str]:
 
 
 def _suggest_cards(matching_cards: list[str], download_path: str) -> str:
+    """Return the cards as text, followed by the import command for the first of them."""
     command = shell("vsodpipe", "import", matching_cards[0].split(" ")[0], download_path)
     return f"{' or '.join(matching_cards)}: {command}"
 
@@ -260,6 +280,7 @@ def _diagnose_videos(
     if card.file is not None and not official and not card.pattern:
         return None  # a private card that names no video takes any
     known_share = _measure_known_share(card, split_files)
+    # For every other known split: the fraction of these videos that it lists.
     shares = {}
     for candidate in (card, *other_cards):
         for key, split in candidate.splits.items():
@@ -287,11 +308,11 @@ def _diagnose_videos(
 
 
 def _diagnose_images(
-    card: Card, key: str, count: int, label: str, other_cards: Sequence[Card]
+    card: Card, expected_split: str, count: int, folder_name: str, other_cards: Sequence[Card]
 ) -> _Mismatch | None:
-    """Return why `count` images in a folder `label` are not split `key`; None if they may be."""
+    """Return a mismatch if the image count or folder name is that of another split; else None."""
     image_cards = [candidate for candidate in (card, *other_cards) if candidate.kind == "image"]
-    split = card.splits[key]
+    split = card.splits[expected_split]
     matching_cards = [
         f"{candidate.key} (split {split_key})"
         for candidate in image_cards
@@ -305,8 +326,10 @@ def _diagnose_images(
     cards_with_name = []
     for candidate in image_cards:
         roots = (root.rpartition("/")[2] for root in _list_roots(candidate) if root)
-        if label.lower() in {name.lower() for name in (candidate.name, *candidate.folders, *roots)}:
+        if folder_name.lower() in {
+            name.lower() for name in (candidate.name, *candidate.folders, *roots)
+        }:
             cards_with_name.append(candidate.key)
     if cards_with_name and card.key not in cards_with_name:
-        return _Mismatch(f"the folder is called {label}", cards_with_name)
+        return _Mismatch(f"the folder is called {folder_name}", cards_with_name)
     return None

@@ -9,6 +9,8 @@
     fbms      the regions listed in a `*Def.dat`
 
 A dataset card names its rule, and `read_for_frame` applies the rule to the masks of one frame.
+If masks tell objects apart, `read_objects` reads their IDs from one file, and `read_object_files`
+from a file for each. Masks that were rendered from labels keep their IDs with `save_object_ids`.
 Source: documentation and public loaders of the datasets.
 """
 
@@ -44,7 +46,7 @@ Rule = str | mask_decoding.MaskEncoding
 
 
 def can_link(rule: Rule, files: tuple[Path, ...]) -> bool:
-    """Return whether the mask in `files` can be linked: one PNG, by its `rule` white on black.
+    """Return whether a mask needs no conversion, being a single grey PNG that is white on black.
 
     Raises DataError for a file that is not an image.
     """
@@ -56,7 +58,11 @@ def can_link(rule: Rule, files: tuple[Path, ...]) -> bool:
 
 
 def read_for_frame(rule: Rule, files: tuple[Path, ...], frame: Path) -> Levels:
-    """Return the mask in `files` of the image `frame`; see `read`."""
+    """Return the mask of the image file `frame`, as `read` does for a given size.
+
+    This also handles lossy cut-outs: masks that show the object's own pixels on a plain background.
+    These are compared with the frame.
+    """
     if isinstance(rule, mask_decoding.MaskEncoding) and cut_outs.is_lossy(rule):
         return _mask_to_levels(
             np.logical_or.reduce([cut_outs.read_cut_out(f, frame, rule).mask for f in files])
@@ -92,7 +98,11 @@ def read(rule: Rule, files: tuple[Path, ...], size: tuple[int, int]) -> Levels:
             _mask_to_levels(values >= 128), (w, h), interpolation=cv2.INTER_NEAREST_EXACT
         )
         return mask.astype(np.uint8)
-    threshold = 128 if rule == "half" else max(1, int(values.max(initial=0))) // 2 + 1
+    if rule == "half":
+        threshold = 128
+    else:  # "maximum"
+        maximum = max(1, int(values.max(initial=0)))
+        threshold = maximum // 2 + 1
     return _mask_to_levels(_require_size(path, values >= threshold, size))
 
 
@@ -117,7 +127,7 @@ def tells_objects_apart(rule: Rule, mask: Path) -> bool:
 
 
 def read_objects(rule: Rule, files: tuple[Path, ...]) -> objects.Objects:
-    """Return the objects of a frame whose mask tells them apart; see `read`."""
+    """Return a frame's object IDs and void pixels. Requires that `tells_objects_apart` is true."""
     if rule == "fbms":
         regions = _read_regions(files[0])
         ids = np.zeros(regions.shape, np.uint16)
@@ -134,12 +144,13 @@ def read_objects(rule: Rule, files: tuple[Path, ...]) -> objects.Objects:
 
 
 def read_object_files(rule: Rule, files: tuple[Path, ...], frame: Path) -> list[objects.Region]:
-    """Return the pixels of each object of the image `frame`, which has a file for each."""
+    """Return the flat indices of the foreground pixels in each of a frame's mask `files`."""
     levels = (read_for_frame(rule, (file,), frame) for file in files)
     return [np.flatnonzero(level > mask_decoding.THRESHOLD) for level in levels]
 
 
 def _read_levels(encoding: mask_decoding.MaskEncoding, path: Path, size: tuple[int, int]) -> Levels:
+    """Read one mask file as grey levels. Masks in lossy formats are binarised."""
     levels = _require_size(path, mask_decoding.read_soft_mask(path, encoding), size)
     if path.suffix.lower() in LOSSLESS:
         return levels
@@ -165,27 +176,29 @@ def _require_size(path: Path, mask: NDArray[T], size: tuple[int, int]) -> NDArra
     return mask
 
 
-def list_fbms_masks(dat: Path, frames: int) -> dict[int, Path]:
-    """Return the frames that `dat`, a `*Def.dat`, annotates: position from 0 -> mask file.
+def list_fbms_masks(dat: Path, frame_count: int) -> dict[int, Path]:
+    """Parse the index `*Def.dat` of an FBMS video; return frame position (from 0) -> mask file.
 
-    Raises DataError for positions beyond the number of `frames`, and for missing masks.
+    Raises DataError for positions beyond `frame_count`, and for missing masks.
     """
     text = _read_dat(dat)
-    blocks = re.findall(r"Frame number:\s*(\d{1,9})\s*File name:[ \t]*\r?\n?[ \t]*([^\r\n]+)", text)
+    entries = re.findall(
+        r"Frame number:\s*(\d{1,9})\s*File name:[ \t]*\r?\n?[ \t]*([^\r\n]+)", text
+    )
     stated_count = re.search(r"Total number of labell?ed frames[^:]*:\s*(\d{1,9})", text)
-    if not stated_count or int(stated_count[1]) != len(blocks):
+    if not stated_count or int(stated_count[1]) != len(entries):
         raise DataError(
             f"{dat}: expected {stated_count[1] if stated_count else 'a number of'} labelled "
-            f"frames, got {len(blocks)}. Restore the file."
+            f"frames, got {len(entries)}. Restore the file."
         )
     files: dict[int, Path] = {}
-    for position, listed_path in blocks:
+    for position, listed_path in entries:
         name = re.split(r"[/\\]", listed_path.strip())[-1]
         file = dat.parent / name
-        if int(position) >= frames or int(position) in files:
+        if int(position) >= frame_count or int(position) in files:
             raise DataError(
-                f"{dat}: frame {position} is listed twice, or the video has only {frames} frames. "
-                "Restore the frames."
+                f"{dat}: frame {position} is listed twice, or the video has only {frame_count} "
+                "frames. Restore the frames."
             )
         if name in ("", ".", "..") or not os.path.isfile(file):  # also False for overlong names
             raise DataError(f"{dat}: lists the mask {name}, which is missing. Restore it.")
@@ -194,9 +207,9 @@ def list_fbms_masks(dat: Path, frames: int) -> dict[int, Path]:
 
 
 def _read_foreground_regions(dat: Path) -> list[int]:
-    """Return the numbers of the foreground regions in a `*Def.dat`: all except the background.
+    """Return the pixel values of the foreground regions, which a `*Def.dat` calls scales.
 
-    Colours without a region belong to region 0.
+    Values that are not listed count as background.
     """
     scales = [int(n) for n in re.findall(r"Scale of region \d+:\s*(\d{1,9})", _read_dat(dat))]
     if not scales:

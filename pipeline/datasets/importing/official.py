@@ -61,31 +61,44 @@ def import_dataset(
     stride = settings.stride
     if stride is not None and (card.kind == "image" or stride < 1):
         raise UsageError(f"--stride {stride}: expected at least 1, and a dataset of videos.")
-    base, card_splits = _open_download(card, cards, source, root, reporter, settings.force)
+    download_dir, card_splits = _open_download(card, cards, source, root, reporter, settings.force)
     imported = []
     for member, downloads in card_splits:
-        imported += _import_splits(member, downloads, base, source, root, reporter, settings)
+        imported += _import_splits(
+            member, downloads, download_dir, source, root, reporter, settings
+        )
     return imported
 
 
 def _import_splits(
     card: Card,
     downloads: Mapping[str, SplitFiles],
-    base: Path,
+    download_dir: Path,
     source: Path,
     root: Path,
     reporter: Reporter,
     settings: ImportSettings,
 ) -> list[ImportedDataset]:
-    """Import the splits of a card. `base` is the folder of the download `source`."""
+    """Write a dataset folder for each split of a card that the download has.
+
+    Args:
+        card: The card.
+        downloads: The files of each split, relative to `download_dir`.
+        download_dir: The download's folder, which for an archive is the unpacked copy.
+        source: The download as the user has named it.
+        root: The data root.
+        reporter: Receives progress and notes.
+        settings: The options of the import.
+    """
     step = settings.stride or card.step
     splits = {
-        name: _collect_split(card, name, files, base, step) for name, files in downloads.items()
+        name: _collect_split(card, name, files, download_dir, step)
+        for name, files in downloads.items()
     }
     listed_videos = {video for videos, _ in splits.values() for video in videos}
     if not listed_videos:
         raise DataError(
-            f"{base}: has lists of videos, but not their frames. Choose a folder with both."
+            f"{download_dir}: has lists of videos, but not their frames. Choose a folder with both."
         )
     shared_videos = {
         video for files in downloads.values() if files.is_shared for video in files.videos
@@ -99,8 +112,8 @@ def _import_splits(
         if not videos:
             reporter.say(f"note: {folder.name} is left out: {source} has none of its videos")
             continue
-        videos, map_notes = _name_maps(videos)
-        written = tuple(filter(None, videos))
+        videos, map_notes = _resolve_map_kinds(videos)
+        written = tuple(video for video in videos if video)  # stills have an empty name
         added = tuple(video for video in written if not (folder / video).exists())
         _write_split(videos, downloads[name].layout.mask, folder, reporter, settings)
         if card.kind == "video":
@@ -147,14 +160,14 @@ def _open_download(
         )
     family = [card, *(cards[key] for key in card.includes if key in cards)]
     search_results = [(member, locate.find_splits(member, tree, name)) for member in family]
-    base = root / record_files.SOURCES_FOLDER / card.key / name if is_archive else source
+    download_dir = root / record_files.SOURCES_FOLDER / card.key / name if is_archive else source
     needs_unpacking = is_archive
     has_masks = any(files.has_masks for _, splits in search_results for files in splits.values())
     if not has_masks and copies.may_be_copy(card, cards.values(), tree, name):
         if needs_unpacking:
-            archive.extract_archive(source, base, reporter, force=force)
+            archive.extract_archive(source, download_dir, reporter, force=force)
             needs_unpacking = False
-        if copy_splits := copies.find_splits(card, base, tree, name, reporter):
+        if copy_splits := copies.find_splits(card, download_dir, tree, name, reporter):
             search_results = [(card, copy_splits)]
     # If nothing was found, the check of the first card raises the error.
     card_splits = [
@@ -168,12 +181,16 @@ def _open_download(
                 f"note: {member.name} is left out: {source} has no {member.layouts[0].gt[0]}"
             )
     if needs_unpacking:
-        archive.extract_archive(source, base, reporter, force=force)
-    return base, card_splits
+        archive.extract_archive(source, download_dir, reporter, force=force)
+    return download_dir, card_splits
 
 
-def _name_maps(videos: Videos) -> tuple[Videos, tuple[str, ...]]:
-    """Return the videos with maps keyed by kind (`edge.mask`), not as on the card, and notes."""
+def _resolve_map_kinds(videos: Videos) -> tuple[Videos, tuple[str, ...]]:
+    """Replace the map names of the card (`edge`) by kinds, which include the role (`edge.mask`).
+
+    Returns:
+        The videos with the new keys in `ImportFrame.maps`, and notes on custom maps.
+    """
     frames = [frame for video_frames in videos.values() for frame in video_frames]
     kinds = {}
     notes = []
@@ -194,28 +211,22 @@ def _name_maps(videos: Videos) -> tuple[Videos, tuple[str, ...]]:
 
 
 def _collect_split(
-    card: Card, key: str, split_files: SplitFiles, base: Path, step: int
+    card: Card, key: str, split_files: SplitFiles, download_dir: Path, step: int
 ) -> tuple[Videos, tuple[str, ...]]:
-    """Return the videos of one split, after reading the headers of their files, and notes."""
+    """Pair the frames of the split `key` with their masks and maps. `step` is the stride.
+
+    Returns:
+        The frames of each video, and notes on assumptions and on differences from the card.
+    """
     split = card.splits[key]
     rule = split_files.layout.mask
     names: Iterable[str] = split.videos if split_files.is_shared else split_files.videos
     if split_files.list_file:
-        names = dataset_cards.read_video_list(base / split_files.list_file, split_files.videos)
-    videos = {}
-    notes = []
-    dense_videos = {}
-    if split_files.denser is not None and step % card.step:
-        dense_videos = split_files.denser.videos
-        notes.append(
-            f"the frames are those of {split_files.denser.root}, the masks of {split_files.root}"
+        names = dataset_cards.read_video_list(
+            download_dir / split_files.list_file, split_files.videos
         )
-        if sparse_videos := [video for video in split_files.videos if video not in dense_videos]:
-            notes.append(
-                f"not in {split_files.denser.root}, and so with fewer frames: {few(sparse_videos)}"
-            )
-    elif split_files.denser is not None:
-        notes.append(f"{split_files.denser.root} is not used; --stride 1 imports its frames")
+    videos = {}
+    dense_videos, notes = _choose_dense_videos(card, split_files, step)
     for video in names:
         if video not in split_files.videos:
             continue
@@ -226,9 +237,9 @@ def _collect_split(
                 "img": files_by_kind["img"] | dense_videos[video]["img"],
             }
         if card.kind == "image":
-            frames, video_notes = _collect_stills(files_by_kind, base)
+            frames, video_notes = _collect_stills(files_by_kind, download_dir)
         else:
-            frames, video_notes = _collect_frames(rule, video, files_by_kind, base, step)
+            frames, video_notes = _collect_frames(rule, video, files_by_kind, download_dir, step)
         notes += video_notes
         if frames:
             videos[video] = frames
@@ -246,9 +257,29 @@ def _collect_split(
             notes += _describe_copy(videos)
         if step > 1:
             notes.append(f"only frames whose numbers are {step} apart are imported (--stride)")
+        # Frame counts are only compared if no frames are skipped.
         expected = split if step == card.step == 1 else replace(split, frames=None)
         notes = [*_compare_with_card(card, expected, videos), *notes]
     return videos, tuple(notes)
+
+
+def _choose_dense_videos(
+    card: Card, split_files: SplitFiles, step: int
+) -> tuple[dict[str, dict[str, Files]], list[str]]:
+    """Decide whether the stride needs a folder with more frames, such as `train_all_frames`.
+
+    Returns:
+        The files of each video in that folder (empty if it is missing or not needed), and notes.
+    """
+    denser = split_files.denser
+    if denser is None:
+        return {}, []
+    if step % card.step == 0:
+        return {}, [f"{denser.root} is not used; --stride 1 imports its frames"]
+    notes = [f"the frames are those of {denser.root}, the masks of {split_files.root}"]
+    if sparse_videos := [video for video in split_files.videos if video not in denser.videos]:
+        notes.append(f"not in {denser.root}, and so with fewer frames: {few(sparse_videos)}")
+    return denser.videos, notes
 
 
 def _describe_copy(videos: Videos) -> list[str]:
@@ -260,16 +291,16 @@ def _describe_copy(videos: Videos) -> list[str]:
 
 
 def _collect_frames(
-    rule: str, video: str, files_by_kind: dict[str, Files], base: Path, step: int
+    rule: str, video: str, files_by_kind: dict[str, Files], download_dir: Path, step: int
 ) -> tuple[list[ImportFrame], list[str]]:
     """Return the frames of a video with their masks, and notes on them."""
-    image_files = [base / path for paths in files_by_kind["img"].values() for path in paths]
-    gt = [base / path for paths in files_by_kind["gt"].values() for path in paths]
+    image_files = [download_dir / path for paths in files_by_kind["img"].values() for path in paths]
+    gt = [download_dir / path for paths in files_by_kind["gt"].values() for path in paths]
     frames = frame_names.sort_frames(image_files)
     notes = []
     if rule == "fbms" and gt:
         names = list(frames)
-        (dat,) = gt
+        (dat,) = gt  # FBMS has one index file, which lists the masks
         index = mask_rules.list_fbms_masks(dat, len(frames))
         masks_of: dict[str, tuple[Path, ...]] = {
             names[position]: (file, dat) for position, file in index.items()
@@ -277,7 +308,7 @@ def _collect_frames(
     else:
         masks = frame_names.match_files(frames, gt)
         if rule != "union":  # which has one mask per object
-            masks.require_one_per_frame()
+            masks.require_one_per_frame()  # raises DataError otherwise
         if masks.shift:
             notes.append(f"{video}: {masks.describe_shift('mask')}: paired in order")
         if masks.extra:
@@ -285,7 +316,7 @@ def _collect_frames(
         masks_of = masks.files
     maps: dict[str, dict[str, Path]] = {}
     for kind in files_by_kind.keys() - {"img", "gt"}:
-        files = [base / path for paths in files_by_kind[kind].values() for path in paths]
+        files = [download_dir / path for paths in files_by_kind[kind].values() for path in paths]
         for name, file in frame_names.pair_files(frames, files, f"{kind} image").items():
             maps.setdefault(name, {})[kind] = file
     import_frames = [
@@ -299,21 +330,23 @@ def _collect_frames(
 
 
 def _collect_stills(
-    files_by_kind: dict[str, Files], base: Path
+    files_by_kind: dict[str, Files], download_dir: Path
 ) -> tuple[list[ImportFrame], list[str]]:
     """Return still images with masks and other inputs, paired by file stem, and notes."""
     stills = []
     mismatches = []
     for stem, paths in files_by_kind["img"].items():
         if len(paths) > 1:
-            raise DataError(f"{base / paths[1]}: appears twice (also {paths[0]}). Remove one.")
-        masks = tuple(base / path for path in files_by_kind["gt"].get(stem, ()))
+            raise DataError(
+                f"{download_dir / paths[1]}: appears twice (also {paths[0]}). Remove one."
+            )
+        masks = tuple(download_dir / path for path in files_by_kind["gt"].get(stem, ()))
         maps = {
-            kind: base / files[stem][0]
+            kind: download_dir / files[stem][0]
             for kind, files in files_by_kind.items()
             if kind not in ("img", "gt") and stem in files
         }
-        still = ImportFrame(base / paths[0], masks, maps)
+        still = ImportFrame(download_dir / paths[0], masks, maps)
         # DUTS has such pairs; they are unusable
         if problem := still.describe_size_mismatch():
             mismatches.append(problem)
@@ -391,7 +424,7 @@ def _write_split(
         for video, frames in videos.items():
             masks = [mask for frame in frames for mask in frame.masks]
             encoding: mask_rules.Rule = rule
-            if rule in ("objects", "soft"):
+            if rule in ("objects", "soft"):  # these rules detect the encoding from sampled masks
                 survey = mask_survey.survey_masks(
                     masks,
                     choice=settings.masks_as,
@@ -404,7 +437,10 @@ def _write_split(
                     surveys.append(survey)
             target = folder / video
             with data_folder.drop_leftovers(target, reporter.say):
-                if data_folder.import_video(encoding, target, frames, settings.force, reporter.say):
+                has_overlap = data_folder.import_video(
+                    encoding, target, frames, settings.force, reporter.say
+                )
+                if has_overlap:
                     overlapping.append(video)
             counter.advance()
     mask_survey.report_surveys(folder.name, surveys, reporter)

@@ -46,30 +46,29 @@ def plan_repair(folder: Path, limit: TimeLimit = NO_LIMIT) -> Repair | None:
     missing_folders = sorted({_find_missing_root(file) for file in broken_links.values()})
     names = few([shorten_location(str(path)) for path in (*changed_paths, *missing_folders)])
     reason = f"its sources have changed since the import: {names}"
+
+    # Repeat the imports that read an affected path, or all imports if none is known to.
     calls = [call for call in data_folder.read_calls(folder) if call.sources]
     paths = [*changed_paths, *broken_links.values()]
     calls = [call for call in calls if _reads_any(call, paths)] or calls
-    new_paths = _find_renamed(folder, [path for path in missing_folders if _is_named(path, calls)])
+    new_paths = _find_renamed(
+        folder, [path for path in missing_folders if _contains_source(path, calls)]
+    )
     lost_videos = sorted(
         link.parent.name
         for link, file in broken_links.items()
-        if link.name == "RGB" and not _keeps_name(link.parent.name, file, new_paths)
+        if link.name == "RGB" and not _can_reimport(link.parent.name, file, new_paths)
     )
-    card = None
-    with suppress(DataError, AttributeError):
-        card = read_json(folder / record_files.IMPORT, "").get("card")
+
+    card = _read_card_key(folder)
     dataset_args = [card] if card else ["--own", folder.name]
     import_words = ("vsodpipe", "import", *dataset_args)
     data_option = catalogue.data_option(folder.parent)
-    commands = []
-    for call in calls:
-        moved_call = call.convert_paths(partial(_follow_renaming, new_paths))
-        valid_call = _drop_missing_paths(moved_call)
-        force = ["--force"] if moved_call.sources != call.sources and not card else []
-        if valid_call.sources:
-            commands.append(
-                shell(*import_words, *valid_call.list_arguments(), *force, *data_option)
-            )
+    commands = [
+        shell(*import_words, *arguments, *data_option)
+        for arguments in _update_arguments(calls, new_paths, is_benchmark=bool(card))
+    ]
+
     has_new_videos = bool(commands and (changed_paths or new_paths))
     is_all_lost = len(lost_videos) == len(list(folder.glob("*/RGB"))) and not has_new_videos
     # --remove works neither on a benchmark nor on all videos of a dataset.
@@ -83,6 +82,31 @@ def plan_repair(folder: Path, limit: TimeLimit = NO_LIMIT) -> Repair | None:
             commands.append(shell(*import_words, *data_option))
         commands[0] += f" {removal}"
     return Repair(reason, commands, lost_videos)
+
+
+def _read_card_key(dataset: Path) -> str | None:
+    """Return the card with which a dataset was imported; None for `--own` or a damaged record."""
+    card: str | None = None
+    with suppress(DataError, AttributeError):
+        card = read_json(dataset / record_files.IMPORT, "").get("card")
+    return card
+
+
+def _update_arguments(
+    calls: Sequence[ImportCall], new_paths: Mapping[Path, Path], *, is_benchmark: bool
+) -> list[list[object]]:
+    """Return the arguments, with the current paths, of each import that still has sources."""
+    argument_lists = []
+    for call in calls:
+        moved_call = call.convert_paths(partial(_follow_renaming, new_paths))
+        valid_call = _drop_missing_paths(moved_call)
+        if not valid_call.sources:
+            continue
+        arguments = valid_call.list_arguments()
+        if moved_call.sources != call.sources and not is_benchmark:
+            arguments.append("--force")  # or `--own` refuses frames from another folder
+        argument_lists.append(arguments)
+    return argument_lists
 
 
 def _find_broken_links(dataset: Path) -> dict[Path, Path]:
@@ -109,14 +133,18 @@ def _reads_any(call: ImportCall, paths: Collection[Path]) -> bool:
     return any(Path(os.path.realpath(p)).is_relative_to(base) for p in paths for base in bases)
 
 
-def _is_named(folder: Path, calls: Sequence[ImportCall]) -> bool:
-    """Return whether a `folder` is a part of a path that the user has typed."""
+def _contains_source(folder: Path, calls: Sequence[ImportCall]) -> bool:
+    """Return whether `folder` is, or contains, a path that one of the imports has named."""
     paths = (Path(os.path.realpath(path)) for call in calls for path in call.list_paths())
     return any(path.is_relative_to(folder) for path in paths)
 
 
 def _find_renamed(dataset: Path, missing: Sequence[Path]) -> dict[Path, Path]:
-    """Return old -> new path for each `missing` folder whose files are in exactly one sibling."""
+    """Return old -> new path for the `missing` folders that have been renamed.
+
+    The import recorded the digests of some sample files. A folder counts as renamed if exactly one
+    folder beside it has these files.
+    """
     samples = source_record.read_samples(dataset) if missing else {}
     new_paths = {}
     for old_folder in missing:
@@ -138,24 +166,28 @@ def _has_files(folder: Path, digests: Mapping[Path, str]) -> bool:
     existing_digests = {
         folder / file: digests[file] for file in digests if os.path.isfile(folder / file)
     }
-    return bool(existing_digests) and compute_digests(list(existing_digests)) == list(
-        existing_digests.values()
-    )
+    if not existing_digests:
+        return False
+    return compute_digests(list(existing_digests)) == list(existing_digests.values())
 
 
 def _follow_renaming(new_paths: Mapping[Path, Path], path: str) -> str:
     """Return the current path of `path`, given old -> new path of the renamed folders."""
     real_path = Path(os.path.realpath(path))
-    old_folder = next(filter(real_path.is_relative_to, new_paths), None)
-    return (
-        path
-        if old_folder is None
-        else str(new_paths[old_folder] / real_path.relative_to(old_folder))
-    )
+    for old_folder, new_folder in new_paths.items():
+        if real_path.is_relative_to(old_folder):
+            return str(new_folder / real_path.relative_to(old_folder))
+    return path
 
 
-def _keeps_name(video: str, frame: Path, new_paths: Mapping[Path, Path]) -> bool:
-    """Return whether an import finds the `video` of a missing `frame` again, under its name."""
+def _can_reimport(video: str, frame: Path, new_paths: Mapping[Path, Path]) -> bool:
+    """Return whether a new import would find a video again, under the same name.
+
+    Args:
+        video: The name of the video in the dataset.
+        frame: The missing target of one of its links.
+        new_paths: Old -> new path of the renamed folders.
+    """
     new_frame = Path(_follow_renaming(new_paths, str(frame)))
     if new_frame == frame:  # its frames may only have other numbers
         return video in frame.parent.parts[-2:] and bool(folders.list_images(frame.parent))
@@ -163,6 +195,7 @@ def _keeps_name(video: str, frame: Path, new_paths: Mapping[Path, Path]) -> bool
 
 
 def _drop_missing_paths(call: ImportCall) -> ImportCall:
+    """Return the call without those videos, masks and maps whose paths no longer exist."""
     return replace(
         call,
         sources=tuple(filter(source_record.exists, call.sources)),

@@ -1,7 +1,7 @@
 """Record the state of an imported dataset's source files, to tell later when they have changed.
 
-`record_source_paths` and `record_source_files` write the record, and `list_changed` compares it
-with the disk.
+`scan_and_record` records whole folders, and `record_source_files` single files. `list_changed`
+compares the record with the disk, and the `forget_` functions remove entries.
 
 For each source folder, the record has a hash of the file names, and digests of the files that were
 converted. Linked files need no digest, because the dataset shows their current content. A pattern
@@ -52,7 +52,7 @@ class _FolderState(BaseModel):
 _RECORD = TypeAdapter(dict[str, _FolderState])
 
 
-def record_source_paths(dataset: Path, sources: Iterable[str]) -> None:
+def scan_and_record(dataset: Path, sources: Iterable[str]) -> None:
     """Record the files at `sources` (files, folders, globs, patterns) in the folder `dataset`."""
     files = []
     listed_folders = []
@@ -66,7 +66,7 @@ def record_source_paths(dataset: Path, sources: Iterable[str]) -> None:
                 files.append(Path(path))
             for folder, subfolders, _ in os.walk(path):
                 subfolders[:] = (
-                    n for n in subfolders if not _is_left_out(Path(folder, n), outputs)
+                    n for n in subfolders if not _is_hidden_or_output(Path(folder, n), outputs)
                 )
                 if subfolders:
                     subfolders_by_parent[Path(folder)] = sorted(subfolders)
@@ -88,6 +88,7 @@ def exists(source: str) -> bool:
 
 
 def _expand(source: str) -> list[str]:
+    """Return the existing paths that a path, glob or pattern stands for."""
     if patterns.is_pattern(source):
         return list(patterns.PathPattern(source).files)
     return [source] if os.path.exists(source) else glob.glob(source, recursive=True)
@@ -96,15 +97,25 @@ def _expand(source: str) -> list[str]:
 def read_samples(dataset: Path) -> dict[Path, str]:
     """Return the path and the digest of one linked file of each source folder."""
     dataset_dir = os.path.realpath(dataset)
-    return {
-        Path(os.path.realpath(os.path.join(dataset_dir, folder, entry.sample[0]))): entry.sample[1]
-        for folder, entry in _read_record(dataset).items()
-        if entry.sample is not None
-    }
+    digests = {}
+    for folder, entry in _read_record(dataset).items():
+        if entry.sample is not None:
+            name, digest = entry.sample
+            digests[Path(os.path.realpath(os.path.join(dataset_dir, folder, name)))] = digest
+    return digests
 
 
-def record_source_files(dataset: Path, files: Iterable[Path], names: Mapping[Path, str]) -> None:
-    """Add source `files` to the record. `names` has folder -> hash of its file names."""
+def record_source_files(
+    dataset: Path, files: Iterable[Path], name_hashes: Mapping[Path, str]
+) -> None:
+    """Add source files to the record of a dataset, whose links must already be written.
+
+    Args:
+        dataset: The folder of the dataset.
+        files: The files that the import has linked or converted.
+        name_hashes: Folder -> `hash_names` of its files, for folders that were imported whole.
+            Their entries are replaced, whereas those of other folders are extended.
+    """
     link_targets = _list_link_targets(dataset)
     converted_files = []
     samples: dict[Path, Path] = {}
@@ -113,7 +124,7 @@ def record_source_files(dataset: Path, files: Iterable[Path], names: Mapping[Pat
             samples.setdefault(file.parent, file)
         elif file.is_file():
             converted_files.append(file)
-    new_entries = {folder: _FolderState(names=digest) for folder, digest in names.items()}
+    new_entries = {folder: _FolderState(names=digest) for folder, digest in name_hashes.items()}
     for file, digest in zip(samples.values(), compute_digests([*samples.values()]), strict=True):
         new_entries.setdefault(file.parent, _FolderState()).sample = file.name, digest
     for file in converted_files:
@@ -188,10 +199,12 @@ def forget_videos(
         folder = Path(os.path.realpath(dataset / name))
         digests = {f: digest for f, digest in entry.digests.items() if not is_forgotten(folder / f)}
         current_names = _list_names(folder)
+        forgotten_names = entry.digests.keys() - digests.keys()
         if is_forgotten(folder):
             entry.names = entry.inner = entry.sample = None
-        elif entry.names == hash_names({*current_names, *(entry.digests.keys() - digests.keys())}):
-            entry.names = hash_names(current_names)  # the file of a video was deleted first
+        elif entry.names == hash_names({*current_names, *forgotten_names}):
+            # The user may have deleted the removed videos' files; do not report that as a change.
+            entry.names = hash_names(current_names)
         if digests or entry.names or entry.inner or entry.sample:
             stamps = {file: stamp for file, stamp in entry.stamps.items() if file in digests}
             record[name] = entry.model_copy(update={"digests": digests, "stamps": stamps})
@@ -199,28 +212,35 @@ def forget_videos(
 
 
 def list_changed(dataset: Path, limit: TimeLimit = NO_LIMIT) -> list[Path]:
-    """Return the source files of a dataset that have changed, and folders with other files."""
+    """Return the source folders that are new or have other file names, and the changed files.
+
+    The record is checked in batches, so that the time `limit` can end the check early.
+    """
     dataset_dir = os.path.realpath(dataset)
-    entries = _load_entries(dataset)  # validating them all may take seconds
-    folders = []
-    files: list[Path] = []
-    for part in limit.split(list(entries), "source folders"):
-        digests: dict[str, str] = {}
-        for name, entry in _validate_entries({name: entries[name] for name in part}).items():
+    entries = _read_raw_json(dataset)  # validating them all may take seconds
+    changed_folders = []
+    changed_files: list[Path] = []
+    for batch in limit.split(list(entries), "source folders"):
+        recorded_digests: dict[str, str] = {}
+        for name, entry in _validate_entries({name: entries[name] for name in batch}).items():
             folder = os.path.normpath(os.path.join(dataset_dir, name))
             names = _list_names(folder) if entry.names is not None else []
             if names and hash_names(names) != entry.names:
-                folders.append(Path(folder))
+                changed_folders.append(Path(folder))
             if entry.inner is not None:
-                folders += _list_new_folders(Path(folder), entry.inner, dataset)
-            digests |= _list_files_to_hash(os.path.join(folder, ""), entry, limit)
-        pairs = zip(digests.items(), compute_digests(digests), strict=True)
-        files += (Path(file) for (file, recorded), digest in pairs if digest != recorded)
-    return folders + files
+                changed_folders += _list_new_folders(Path(folder), entry.inner, dataset)
+            recorded_digests |= _list_files_to_hash(os.path.join(folder, ""), entry, limit)
+        pairs = zip(recorded_digests.items(), compute_digests(recorded_digests), strict=True)
+        changed_files += (Path(file) for (file, recorded), digest in pairs if digest != recorded)
+    return changed_folders + changed_files
 
 
 def _list_files_to_hash(prefix: str, entry: _FolderState, limit: TimeLimit) -> dict[str, str]:
-    """Return path -> recorded digest of readable files, except videos with an unchanged stamp."""
+    """Return path -> recorded digest for the files of a folder that must be hashed again.
+
+    `prefix` is the folder with a final separator. Unreadable files are skipped, and so are videos
+    with an unchanged stamp.
+    """
     return {
         prefix + name: entry.digests[name]
         for names in limit.split(list(entry.digests), "source files")
@@ -244,23 +264,25 @@ def _list_new_folders(parent: Path, recorded_names: Collection[str], dataset: Pa
     return [
         folder
         for folder in new_folders
-        if not _is_left_out(folder, outputs)
+        if not _is_hidden_or_output(folder, outputs)
         and any(_list_names(Path(subfolder)) for subfolder, _, _ in os.walk(folder))
     ]
 
 
 def _read_record(dataset: Path) -> dict[str, _FolderState]:
     """Return the record by folder; earlier versions wrote none."""
-    return _validate_entries(_load_entries(dataset))
+    return _validate_entries(_read_raw_json(dataset))
 
 
-def _load_entries(dataset: Path) -> dict[str, object]:
+def _read_raw_json(dataset: Path) -> dict[str, object]:
+    """Return the unvalidated record; empty if the file is missing or damaged."""
     with suppress(DataError, ValueError, TypeError, RecursionError):
         return dict(json.loads(read_bytes(dataset / record_files.IMPORT_SOURCES)))
     return {}
 
 
 def _validate_entries(entries: dict[str, object]) -> dict[str, _FolderState]:
+    """Convert raw entries to `_FolderState`s; empty if any is invalid."""
     with suppress(ValidationError):
         return _RECORD.validate_python(entries)
     return {}
@@ -271,7 +293,8 @@ def _write_record(dataset: Path, record: dict[str, _FolderState]) -> None:
     write_bytes(dataset / record_files.IMPORT_SOURCES, json.dumps(values).encode())
 
 
-def _is_left_out(folder: Path, outputs: set[str]) -> bool:
+def _is_hidden_or_output(folder: Path, outputs: set[str]) -> bool:
+    """Return whether a folder is hidden, an unpacked archive, a store, flow, or in `outputs`."""
     is_output = folder.name.endswith(("_FILES", ".zarr")) or "FLOW" in folder.name
     return folder.name.startswith(".") or is_output or os.path.realpath(folder) in outputs
 

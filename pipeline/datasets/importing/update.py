@@ -38,17 +38,16 @@ def inherit_settings(
         return settings
     calls = data_folder.read_calls(folder)
     same_source_calls = [call for call in calls if call.has_sources(sources)]
-    # Sources that are gone are no fault: the dataset keeps what it has of them.
-    masks = next((call.masks for call in reversed(same_source_calls) if call.masks), None)
-    if settings.masks is not None or (masks and not source_record.exists(masks)):
-        masks = None
+    masks = _find_earlier_masks(same_source_calls) if settings.masks is None else None
     maps = {_get_map_key(text): text for call in same_source_calls for text in call.maps}
     explicit_map_keys = set(map(_get_map_key, settings.maps or ()))
     same_mask_calls = [
-        call for call in calls if _has_masks(call, settings.masks or masks, same_source_calls)
+        call for call in calls if _used_same_masks(call, settings.masks or masks, same_source_calls)
     ]
     mask_call = same_mask_calls[-1] if same_mask_calls else ImportCall()
     stride = data_folder.read_stride(folder) if settings.stride is None else None
+
+    # Collect only the inherited options, so that the note can show them as arguments.
     inherited = ImportCall(
         masks=masks,
         classes=() if settings.classes else mask_call.classes,
@@ -76,14 +75,28 @@ def inherit_settings(
     )
 
 
+def _find_earlier_masks(calls: Sequence[ImportCall]) -> str | None:
+    """Return the latest `--masks` of these imports; None if there is none, or its path is gone."""
+    for call in reversed(calls):
+        if call.masks:
+            # A missing source is no error: the dataset keeps the masks that it has.
+            return call.masks if source_record.exists(call.masks) else None
+    return None
+
+
 def _get_map_key(text: str) -> str:
+    """Return KEY of a `--map` value `KEY[:ROLE]=FOLDER`."""
     return text.partition("=")[0].partition(":")[0]
 
 
-def _has_masks(
+def _used_same_masks(
     call: ImportCall, masks: Path | str | None, same_source_calls: Sequence[ImportCall]
 ) -> bool:
-    """Return whether `call` has read `masks`; None stands for those beside the same videos."""
+    """Return whether an earlier import read the same masks as the new `--masks`.
+
+    Without that option (None), masks are searched near the videos. They are then the same if the
+    earlier import had no `--masks` either, and is one of the `same_source_calls`.
+    """
     if masks is None or call.masks is None:
         return masks is None and call.masks is None and call in same_source_calls
     return os.path.realpath(masks) == os.path.realpath(call.masks)
@@ -91,7 +104,8 @@ def _has_masks(
 
 def list_videos(folder: Path) -> list[str]:
     """Return the names of the videos of an imported dataset."""
-    return catalogue.video_names(folder, catalogue.LAYOUTS[0])
+    import_layout = catalogue.LAYOUTS[0]  # VIDEO/RGB
+    return catalogue.video_names(folder, import_layout)
 
 
 def choose_removed(
@@ -110,7 +124,7 @@ def choose_removed(
     # Videos that were removed earlier count as matches, so that a command can be repeated.
     for call in calls:
         for name in call.removed:
-            removal.is_removed(make_name_key(name))
+            removal.is_removed(make_name_key(name))  # marks the matching patterns as used
     removal.check_used(str(folder), names)
     if removed and len(removed) == len(names):
         raise UsageError(f"--remove: {folder} would have no videos. Delete the folder instead.")
@@ -140,24 +154,29 @@ def remove_videos(folder: Path, names: Collection[str], reporter: Reporter) -> N
 
 def undo_videos(folder: Path, names: Sequence[str]) -> None:
     """Delete videos that were just imported, and the dataset if it has nothing else."""
-    _delete_videos(folder, names, stay_out=False)
+    _delete_videos(folder, names, exclude_in_future=False)
     if [path.name for path in folders.list_entries(folder)] == [record_files.IMPORT]:
         remove_atomically(folder)
 
 
-def _delete_videos(folder: Path, names: Sequence[str], stay_out: bool = True) -> None:
-    """Delete videos, also from the records. If they `stay_out`, further imports skip them."""
+def _delete_videos(folder: Path, names: Sequence[str], exclude_in_future: bool = True) -> None:
+    """Delete videos from the dataset and its records.
+
+    With `exclude_in_future`, later imports of the same sources skip these videos.
+    """
     for name in names:
         remove_atomically(folder / name)
     calls = []
     dropped_sources = []
     for call in data_folder.read_calls(folder):
         deleted_videos = [name for name in names if call.videos is None or name in call.videos]
-        videos = call.videos and tuple(name for name in call.videos if name not in deleted_videos)
-        if deleted_videos and videos == ():
+        videos = call.videos  # None if the record does not list them
+        if videos is not None:
+            videos = tuple(name for name in videos if name not in deleted_videos)
+        if deleted_videos and videos == ():  # this import has no video left
             dropped_sources += call.list_paths()
         else:
-            removed = (*call.removed, *deleted_videos) if stay_out else call.removed
+            removed = (*call.removed, *deleted_videos) if exclude_in_future else call.removed
             calls.append(replace(call, videos=videos, removed=removed))
     active_sources = [path for call in calls for path in call.list_paths()]
     source_record.forget_videos(folder, names, dropped_sources, active_sources)

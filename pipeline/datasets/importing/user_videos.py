@@ -66,7 +66,7 @@ def import_own(
     """
     check_name(name, root)
     folder = root / name
-    if not sources:
+    if not sources:  # only --remove
         update.remove_videos(folder, update.choose_removed(folder, settings.remove, ()), reporter)
         return _summarize_dataset(folder, ())
     old_videos = {make_name_key(path.name) for path in folders.list_entries(folder)}
@@ -87,18 +87,23 @@ def _add_videos(
     work_dir = folder.parent / record_files.SOURCES_FOLDER / name
     step = settings.stride or 1
     with _remove_afterwards(work_dir / annotation_masks.FOLDER) as mask_folder:
+        # 1. Find the videos and their masks.
         rules = search.ImportRules(work_dir, settings.force)
         discovery = search.discover_videos(sources, folder.parent, reporter, rules)
         names = [video.name for video in discovery.videos]
         removed = _choose_left_out(folder, sources, names, settings, reporter)
         masks = None if settings.masks is None else str(settings.masks)
-        unpack = partial(_locate_unpacked_masks, work_dir)
-        request = MaskRequest(masks, mask_folder.absolute(), unpack, settings.classes or ())
+        locate_unpacked = partial(_locate_unpacked_masks, work_dir)
+        request = MaskRequest(
+            masks, mask_folder.absolute(), locate_unpacked, settings.classes or ()
+        )
         # Discovery knows all videos, so that it gives none the masks of one that is left out.
         videos = [video for video in discovery.find_masks(request) if video.name not in removed]
         _check_mask_options(videos, settings)
         labeller = FrameLabeller(_open_map_folders(maps, folder, discovery), settings.unlabelled)
-        # before anything is written, as names that do not fit are the most common fault
+
+        # 2. Pair images with masks before anything is written, since that fails most often.
+        # Video files can only be paired once they are decoded.
         frames_by_video = {
             video.name: labeller.label_images(video, step) for video in videos if video.frames
         }
@@ -107,10 +112,12 @@ def _add_videos(
             videos=tuple(video.name for video in videos),
             removed=tuple(video for video in names if video in removed),
         )
-        total = sum(len(v.frames) or video_files.length(v.path) for v in videos)
+
+        # 3. Write the videos and the record.
+        frame_count = sum(len(v.frames) or video_files.length(v.path) for v in videos)
         with (
             data_folder.mark_unfinished(folder, settings.force),
-            reporter.task(f"import {name}", total, "frame") as counter,
+            reporter.task(f"import {name}", frame_count, "frame") as counter,
         ):
             writer = _VideoImporter(settings, labeller, reporter, counter)
             for video in videos:
@@ -118,7 +125,9 @@ def _add_videos(
             update.remove_videos(folder, removed, reporter)
             update.warn_of_differences(folder, call, reporter)
             if videos:
-                data_folder.write_record(folder, None, call, step, _list_nearby_sources(videos))
+                data_folder.write_record(
+                    folder, card=None, call=call, stride=step, files=_list_nearby_sources(videos)
+                )
     mask_survey.report_surveys(name, writer.surveys, reporter)
     labeller.report(reporter)
     if writer.overlapping:
@@ -129,8 +138,10 @@ def _add_videos(
 
 
 def _locate_unpacked_masks(work_dir: Path, file: Path) -> Path:
+    """Return the folder into which an archive of masks is unpacked."""
     # Imported masks may link into this folder, so the digest keeps other archives out of it.
-    return work_dir / f"masks-{archive.strip_suffixes(file)}-{compute_digests([file])[0][-8:]}"
+    (digest,) = compute_digests([file])
+    return work_dir / f"masks-{archive.strip_suffixes(file)}-{digest[-8:]}"
 
 
 def _list_nearby_sources(videos: Sequence[FoundVideo]) -> list[Path]:
@@ -164,9 +175,8 @@ def _summarize_dataset(folder: Path, notes: Sequence[str]) -> ImportedDataset:
     mask_counts = {video: len(folders.list_images(folder / video / "GT")) for video in names}
     mask_total = sum(mask_counts.values())
     mask_notes = [f"{mask_total} of {frame_count} frames have a mask"]
-    if mask_total and (
-        without_masks := [video for video, count in mask_counts.items() if not count]
-    ):
+    without_masks = [video for video, count in mask_counts.items() if not count]
+    if mask_total and without_masks:
         mask_notes.append(f"without any mask: {few(without_masks)}")
     return ImportedDataset(folder.name, folder, len(names), frame_count, (*mask_notes, *notes))
 
@@ -191,6 +201,7 @@ def _note_unused_folders(
     maps: Iterable[user_maps.MapName],
     reporter: Reporter,
 ) -> None:
+    """Tell the user about folders near a video that `--map` could import too."""
     folder = Path(os.path.abspath(video.path))
     parents = (
         Path(source) for source in sources if Path(os.path.abspath(source)) in folder.parents
@@ -231,14 +242,16 @@ def check_name(name: str, root: Path) -> None:
         raise UsageError(f"{name}: is the name of a store. Choose one without this suffix.")
     for card in dataset_cards.load_cards(root).values():
         names = {card.key, card.name, *(card.get_dataset_name(split) for split in card.splits)}
+        # Users may have taken the name before vsodpipe had a card for it.
         is_free = card.key in dataset_cards.LATER_CARDS and card.file is None
         if name.lower() in {n.lower() for n in names} and not is_free:
             raise UsageError(
                 f"{name} is a known dataset. Choose another name for your videos, or import the "
                 f"official dataset: {shell('vsodpipe', 'import', card.key, 'FOLDER')}"
             )
-    layout = catalogue.layout_of(root / name) or catalogue.LAYOUTS[0]
-    if layout != catalogue.LAYOUTS[0]:
+    import_layout = catalogue.LAYOUTS[0]  # VIDEO/RGB
+    layout = catalogue.layout_of(root / name)
+    if layout is not None and layout != import_layout:
         raise UsageError(
             f"{root / name}: already exists, with videos in {layout.img}. Choose another name."
         )
@@ -268,8 +281,8 @@ class _VideoImporter:
             else:
                 self._decode_video(video, target)
 
-    def _survey_masks(self, frames: Sequence[ImportFrame]) -> MaskEncoding:
-        """Return how the masks of the `frames` of a video are encoded."""
+    def _detect_mask_encoding(self, frames: Sequence[ImportFrame]) -> MaskEncoding:
+        """Return how the masks of a video are encoded, and add the findings to `surveys`."""
         masks = [mask for frame in frames for mask in frame.masks]
         files = [frame.img for frame in frames for _ in frame.masks]
         survey = mask_survey.survey_masks(masks, choice=self.settings.masks_as, image_files=files)
@@ -279,33 +292,28 @@ class _VideoImporter:
 
     def _link_frames(self, video: FoundVideo, frames: Sequence[ImportFrame], target: Path) -> None:
         """Import a folder of frames."""
-        encoding = self._survey_masks(frames)
+        encoding = self._detect_mask_encoding(frames)
         _check_sizes(video.name, frames)
         rgb = target / "RGB"
         force = self.settings.force
         is_linked = data_folder.has_exact_files(rgb, data_folder.name_images(frames))
         if not is_linked and not force and rgb.is_dir():
-            links = [file for file in folders.list_images(rgb) if file.is_symlink()]
-            source_folders = set(map(os.path.realpath, {frame.img.parent for frame in frames}))
-            if links and not any(file.exists() for file in links):
-                raise UsageError(
-                    f"{rgb}: its frames were in {_locate_origin(links[0])}, which is "
-                    f"gone. To use those in {video.path}, add --force."
-                )
-            if not links or not source_folders.issuperset(map(_locate_origin, links)):
-                raise _make_conflict_error(video, rgb)
+            _check_same_source(video, frames, rgb)
             self.reporter.say(
                 f"{rgb}: recreating it, because frames in {video.path} were added or removed."
             )
         if not is_linked or force or any(frame.masks or frame.maps for frame in frames):
-            if data_folder.import_video(encoding, target, frames, force, self.reporter.say):
+            has_overlap = data_folder.import_video(
+                encoding, target, frames, force, self.reporter.say
+            )
+            if has_overlap:
                 self.overlapping.append(video.name)
         self.counter.advance(len(frames))
 
     def _save_frames(self, frames: Iterator[Image], folder: Path) -> int:
         """Write every `stride`-th frame as JPEG, in threads; return the number of all `frames`."""
         step = self.settings.stride or 1
-        first_frames = list(islice(frames, 1))
+        first_frames = list(islice(frames, 1))  # the frame size limits the number of threads
         pixels = max((image.shape[0] * image.shape[1] for image in first_frames), default=1)
         threads = choose_threads(THREAD_BYTES_PER_PIXEL * pixels)
         length = 0
@@ -343,6 +351,7 @@ class _VideoImporter:
             is_whole=lambda old: len(folders.list_images(rgb)) == old.made.get("frames"),
             say=say,
         ) as draft:
+            # `draft` is the temporary folder to decode into, or None if the frames are up to date.
             length = 0
             if draft is None and old_record is not None:
                 length = old_record.made["length"]
@@ -352,11 +361,25 @@ class _VideoImporter:
                 length = self._save_frames(video_files.frames(video.path, warn=warn), draft)
             frames = self.labeller.label_decoded(video, length, folders.list_frames(draft or rgb))
             record.made.update(frames=len(frames), length=length)
-            encoding = self._survey_masks(frames)
+            encoding = self._detect_mask_encoding(frames)
             _check_sizes(video.name, frames)
-            if data_folder.import_masks(encoding, target, frames, settings.force, say):
+            has_overlap = data_folder.import_masks(encoding, target, frames, settings.force, say)
+            if has_overlap:
                 self.overlapping.append(video.name)
             data_folder.import_maps(target, frames, settings.force)
+
+
+def _check_same_source(video: FoundVideo, frames: Sequence[ImportFrame], rgb: Path) -> None:
+    """Raise UsageError unless the links in `rgb` point into the folders of the new `frames`."""
+    links = [file for file in folders.list_images(rgb) if file.is_symlink()]
+    source_folders = set(map(os.path.realpath, {frame.img.parent for frame in frames}))
+    if links and not any(file.exists() for file in links):
+        raise UsageError(
+            f"{rgb}: its frames were in {_locate_origin(links[0])}, which is "
+            f"gone. To use those in {video.path}, add --force."
+        )
+    if not links or not source_folders.issuperset(map(_locate_origin, links)):
+        raise _make_conflict_error(video, rgb)
 
 
 def _save_jpeg(image: Image, file: Path) -> None:

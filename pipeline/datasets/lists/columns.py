@@ -52,15 +52,21 @@ def parse_header(cells: Sequence[str]) -> list[str]:
 
 
 def infer_kinds(samples: dict[int, list[str]], file: Path, reporter: Reporter) -> dict[str, int]:
-    """Return kind -> column index for the list `file`. `samples` has a few files of each column.
+    """Guess what each column holds, and return a dict such as `{"img": 0, "gt": 1}`.
 
     A folder name such as GT decides. The other columns have the usual order, unless their pixels
-    fit another order better. Whatever is unusual is reported.
+    fit another order better.
+
+    Args:
+        samples: Column index -> a few files of that column.
+        file: The list, for messages.
+        reporter: Is told of ignored columns, doubtful flow and an unusual order.
     """
-    folder_kinds = _read_folder_names(list(samples.values()))
+    folder_kinds = _guess_kinds_from_folders(list(samples.values()))
     contents = [_classify_files(files) for files in samples.values()]
 
     def count_fits(kinds: Sequence[str]) -> int:
+        """Count the columns whose pixels agree with this order of kinds."""
         return sum(_KIND_OF_CONTENT.get(c) == k for c, k in zip(contents, kinds, strict=True))
 
     columns = {}
@@ -68,10 +74,10 @@ def infer_kinds(samples: dict[int, list[str]], file: Path, reporter: Reporter) -
     for column, kind, folder_kind, content in zip(
         samples, best_order, folder_kinds, contents, strict=True
     ):
-        is_no_flow = kind == "flow" and content not in ("flow images", "")
+        is_doubtful_flow = kind == "flow" and content not in ("flow images", "")
         # other programs give flow other colours
         may_be_flow = content == "colour images" and column == USUAL_ORDER.index("flow")
-        if not kind or (is_no_flow and not folder_kind and not may_be_flow):
+        if not kind or (is_doubtful_flow and not folder_kind and not may_be_flow):
             if samples[column]:
                 reporter.warn(
                     f"{file}: column {column + 1} is ignored: it has {content or 'files'}, such "
@@ -80,7 +86,7 @@ def infer_kinds(samples: dict[int, list[str]], file: Path, reporter: Reporter) -
                 )
             continue
         columns[kind] = column
-        if is_no_flow and (not folder_kind or content in ("masks", "edge maps")):
+        if is_doubtful_flow and (not folder_kind or content in ("masks", "edge maps")):
             reporter.warn(
                 f"{file}: column {column + 1} is read as flow, but looks like {content}, such as "
                 f"{samples[column][0]}. Name the columns in a first row; `other` ignores one."
@@ -93,18 +99,25 @@ def infer_kinds(samples: dict[int, list[str]], file: Path, reporter: Reporter) -
     return columns
 
 
-def _read_folder_names(samples: Sequence[Sequence[str]]) -> list[str]:
+def _guess_kinds_from_folders(samples: Sequence[Sequence[str]]) -> list[str]:
     """Return the kind that each column's folders are named after; empty if none or not unique."""
     paths = [files[0].lower().split("/")[:-1] if files else [] for files in samples]
+    # Folders that occur in the paths of all columns say nothing about a single column.
     shared_folders = Counter(next(filter(None, paths)))
     for parts in filter(None, paths):
         shared_folders &= Counter(parts)
     kinds = []
     for parts in paths:
-        distinct_folders = list(Counter(parts) - shared_folders)[::-1]
-        folder_kind = next(filter(None, map(folders.KIND_OF.get, distinct_folders)), "")
-        kinds.append("flow" if any(map(folders.is_flow_name, distinct_folders)) else folder_kind)
+        distinct_folders = list(Counter(parts) - shared_folders)
+        named_kinds = [
+            folders.KIND_OF[name] for name in distinct_folders if folders.KIND_OF.get(name)
+        ]
+        if any(map(folders.is_flow_name, distinct_folders)):
+            kinds.append("flow")
+        else:
+            kinds.append(named_kinds[-1] if named_kinds else "")  # the innermost folder decides
     kinds = [kind if kinds.count(kind) == 1 else "" for kind in kinds]
+    # The folder names are misleading if they leave no column for the images.
     may_have_frames = any(p and kind in ("img", "") for p, kind in zip(paths, kinds, strict=True))
     return kinds if may_have_frames else [""] * len(kinds)
 
@@ -122,6 +135,7 @@ def _list_orders(folder_kinds: Sequence[str]) -> Iterator[list[str]]:
 
 
 def _classify_files(files: Sequence[str]) -> Content:
+    """Return what most of the files look like; empty if none can be classified."""
     votes = Counter(content for file in files if (content := _classify_image(file)))
     return votes.most_common(1)[0][0] if votes else ""
 
@@ -134,23 +148,27 @@ def _classify_image(file: str) -> Content:
         return ""
     step = max(1, min(image.shape[:2]) // _SAMPLED_SIDE)
     pixels = image[::step, ::step].reshape(-1, 3).astype(np.int32)
-    colours = len(np.unique(pixels @ [2**16, 2**8, 1]))
-    if colours == 1:
+    colour_count = len(np.unique(pixels @ [2**16, 2**8, 1]))  # RGB as one integer
+    if colour_count == 1:
         return ""
     brightest = pixels.max(1)
     darkest = pixels.min(1)
-    if (brightest - darkest).max() > NOISE_LEVELS:
+    has_colour = (brightest - darkest).max() > NOISE_LEVELS
+    if has_colour:
+        # In flow images, even the pixels that are not white have one channel near 255.
         is_on_wheel = brightest[darkest < 255 - NOISE_LEVELS] >= MIN_FLOW_LEVEL
-        if colours >= MIN_FLOW_COLOURS and is_on_wheel.mean() >= MIN_TYPICAL_SHARE:
+        if colour_count >= MIN_FLOW_COLOURS and is_on_wheel.mean() >= MIN_TYPICAL_SHARE:
             return "flow images"
-        if colours > MAX_MASK_COLOURS:
+        if colour_count > MAX_MASK_COLOURS:
             return "colour images"
         return "masks" if brightest.min() < MIN_FLOW_LEVEL else ""  # or synthetic flow
     if brightest.min() >= MIN_FLOW_LEVEL:  # flow without motion, or an empty mask
         return ""
+    # In a mask, most pixels are close to the lowest or the highest grey level.
     distances = np.minimum(brightest - brightest.min(), brightest.max() - brightest)
-    if colours > MAX_MASK_COLOURS and (distances <= NOISE_LEVELS).mean() < MIN_TYPICAL_SHARE:
+    if colour_count > MAX_MASK_COLOURS and (distances <= NOISE_LEVELS).mean() < MIN_TYPICAL_SHARE:
         return "grey images"
+    # Edges are thin, so erosion removes most of them.
     foreground = (image[..., 0] > brightest.max() // 2).astype(np.uint8)
     interior = cv2.erode(foreground, np.ones((3, 3), np.uint8))
     return "edge maps" if interior.sum() < MAX_EDGE_INTERIOR * foreground.sum() else "masks"

@@ -25,13 +25,15 @@ def locate_video(
     """
     layout_match = catalogue.locate_in_layout(frame_folder)
     if layout_match is None and folders.guess_kind(frame_folder.parent) == "img":
+        # The path may be DATASET/JPEGImages/VIDEO; check that against the dataset's layout.
         with suppress(DataError):  # not a dataset, so treat it as a plain folder of frames
             layout = find_layout(frame_folder.parents[1])
             if layout and layout.img == f"{frame_folder.parent.name}/{{video}}":
                 layout_match = frame_folder.parents[1], layout, frame_folder.name
     if layout_match is not None:
         folder, layout, name = layout_match
-        return VideoFiles(name, *layout.flow_place(folder, name))
+        flow_base, flow_subfolder = layout.flow_place(folder, name)
+        return VideoFiles(name, flow_base, flow_subfolder)
     video_folder = (
         frame_folder.parent if folders.guess_kind(frame_folder) == "img" else frame_folder
     )
@@ -41,7 +43,7 @@ def locate_video(
 def attach_computed_flow(dataset: Dataset) -> Dataset:
     """Return `dataset` with the flow images of each video that `vsodpipe flow` has finished."""
 
-    @lru_cache(maxsize=1)  # the videos of a flat folder share it
+    @lru_cache(maxsize=1)  # consecutive videos may share one flow folder
     def index_images(folder: Path) -> dict[str, Path]:
         return {file.stem: file for file in folders.list_images(folder)}
 

@@ -22,10 +22,14 @@ _MIN_MATCHING_PARTS = 3
 
 
 class PathResolver:
-    """Maps the paths of a list to files on this disk.
+    """Maps the paths of a list to files on this disk; call `find` for each path.
 
-    The frame of the first row decides which prefix is removed from all paths, and which root they
-    start from.
+    Args:
+        file: The list, for messages.
+        first_frame: The image path in the first row. It decides which prefix is removed from all
+            paths, and which root they start from. Raises DataError if it is not found.
+        roots: The folders from which the paths may start, in order of preference.
+        say: Prints a note on the first path that had to be rewritten.
     """
 
     def __init__(
@@ -33,22 +37,17 @@ class PathResolver:
     ) -> None:
         self.file = file
         self.say: Callable[[str], None] | None = say
-        self.list_names = lru_cache(maxsize=64)(_list_names)
+        self.index_entries = lru_cache(maxsize=64)(_index_entries)
         self.resolve_folder = cache(self._resolve_folder)
         for spelling in dict.fromkeys((first_frame, _localise_path(first_frame))):
-            # try the whole path first, then ever shorter endings of it
-            parts = spelling.lstrip("/").split("/")
-            tails = [
-                "/".join(parts[i:]) for i in range(max(1, len(parts) - _MIN_MATCHING_PARTS + 1))
-            ]
-            for tail in dict.fromkeys((spelling, *tails)):
+            for tail in _list_tails(spelling):
                 for root in map(os.path.abspath, roots):
                     if os.path.isfile(self.find_spelling(os.path.join(root, tail)) or ""):
                         self.root = root
-                        self.is_local = spelling == first_frame
+                        self.has_native_syntax = spelling == first_frame
                         self.foreign_prefix = spelling.removesuffix(tail)
                         return
-        raise _first_frame_error(file, first_frame, roots)
+        raise _make_not_found_error(file, first_frame, roots)
 
     def find(self, path: str, row_number: int) -> str:
         """Return the absolute path, with slashes, of a listed file; empty for an empty `path`.
@@ -57,7 +56,7 @@ class PathResolver:
         """
         if not path:
             return ""
-        local_path = path if self.is_local else _localise_path(path)
+        local_path = path if self.has_native_syntax else _localise_path(path)
         expected_path = os.path.normpath(
             os.path.join(self.root, local_path.removeprefix(self.foreign_prefix))
         )
@@ -69,19 +68,20 @@ class PathResolver:
         resolved_path = use_slashes(spelling)
         if self.say and (self.foreign_prefix or local_path != path or spelling != expected_path):
             self.say(f"{self.file}: {shown(path)} is read as {resolved_path}, and others likewise")
-            self.say = None
+            self.say = None  # report only once
         return resolved_path
 
     def find_spelling(self, path: str) -> str | None:
-        """Return the spelling of an absolute path on this disk, whatever its accents and case."""
+        """Return the existing path that equals `path` up to case and Unicode form, or None."""
         parent, name = os.path.split(os.path.normpath(path))
         folder = self.resolve_folder(parent)
-        names = self.list_names(folder) if folder else {}
+        names = self.index_entries(folder) if folder else {}
         entry = names.get(name) or names.get(text.make_name_key(name).casefold())
         return os.path.join(folder or "", entry) if entry else None
 
     def _resolve_folder(self, path: str) -> str | None:
-        if os.path.dirname(path) == path:  # also a drive that this computer lacks
+        """Like `find_spelling` for a folder, but without listing its parent if that is needless."""
+        if os.path.dirname(path) == path:  # `/` or a drive, even a missing one
             return path
         if not os.path.isdir(path):
             return self.find_spelling(path)
@@ -92,7 +92,15 @@ class PathResolver:
         return path
 
 
-def _list_names(folder: str) -> dict[str, str]:
+def _list_tails(path: str) -> list[str]:
+    """Return a path and its ever shorter endings: `/a/b/c/d`, `a/b/c/d` and `b/c/d`."""
+    parts = path.lstrip("/").split("/")
+    last_start = max(0, len(parts) - _MIN_MATCHING_PARTS)
+    tails = ["/".join(parts[start:]) for start in range(last_start + 1)]
+    return list(dict.fromkeys((path, *tails)))
+
+
+def _index_entries(folder: str) -> dict[str, str]:
     """Return the entries of a folder by name, and by case-folded name where that is unique."""
     try:
         entries = os.listdir(folder)
@@ -110,7 +118,7 @@ def _localise_path(path: str) -> str:
     return re.sub(r"^[A-Za-z]:/*", "/", path)
 
 
-def _first_frame_error(file: Path, first_frame: str, roots: Sequence[Path]) -> DataError:
+def _make_not_found_error(file: Path, first_frame: str, roots: Sequence[Path]) -> DataError:
     if _NON_UTF8.search(first_frame):
         return text.make_encoding_error(file, 1)
     cause = ""

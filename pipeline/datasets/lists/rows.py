@@ -47,6 +47,8 @@ class Row(NamedTuple):
 
 
 class _Line(NamedTuple):
+    """A row of the file: its line number, its text, and that text split into cells."""
+
     number: int
     content: str
     cells: list[str]
@@ -56,32 +58,29 @@ class _Line(NamedTuple):
 
 
 def read_rows(file: Path, roots: Sequence[Path], reporter: Reporter) -> list[Row]:
-    """Return the rows of `file`; relative paths start from the first of `roots` that has one.
+    """Parse a list of frames. Raises DataError for invalid rows and missing files.
 
-    Reports what was assumed or ignored. Raises DataError for invalid rows and missing files.
+    Args:
+        file: The list.
+        roots: Folders from which relative paths may start. The one with the first frame is used.
+        reporter: Receives notes on what was assumed or ignored.
     """
-    titles, lines = _split_lines(file)
+    titles, lines = _read_titles_and_data(file)
     header, columns = _find_header(titles, lines[-1])
-    skipped_count = len(titles) if header is None else len(titles) - 1
-    if skipped_count:
-        reporter.say(
-            f"note: {file}: skipped {counted(skipped_count, 'row')} above row {lines[0].number}"
-        )
-    width = len(header.cells) if header else max(len(line.cells) for line in lines)
-    if header:
-        ignored = [shown(c) for n, c in enumerate(header.cells) if n not in columns.values()]
-        rest = f"; ignoring {few(ignored)}" if ignored else ""
-        reporter.say(
-            f"note: {file}: row {header.number} names the columns: {', '.join(columns)}{rest}"
-        )
-    file_columns = list(columns.values()) or _list_file_columns(file, lines[0], width, reporter)
+    _report_titles(file, titles, header, columns, lines[0].number, reporter)
+
+    column_count = len(header.cells) if header else max(len(line.cells) for line in lines)
+    file_columns = list(columns.values()) or _list_file_columns(
+        file, lines[0], column_count, reporter
+    )
     for line in lines:
-        _check_line(file, line, file_columns, width)
+        _check_line(file, line, file_columns, column_count)
     first_frame = lines[0].get_cell(columns.get("img", file_columns[0]))
     if not first_frame:
         raise _make_row_error(file, lines[0])
     resolver = PathResolver(file, first_frame, roots, lambda words: reporter.say(f"note: {words}"))
-    resolver.find(first_frame, lines[0].number)  # its note has the first frame as the example
+    # The resolver reports only the first path that it rewrites; make that the first frame.
+    resolver.find(first_frame, lines[0].number)
     if not header:
         samples = {column: _sample_files(lines, column, resolver) for column in file_columns}
         columns = list_columns.infer_kinds(samples, file, reporter)
@@ -95,24 +94,53 @@ def read_rows(file: Path, roots: Sequence[Path], reporter: Reporter) -> list[Row
     return rows
 
 
-def _split_lines(file: Path) -> tuple[list[_Line], list[_Line]]:
+def _report_titles(
+    file: Path,
+    titles: Sequence[_Line],
+    header: _Line | None,
+    columns: dict[str, int],
+    first_data_row: int,
+    reporter: Reporter,
+) -> None:
+    """Tell the user how many titles were skipped, and which columns the header names."""
+    skipped_count = len(titles) if header is None else len(titles) - 1
+    if skipped_count:
+        reporter.say(
+            f"note: {file}: skipped {counted(skipped_count, 'row')} above row {first_data_row}"
+        )
+    if header:
+        ignored = [shown(c) for n, c in enumerate(header.cells) if n not in columns.values()]
+        rest = f"; ignoring {few(ignored)}" if ignored else ""
+        reporter.say(
+            f"note: {file}: row {header.number} names the columns: {', '.join(columns)}{rest}"
+        )
+
+
+def _read_titles_and_data(file: Path) -> tuple[list[_Line], list[_Line]]:
     """Return the titles and headers of a list, and its other rows."""
     rows = list(text.split_rows(text.read_text(file, MAX_BYTES, file_names=True)))
     if not rows:
         raise DataError(f"{file}: has no rows. Write it with vsodpipe manifest.")
-    separator = _detect_separator(rows[-1][1])
+    _, last_row = rows[-1]  # the first row may be a title
+    separator = _detect_separator(last_row)
     lines = [_Line(number, row, _split_cells(row, separator)) for number, row in rows]
-    suffixes = [
-        set(re.findall(r"\.\w+", line.content.lower()))
-        for line in lines[: text.MAX_HEADER_ROWS + 1]
-    ]
-    data_start = next(
-        (n for n, line_suffixes in enumerate(suffixes) if line_suffixes & images.IMAGE_SUFFIXES),
-        None,
-    )
-    if data_start is None and any(
-        line_suffixes & images.VIDEO_SUFFIXES - {".gif"} for line_suffixes in suffixes
-    ):
+    title_count = _count_titles(file, lines)
+    titles = lines[:title_count]
+    # lists that were joined repeat their header
+    title_texts = {title.content for title in titles}
+    data_lines = [line for line in lines[title_count:] if line.content not in title_texts]
+    return titles, data_lines or lines
+
+
+def _count_titles(file: Path, lines: Sequence[_Line]) -> int:
+    """Count the rows above the first image. Raises DataError for videos, or only a header."""
+    first_lines = lines[: text.MAX_HEADER_ROWS + 1]
+    suffixes = [set(re.findall(r"\.\w+", line.content.lower())) for line in first_lines]
+    for position, line_suffixes in enumerate(suffixes):
+        if line_suffixes & images.IMAGE_SUFFIXES:
+            return position
+    video_suffixes = images.VIDEO_SUFFIXES - {".gif"}
+    if any(line_suffixes & video_suffixes for line_suffixes in suffixes):
         raise DataError(
             f"{file}: lists video files, not frames. Pack them, and then name the store: "
             f"{shell('vsodpipe', 'pack', file, '--engine', 'raft_large')}"
@@ -122,14 +150,8 @@ def _split_lines(file: Path) -> tuple[list[_Line], list[_Line]]:
             f"{file}: row {lines[0].number}: expected `img gt flow` or a video file, got only the "
             f"header {shown(lines[0].content)}. Add a row for each."
         )
-    if data_start is None:  # images of a rare format
-        has_title = len(lines) > 1 and not suffixes[0]
-        data_start = 1 if has_title else 0
-    # lists that were joined repeat their header
-    titles = {line.content for line in lines[:data_start]}
-    return lines[:data_start], [
-        line for line in lines[data_start:] if line.content not in titles
-    ] or lines
+    # The images have a rare format. The first row is a title if it names no file.
+    return 0 if suffixes[0] else 1
 
 
 def _detect_separator(line: str) -> str:
@@ -147,9 +169,14 @@ def _split_cells(line: str, separator: str) -> list[str]:
 
 
 def _find_header(titles: Sequence[_Line], sample: _Line) -> tuple[_Line | None, dict[str, int]]:
-    """Return the title that names the most columns, if any, and the column of each kind.
+    """Find the header: the title that names the most columns, among them the images.
 
-    Columns that have something other than files in the row `sample` have no kind.
+    Args:
+        titles: The rows above the data.
+        sample: A data row. A column only counts if this row has a file or nothing in it.
+
+    Returns:
+        The header and its columns, such as `{"img": 0, "gt": 1}`; or None and an empty dict.
     """
     file_count = sum(bool(_FILE_CELL.fullmatch(cell)) for cell in sample.cells)
     header = None
@@ -175,17 +202,18 @@ def _find_header(titles: Sequence[_Line], sample: _Line) -> tuple[_Line | None, 
     return header, best_columns
 
 
-def _list_file_columns(file: Path, line: _Line, width: int, reporter: Reporter) -> list[int]:
-    """Return the columns of a list without a header that are not numbers in this `line`."""
+def _list_file_columns(file: Path, line: _Line, column_count: int, reporter: Reporter) -> list[int]:
+    """Return the indices of the columns with files: all in which `line` has no plain number."""
     numbers = {column for column, cell in enumerate(line.cells) if _NUMBER_CELL.fullmatch(cell)}
-    if not 0 < width - len(numbers) <= list_columns.MAX_COLUMNS:
+    if not 0 < column_count - len(numbers) <= list_columns.MAX_COLUMNS:
         raise _make_row_error(file, line)
     if numbers:
         reporter.say(f"note: {file}: ignoring {counted(len(numbers), 'column')} of numbers")
-    return [column for column in range(width) if column not in numbers]
+    return [column for column in range(column_count) if column not in numbers]
 
 
-def _check_line(file: Path, line: _Line, file_columns: Sequence[int], width: int) -> None:
+def _check_line(file: Path, line: _Line, file_columns: Sequence[int], column_count: int) -> None:
+    """Raise DataError for a URL, a path without a suffix, or a wrong number of cells."""
     paths = [path for column in file_columns if (path := line.get_cell(column))]
     if any("://" in path for path in paths):
         raise DataError(
@@ -193,7 +221,7 @@ def _check_line(file: Path, line: _Line, file_columns: Sequence[int], width: int
             "Download the files, or use a JSON manifest whose root is a URL."
         )
     has_files = all(os.path.splitext(path)[1] for path in paths)
-    if not has_files or not min(2, width) <= len(line.cells) <= width:
+    if not has_files or not min(2, column_count) <= len(line.cells) <= column_count:
         raise _make_row_error(file, line)
 
 
@@ -205,6 +233,7 @@ def _make_row_error(file: Path, line: _Line) -> DataError:
 
 
 def _sample_files(lines: Sequence[_Line], column: int, resolver: PathResolver) -> list[str]:
+    """Return the absolute paths of a few evenly spaced files of a column."""
     sampled_lines = images.sample_evenly(
         [line for line in lines if line.get_cell(column)], SAMPLED_FILES
     )

@@ -40,7 +40,11 @@ class VideoRows:
     rows: dict[str, Row]
     """By the name of the frame, in order."""
     prefix: str | None = None
-    """VIDEO in the file names of a flat folder; empty for a still image; otherwise None."""
+    """Which images of `folder` belong to the video.
+
+    None means all. In a flat folder, `cat` means the files `cat_NUMBER`. The empty string marks a
+    single still image.
+    """
 
 
 @dataclass(frozen=True)
@@ -75,7 +79,7 @@ class FrameList:
         """
 
         @lru_cache(maxsize=1)
-        def list_shared(folder: Path) -> dict[str, list[Path]]:
+        def group_flat_folder(folder: Path) -> dict[str, list[Path]]:
             return flat.group_by_video(folders.list_images(folder), flat.strip_number)
 
         videos = []
@@ -84,14 +88,17 @@ class FrameList:
             if video.prefix is None:
                 files = _add_unlisted(files, folders.list_images(video.folder))
             elif video.prefix:
-                files = _add_unlisted(files, list_shared(video.folder).get(video.prefix, []))
+                files = _add_unlisted(files, group_flat_folder(video.folder).get(video.prefix, []))
             frames = tuple(FrameFiles(name, img) for name, img in files.items())
             videos.append(replace(video.location, frames=frames))
         return Dataset(self.name, Path(self.root), tuple(videos))
 
 
 def _add_unlisted(listed: dict[str, Path], files: Sequence[Path]) -> dict[str, Path]:
-    """Return all frames among `files`; only the `listed` ones if these are no single series."""
+    """Add a folder's other `files` to the `listed` frames, and return frame name -> path.
+
+    Nothing is added if the files cannot be sorted into one sequence of frames.
+    """
     with suppress(DataError):  # masks may lie between the frames
         return frame_names.sort_frames({*files, *listed.values()})
     return listed
@@ -105,22 +112,23 @@ def is_list(name: str | Path) -> bool:
 def read_list(
     file: Path, data: Path | None, reporter: Reporter, start: Path | None = None
 ) -> FrameList:
-    """Return the dataset in the list `file`, which is named after it.
+    """Read a list of frames as a dataset. Raises DataError for invalid rows and missing files.
 
-    Relative paths begin at `start`, or else at the folder of the list, a folder above it or the
-    working folder, whichever has the first frame. Cards, including those of the data root `data`,
-    are used if the name matches. Raises DataError for invalid rows and missing files.
+    Args:
+        file: The list. Its stem becomes the name of the dataset.
+        data: The data root, for its private cards. If a card has a dataset of that name, the
+            card gives its spelling and says whether it has still images.
+        reporter: Receives notes on what was assumed.
+        start: The folder from which relative paths start. By default, the first frame is searched
+            from the list's folder, the folders above it, and the working folder.
     """
     roots = [start] if start is not None else [*Path(os.path.abspath(file)).parents, Path.cwd()]
     rows = read_rows(file, roots, reporter)
-    official_datasets = {
-        dataset_card.get_dataset_name(split).lower(): (
-            dataset_card.get_dataset_name(split),
-            dataset_card.kind,
-        )
-        for dataset_card in card.load_cards(data).values()
-        for split in dataset_card.splits
-    }
+    official_datasets = {}
+    for dataset_card in card.load_cards(data).values():
+        for split in dataset_card.splits:
+            official_name = dataset_card.get_dataset_name(split)
+            official_datasets[official_name.lower()] = official_name, dataset_card.kind
     name, kind = official_datasets.get(file.stem.lower(), (file.stem, ""))
     videos = group_rows(file, rows, reporter, are_stills=kind == "image")
     return FrameList(name, _find_common_folder(file, rows), videos)
@@ -130,9 +138,8 @@ def read_whole_videos(file: Path, data: Path, reporter: Reporter) -> Dataset:
     """Return the videos of a list for computing their flow; see `FrameList.describe_whole`."""
     frame_list = read_list(file, data, reporter)
     whole_dataset = frame_list.describe_whole()
-    unlisted_count = sum(len(v.frames) for v in whole_dataset.videos) - sum(
-        len(v.rows) for v in frame_list.videos
-    )
+    frame_count = sum(len(video.frames) for video in whole_dataset.videos)
+    unlisted_count = frame_count - sum(len(video.rows) for video in frame_list.videos)
     if unlisted_count:
         reporter.say(
             f"note: {file}: flow leads to the next frame of a video, and is also computed for "
@@ -173,11 +180,11 @@ def group_rows(
     mixed_size_folders = []
     for path, folder_rows in by_folder.items():
         folder = Path(path)
-        by_name = _name_rows(file, folder_rows)
+        by_name = _index_by_frame_name(file, folder_rows)
         if are_stills or catalogue.is_of_pictures(folder.parent, folder.parent.name):
             videos += _list_stills(folder, by_name)
             continue
-        folder_videos = list(_find_in_folder(folder, by_name, file.stem, find_layout))
+        folder_videos = list(_split_into_videos(folder, by_name, file.stem, find_layout))
         if _has_many_sizes(max(folder_videos, key=lambda video: len(video.rows))):
             mixed_size_folders.append(path)
             folder_videos = _list_stills(folder, by_name)
@@ -192,7 +199,8 @@ def group_rows(
     return _name_videos(file, videos, reporter)
 
 
-def _name_rows(file: Path, rows: Sequence[Row]) -> dict[str, Row]:
+def _index_by_frame_name(file: Path, rows: Sequence[Row]) -> dict[str, Row]:
+    """Return the rows by the stem of their image. Raises DataError for a repeated stem."""
     names = [os.path.splitext(os.path.basename(row.img))[0] for row in rows]
     ((name, count),) = Counter(names).most_common(1)
     if count > 1:
@@ -209,28 +217,31 @@ def _sort_rows(rows: Mapping[str, Row]) -> dict[str, Row]:
 
 
 def _list_stills(folder: Path, rows: Mapping[str, Row]) -> list[VideoRows]:
+    """Return a video of one frame for each row."""
     flow = folder.with_name("FLOW") if folder.name == "RGB" else folders.name_flow_beside(folder)
     return [
-        VideoRows(VideoFiles(name, flow, name), folder, {name: row}, "")
+        VideoRows(VideoFiles(name, flow, name), folder, {name: row}, prefix="")
         for name, row in rows.items()
     ]
 
 
 def _has_many_sizes(video: VideoRows) -> bool:
+    """Return whether sampled frames have so many sizes that they must be still images."""
     with suppress(DataError):  # reported where its pixels are needed
         sample = images.sample_evenly(list(video.rows.values()), SAMPLED_SIZES)
         return len({images.image_size(Path(row.img)) for row in sample}) >= MIN_STILL_SIZES
     return False
 
 
-def _find_in_folder(
+def _split_into_videos(
     folder: Path,
     rows: Mapping[str, Row],
     dataset: str,
     find_layout: Callable[[Path], VideoLayout | None],
 ) -> Iterator[VideoRows]:
-    """Yield the videos of the `rows` whose frames are in `folder`."""
-    if all(map(flat.strip_number, rows)):
+    """Yield the videos of one folder: one for each name prefix if it is flat, else just one."""
+    all_have_prefix = all(flat.strip_number(name) for name in rows)
+    if all_have_prefix:
         by_video = flat.group_by_video((Path(row.img) for row in rows.values()), flat.strip_number)
         is_flat = (
             folders.guess_kind(folder) == "img" and flat.find_frame_folder(folder.parent) == folder
@@ -243,14 +254,17 @@ def _find_in_folder(
             for name, files in by_video.items():
                 video_rows = _sort_rows({file.stem: rows[file.stem] for file in files})
                 yield VideoRows(
-                    VideoFiles(name, flow_folder, name, is_flat=is_flat), folder, video_rows, name
+                    VideoFiles(name, flow_folder, name, is_flat=is_flat),
+                    folder,
+                    video_rows,
+                    prefix=name,
                 )
             return
     yield VideoRows(locate_video(folder, find_layout), folder, _sort_rows(rows))
 
 
-def _name_videos(file: Path, videos: Sequence[VideoRows], reporter: Reporter) -> list[VideoRows]:
-    """Return `videos` with unique names."""
+def _choose_naming_paths(videos: Sequence[VideoRows]) -> list[Path]:
+    """Return the path after which each video is named, such as `cat` for frames in `cat/RGB`."""
     name_counts = Counter(video.location.name for video in videos)
     parent_counts = Counter(video.folder.parent.name for video in videos)
     video_paths = []
@@ -260,17 +274,21 @@ def _name_videos(file: Path, videos: Sequence[VideoRows], reporter: Reporter) ->
             video_paths.append(folder / video.location.name)
             continue
         is_inside_video = folder.name != video.location.name
-        if (
-            not video.location.flow_inner
-            and folder.parent.name
-            and parent_counts[folder.parent.name] == 1
-        ):
-            # VIDEO/left/00000.jpg, if other videos have that folder too, or the masks are beside it
+        has_unique_parent = bool(folder.parent.name) and parent_counts[folder.parent.name] == 1
+        if has_unique_parent and not video.location.flow_inner:
+            # `cat/left` is named cat if its masks are in a sibling folder, or if several videos
+            # would be called left.
             masks = (Path(row.gt).parent for row in video.rows.values() if row.gt)
             mask_folder = next(masks, folder)
             is_beside = mask_folder != folder and mask_folder.parent == folder.parent
             is_inside_video |= is_beside or name_counts[folder.name] > 1
         video_paths.append(folder.parent if is_inside_video else folder)
+    return video_paths
+
+
+def _name_videos(file: Path, videos: Sequence[VideoRows], reporter: Reporter) -> list[VideoRows]:
+    """Give the videos unique names, using their parent folders. Raises DataError if that fails."""
+    video_paths = _choose_naming_paths(videos)
     base_names = [make_name_key(path.name) for path in video_paths]
     names = folders.make_unique_names(base_names, video_paths)
     renamed_videos = {

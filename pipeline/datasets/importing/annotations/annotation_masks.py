@@ -1,9 +1,11 @@
 """Convert annotations to mask images: exports of labelling tools, mask videos and NumPy arrays.
 
-`convert_annotations` tries a `_read_` function for each format until one yields masks. The masks go
-to a temporary folder, as `VIDEO/FRAME.tif`, and are then imported like any mask images. Throughout,
-`source` is the file or folder with the annotations, `footage` has the videos that need masks, and
-`review` selects classes and collects warnings.
+`convert_annotations` tries a `_read_` function for each format until one yields masks. If a path
+pattern has already told the frame of each file, `read_frame_labels` is used instead. `write_masks`
+saves the masks in a temporary folder, as `VIDEO/FRAME.tif`, to be imported like any mask images.
+
+Throughout, `source` is the file or folder with the annotations, `footage` has the videos that need
+masks, and `review` selects classes (`label in review`) and collects warnings.
 """
 
 import io
@@ -97,21 +99,21 @@ def convert_annotations(
     Returns:
         Each new mask -> its annotation file. Empty if the files are mask images, or no labels.
     """
-    has_masks = not is_beside and any(map(is_mask_image, files))
-    are_labels = not is_beside and not has_masks
+    has_mask_images = not is_beside and any(map(is_mask_image, files))
+    expects_labels = not is_beside and not has_mask_images
     readers: list[Callable[[Sequence[Path], Path, LabelReview], NamedMasks]] = [
-        partial(_read_label_exports, footage, are_labels, has_masks)
+        partial(_read_label_exports, footage, expects_labels, has_mask_images)
     ]
     if not is_beside:
         readers.append(_read_class_images)
-    if are_labels:
+    if expects_labels:
         readers += [partial(_read_arrays, footage), partial(_read_mask_videos, footage)]
-    if not has_masks:
+    if not has_mask_images:
         readers.append(partial(_read_yolo, footage))
     for reader in readers:
         if origins := write_masks(target, reader(files, source, review)):
             return origins
-    if are_labels:
+    if expects_labels:
         tables = (file for file in files if file.suffix.lower() in TABLE_SUFFIXES)
         review.unread_files |= {file: _explain_table(file) for file in tables}
     return {}
@@ -125,19 +127,20 @@ def read_frame_labels(
     Each file has one frame, and its name does not matter. Raises DataError for other files.
     """
     names = {file: f"{position:06d}" for position, file in enumerate(files)}
-    numbers: _ObjectNumbers = {}
+    ids_by_video: _IdsByVideo = {}
     yolo_files = {file: name for file, name in names.items() if file.suffix.lower() == yolo.SUFFIX}
     yield from _render_yolo(yolo_files, size, review)
     for file, name in names.items():
+        # Reading two frames is enough to notice a file that has more than one.
         suffix = file.suffix.lower()
         if suffix in LABEL_SUFFIXES:
             frames = (frame for _, frame in label_files.read_export(file, review))
-            masks = [_render_frame(file, name, f, numbers, review) for f in islice(frames, 2)]
+            masks = [_render_frame(file, name, f, ids_by_video, review) for f in islice(frames, 2)]
             if not masks:
                 review.unread_files[file] = label_files.explain_unread(file, is_label_file=True)
         elif suffix in ARRAY_SUFFIXES:
             arrays = (_array_to_levels(file, array) for array in _load_arrays(file).values())
-            masks = [_join_layers(file, name, levels, review) for levels in arrays]
+            masks = [_merge_object_layers(file, name, levels, review) for levels in arrays]
         elif suffix in images.VIDEO_SUFFIXES:
             decoded = islice(_decode_masks(file), 2)
             masks = [NamedMask(file, name, mask, is_noisy=True) for mask in decoded]
@@ -198,44 +201,45 @@ def _write_mask(folder: Path, named_mask: NamedMask) -> Path:
     return file
 
 
-_ObjectNumbers = dict[str, dict[ObjectName, int]]
+_IdsByVideo = dict[str, dict[ObjectName, int]]
 """Folder of a video -> the ID of each of its objects, in the order of their appearance."""
 
 
 def _read_label_exports(
     footage: Footage,
-    are_labels: bool,
-    has_masks: bool,
+    expects_labels: bool,
+    has_mask_images: bool,
     files: Sequence[Path],
     source: Path,
     review: LabelReview,
 ) -> NamedMasks:
     """Yield the masks that the exports of labelling tools have for the videos of `footage`.
 
-    `are_labels` says that all files are meant as labels, so unknown formats are reported.
-    `has_masks` says that `source` also has mask images.
+    `expects_labels` says that all files are meant as labels, so unknown formats are reported.
+    `has_mask_images` says that `source` also has mask images.
     """
-    names_of: dict[Path, list[str]] = {}
+    mask_names_by_file: dict[Path, list[str]] = {}
     has_objects = False
+    # The first pass only lists the frames, so that the second renders just the needed ones.
     for file in files:
         if file.suffix.lower() not in LABEL_SUFFIXES:
             continue
         for name, frame in _list_export(file, source, review):
-            names_of.setdefault(file, []).append(name)
+            mask_names_by_file.setdefault(file, []).append(name)
             has_objects |= frame.has_objects
-        if file not in names_of:
-            is_label_file = are_labels or file.stem in footage.frame_owners
+        if file not in mask_names_by_file:
+            is_label_file = expects_labels or file.stem in footage.videos_by_frame
             review.unread_files[file] = label_files.explain_unread(file, is_label_file)
-    if not has_objects and (has_masks or any(review.unread_files.values())):
+    if not has_objects and (has_mask_images or any(review.unread_files.values())):
         return  # empty frames alone would hide that the objects are elsewhere
-    selected_names = footage.select_masks(list(chain.from_iterable(names_of.values())))
-    numbers: _ObjectNumbers = {}
-    for file, names in names_of.items():
+    selected_names = footage.select_masks(list(chain.from_iterable(mask_names_by_file.values())))
+    ids_by_video: _IdsByVideo = {}
+    for file, names in mask_names_by_file.items():
         if selected_names.isdisjoint(names):
             continue
         for name, frame in _list_export(file, source, review):
             if name in selected_names:
-                yield _render_frame(file, name, frame, numbers, review)
+                yield _render_frame(file, name, frame, ids_by_video, review)
 
 
 def _list_export(
@@ -256,29 +260,28 @@ def _read_yolo(
     """Yield the masks in YOLO's label files."""
     text_files = [file for file in files if file.suffix.lower() == yolo.SUFFIX]
     names = _name_ultralytics_files(text_files, footage)
-    shared_folders = {file.parent for file in names}
+    ultralytics_folders = {file.parent for file in names}
     for file in text_files:
-        if file.parent not in shared_folders or file.stem in footage.frame_owners:
+        if file.parent not in ultralytics_folders or file.stem in footage.videos_by_frame:
             names[file] = _prefix_video_folder(file.stem, file, source)
     selected_names = footage.select_masks(list(names.values()))
-    groups: dict[tuple[str, tuple[int, int]], dict[Path, str]] = {}
+    files_by_video: dict[tuple[str, tuple[int, int]], dict[Path, str]] = {}
     for file, name in names.items():
         if name not in selected_names:
             continue
         rows = yolo.read_rows(file)
         is_numbered = any(map(str.isdecimal, file.stem))
-        if file.stem not in footage.frame_owners and (rows is None or not (rows or is_numbered)):
+        if file.stem not in footage.videos_by_frame and (rows is None or not (rows or is_numbered)):
             continue  # another text, such as the list of classes
         folder = name.rpartition("/")[0]
         if size := footage.find_size(file.stem, [*file.parts, folder]):
-            groups.setdefault((folder, size), {})[file] = name
+            files_by_video.setdefault((folder, size), {})[file] = name
         elif rows:
             review.unread_files[file] = "named like no frame or video that is imported"
-    if review.selected_classes and len(selected_names) < len(
-        text_files
-    ):  # a class may be in other videos only
+    if review.selected_classes and len(selected_names) < len(text_files):
+        # A selected class is no error if it occurs only in the files of other videos.
         review.seen_classes.update(yolo.list_classes(text_files))
-    for (_, size), group in groups.items():
+    for (_, size), group in files_by_video.items():
         yield from _render_yolo(group, size, review)
 
 
@@ -290,7 +293,7 @@ def _name_ultralytics_files(files: Iterable[Path], footage: Footage) -> dict[Pat
     numbers_of: dict[tuple[Path, str], dict[Path, str]] = {}
     for file in files:
         alias, number = yolo.split_frame_name(make_name_key(file.stem))
-        if alias in footage.by_alias and file.stem not in footage.frame_owners:
+        if alias in footage.by_alias and file.stem not in footage.videos_by_frame:
             numbers_of.setdefault((file.parent, alias), {})[file] = number
     folder_counts = Counter(alias for _, alias in numbers_of)
     names = {}
@@ -306,25 +309,25 @@ def _name_ultralytics_files(files: Iterable[Path], footage: Footage) -> dict[Pat
 
 
 def _render_yolo(
-    names: Mapping[Path, str], size: tuple[int, int], review: LabelReview
+    mask_names: Mapping[Path, str], size: tuple[int, int], review: LabelReview
 ) -> NamedMasks:
-    """Yield the masks of one video; `names` has the path of the mask for each of YOLO's files."""
-    has_tracks = yolo.detect_tracks(yolo.read_rows(file) or () for file in names)
-    if has_tracks is None:
+    """Yield the masks of one video, given label file -> mask name, and the (height, width)."""
+    has_tracks = yolo.detect_tracks(yolo.read_rows(file) or () for file in mask_names)
+    if has_tracks is None:  # uncertain
         has_tracks = True
         review.assumptions.append(
             "rows end with 1, which is read as the ID of a track, after a confidence. If it is "
             "the y of a point, write it as 1.0."
         )
     read_class_names = cache(yolo.read_class_names)
-    numbers: _ObjectNumbers = {}
+    ids_by_video: _IdsByVideo = {}
     empty_files = []
     has_polygons = False
-    for file, name in names.items():
+    for file, name in mask_names.items():
         rows = yolo.read_rows(file)
         are_polygons = [row.is_polygon(has_tracks) for row in rows or ()]
         if rows is None:
-            read_class_names(file.parent)  # which may tell more
+            read_class_names(file.parent)  # raises a clearer error if these are keypoints
             review.unread_files[file] = (
                 "expected YOLO's rows of a class and a polygon, with x and y in 0..1"
             )
@@ -340,19 +343,25 @@ def _render_yolo(
             has_polygons = True
             frame = LabelledFrame(*size, review)
             yolo.add_rows(frame, rows, read_class_names(file.parent), has_tracks)
-            yield _render_frame(file, name, frame, numbers, review)
-    if has_polygons or len(empty_files) == len(names):  # else the objects are all unread
+            yield _render_frame(file, name, frame, ids_by_video, review)
+    if has_polygons or len(empty_files) == len(mask_names):  # else the objects are all unread
         for file in empty_files:
-            yield _render_frame(file, names[file], LabelledFrame(*size, review), numbers, review)
+            yield _render_frame(
+                file, mask_names[file], LabelledFrame(*size, review), ids_by_video, review
+            )
 
 
 def _render_frame(
-    file: Path, name: str, frame: LabelledFrame, numbers: _ObjectNumbers, review: LabelReview
+    file: Path, name: str, frame: LabelledFrame, ids_by_video: _IdsByVideo, review: LabelReview
 ) -> NamedMask:
-    """Return the mask of a frame in `file`, with the IDs that its objects have in their video."""
-    with label_files.report_damage(file):
+    """Rasterise the shapes of a frame, from the label `file`, to the mask called `name`.
+
+    New objects are added to `ids_by_video`, so that an object has the same ID in all its frames.
+    """
+    with label_files.wrap_export_errors(file):
         regions, is_void = frame.render_regions()
-    id_of = numbers.setdefault(name.rpartition("/")[0], {})
+    video_folder = name.rpartition("/")[0]
+    id_of = ids_by_video.setdefault(video_folder, {})
     for object_name, count in Counter(frame.names).items():
         id_of.setdefault(object_name, len(id_of) + 1)
         if count > 1 and not object_name.track:
@@ -373,7 +382,10 @@ def _render_frame(
 
 
 def _prefix_video_folder(name: str, file: Path, source: Path) -> str:
-    """Return the path of a mask: in the folder of its video, if the name or `file` has one."""
+    """Add the video's folder to a mask name: `0007` from `SOURCE/cat/a.json` gives `cat/0007`.
+
+    The name stays if it has a folder already, or if `file` lies directly in `source`.
+    """
     stem = name.rpartition("/")[2]
     if roboflow.is_exported(stem):  # Roboflow's names are unique across all folders
         return stem
@@ -388,11 +400,12 @@ def _list_video_folders(source: Path, file: Path) -> list[str]:
     return [name for name in names if folders.KIND_OF.get(name.lower()) not in ("img", "gt")]
 
 
-def _parse_task_classes(files: Sequence[Path], review: LabelReview) -> dict[Path, str]:
-    """Return the class of each mask among `files` that Label Studio has named.
+def _parse_label_studio_classes(files: Sequence[Path], review: LabelReview) -> dict[Path, str]:
+    """Return file -> class for the masks whose names come from Label Studio.
 
-    Control and class may both contain hyphens. The name of the control ends at the first one,
-    unless only a longer name, which all files share, leaves a chosen class.
+    The names contain `CONTROL-CLASS`, where CONTROL names the drawing tool. Both parts may have
+    hyphens, so `my-brush-cat` is ambiguous. It gives the class `brush-cat`, unless all files have
+    `my-brush`, and only this split gives a class that the user has selected.
     """
     layers = {}
     for file in files:
@@ -410,7 +423,10 @@ def _parse_task_classes(files: Sequence[Path], review: LabelReview) -> dict[Path
 
 
 def _read_class_images(files: Sequence[Path], source: Path, review: LabelReview) -> NamedMasks:
-    """Yield the masks of the chosen classes in images: by name, or by the colours of a list."""
+    """Yield mask images reduced to the classes of `--class`; nothing without that option.
+
+    Label Studio has the class in the file name. PASCAL VOC has class colours in `labelmap.txt`.
+    """
     if not review.selected_classes:
         return
     colours: dict[str, list[int]] = {}
@@ -419,7 +435,7 @@ def _read_class_images(files: Sequence[Path], source: Path, review: LabelReview)
             continue
         rows = [row.split(":") for row in text.read_text(file).splitlines() if row[:1] != "#"]
         colours |= {row[0]: [int(n) for n in row[1].split(",")] for row in rows if len(row) > 1}
-    labels = _parse_task_classes(files, review)
+    labels = _parse_label_studio_classes(files, review)
     for file in filter(is_mask_image, files):
         if file in labels:
             # a task with other classes only is labelled too, and keeps its place in the order
@@ -442,7 +458,7 @@ def _read_arrays(
     footage: Footage, files: Sequence[Path], source: Path, review: LabelReview
 ) -> NamedMasks:
     """Yield the masks in files of numpy: (H, W) or (object, H, W) of a frame, or (frame, H, W)."""
-    labels = _parse_task_classes(files, review)
+    labels = _parse_label_studio_classes(files, review)
     files = [file for file in files if file.suffix.lower() in ARRAY_SUFFIXES]
     frame_files = _select_frame_files(files, footage)
     for file in files:
@@ -453,8 +469,10 @@ def _read_arrays(
             if file in labels and labels[file] not in review:
                 levels = np.zeros_like(levels)
             if levels.ndim == 2 or (file in frame_files and len(arrays) == 1):
-                yield _join_layers(file, _prefix_video_folder(stem, file, source), levels, review)
-            elif not _is_of_neighbour(stem, source, footage):
+                yield _merge_object_layers(
+                    file, _prefix_video_folder(stem, file, source), levels, review
+                )
+            elif not _belongs_to_other_video(stem, source, footage):
                 for position, mask in enumerate(levels):
                     yield NamedMask(file, f"{stem}/{POSITION_NAME.format(position)}", mask)
 
@@ -466,7 +484,7 @@ def _load_arrays(file: Path) -> Mapping[str, NDArray[Any]]:
         raise DataError(f"{file}: not an array of numbers. Save it with numpy.save.") from error
 
 
-def _is_of_neighbour(name: str, source: Path, footage: Footage) -> bool:
+def _belongs_to_other_video(name: str, source: Path, footage: Footage) -> bool:
     """Return whether the masks called `name` in `source` are those of a video that is not read."""
     return name in footage.neighbours and name != source.stem
 
@@ -481,18 +499,20 @@ def _select_frame_files(files: Sequence[Path], footage: Footage) -> set[Path]:
         stems = [file.stem for file in folder_files]
         is_series = len(stems) > 1 and len(frame_names.parse_frame_numbers(stems)) == len(stems)
         is_numbered = is_series or all(
-            stem in footage.frame_owners or stem.isdecimal() for stem in stems
+            stem in footage.videos_by_frame or stem.isdecimal() for stem in stems
         )
-        if is_numbered and not footage.match_videos(stems):
+        if is_numbered and not footage.filter_video_names(stems):
             frame_files.update(folder_files)
     return frame_files
 
 
-def _join_layers(file: Path, name: str, layers: NDArray[Any], review: LabelReview) -> NamedMask:
-    """Return the mask of a frame whose `file` has the levels (H, W), or (object, H, W)."""
+def _merge_object_layers(
+    file: Path, name: str, layers: NDArray[Any], review: LabelReview
+) -> NamedMask:
+    """Return one frame's mask from an array (H, W), or (N, H, W) with a layer for each object."""
     if layers.ndim == 2:
         return NamedMask(file, name, layers)
-    if len(layers) == 1 and 1 < layers.max() != 255:  # it has IDs itself
+    if len(layers) == 1 and layers.max() not in (0, 1, 255):  # the values are object IDs
         return NamedMask(file, name, layers[0])
     threshold = mask_decoding.THRESHOLD if layers.max(initial=0) > mask_decoding.THRESHOLD else 0
     regions = [np.flatnonzero(layer > threshold) for layer in layers]
@@ -506,7 +526,8 @@ def _array_to_levels(file: Path, array: NDArray[Any]) -> NDArray[Any]:
     """Return masks in an array as grey levels (H, W) or (frame, H, W)."""
     if array.ndim == 4 and 1 in (array.shape[1], array.shape[3]):
         array = array.squeeze(1 if array.shape[1] == 1 else 3)
-    largest = array.max(initial=0) if array.dtype.kind in "buif" else -1
+    is_numeric = array.dtype.kind in "buif"
+    largest = array.max(initial=0) if is_numeric else -1  # -1 fails the check below
     if array.ndim not in (2, 3) or not 0 <= largest <= objects.MAX_ID or array.min(initial=0) < 0:
         raise DataError(
             f"{file}: expected masks as (frame, height, width), with numbers from 0 to "
@@ -530,7 +551,7 @@ def _read_mask_videos(
         if len(first_frames) == 1:  # a GIF for each frame
             name = _prefix_video_folder(file.stem, file, source)
             yield NamedMask(file, name, first_frames[0], is_noisy=True)
-        elif not _is_of_neighbour(file.stem, source, footage):
+        elif not _belongs_to_other_video(file.stem, source, footage):
             for position, mask in enumerate(chain(first_frames, frames)):
                 name = f"{file.stem}/{POSITION_NAME.format(position)}"
                 yield NamedMask(file, name, mask, is_noisy=True)

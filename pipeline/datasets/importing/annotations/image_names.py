@@ -15,7 +15,7 @@ from vsodpipe.datasets.naming import folders
 
 _UPLOAD_FOLDER = re.compile(r"(^|/)upload(/\d+)?$")
 """Where Label Studio keeps uploaded files, by project."""
-_UPLOAD_CODE = re.compile(r"([0-9a-f]{8})(?:-|__)(?=.)")
+_RANDOM_PREFIX = re.compile(r"([0-9a-f]{8})(?:-|__)(?=.)")
 """What Label Studio puts in front of the names of uploaded and downloaded files."""
 _SPLITS = ("train", "val", "valid", "test", "default")
 
@@ -45,18 +45,28 @@ def name_frames(locations: Iterable[str]) -> dict[str, str]:
     possible, as for uploads, which lose their folder.
     """
     paths = {location: parse_path(location) for location in locations}
-    codes = [code[1] for path in paths.values() if (code := _UPLOAD_CODE.match(path.name))]
-    has_codes = not all(code.isdigit() for code in codes)  # else they are dates
-    parents: dict[PurePosixPath, tuple[str, ...]] = {}
+    prefixes = [prefix[1] for path in paths.values() if (prefix := _RANDOM_PREFIX.match(path.name))]
+    has_random_prefixes = not all(prefix.isdigit() for prefix in prefixes)  # else they are dates
+    video_folders: dict[PurePosixPath, tuple[str, ...]] = {}
     stems: dict[PurePosixPath, str] = {}
     for path in paths.values():
         is_upload = _UPLOAD_FOLDER.search(str(path.parent)) is not None
-        code = _UPLOAD_CODE.match(path.stem) if is_upload or has_codes else None
-        is_project = code is not None and path.parent.name.isdigit()
-        parents[path] = () if is_upload or is_project else _extract_video_folders(path.parent)
-        stems[path] = path.stem[code.end() :] if code else path.stem
-    tails = _shorten_folders(set(parents.values()))
-    names = {path: "/".join((*tails[parents[path]], stems[path])) for path in parents}
+        prefix = _RANDOM_PREFIX.match(path.stem) if is_upload or has_random_prefixes else None
+        is_project_number = prefix is not None and path.parent.name.isdigit()
+        video_folders[path] = (
+            () if is_upload or is_project_number else _extract_video_folders(path.parent)
+        )
+        stems[path] = path.stem[prefix.end() :] if prefix else path.stem
+    short_folders = _shorten_folders(set(video_folders.values()))
+    names = {
+        path: "/".join((*short_folders[video_folders[path]], stems[path])) for path in video_folders
+    }
+    _check_unique(names)
+    return {location: names[path] for location, path in paths.items()}
+
+
+def _check_unique(names: dict[PurePosixPath, str]) -> None:
+    """Raise AmbiguousExportError if two image paths have got the same name."""
     path_by_name: dict[str, PurePosixPath] = {}
     for path, name in names.items():
         first_path = path_by_name.setdefault(name, path)
@@ -64,7 +74,6 @@ def name_frames(locations: Iterable[str]) -> dict[str, str]:
             raise AmbiguousExportError(
                 f"{first_path} and {path} would both be frame {name}. Export each video on its own."
             )
-    return {location: names[path] for location, path in paths.items()}
 
 
 def _extract_video_folders(folder: PurePosixPath) -> tuple[str, ...]:
@@ -76,7 +85,10 @@ def _extract_video_folders(folder: PurePosixPath) -> tuple[str, ...]:
 
 
 def _shorten_folders(paths: set[tuple[str, ...]]) -> dict[tuple[str, ...], tuple[str, ...]]:
-    """Return the shortest ending of each path that tells it from the others."""
+    """Map each path, given as its parts, to its shortest unique ending.
+
+    `a/cat`, `b/cat` and `b/dog` become `a/cat`, `b/cat` and `dog`.
+    """
     tails = {path: path[-1:] for path in paths}
     for length in range(2, max(map(len, paths), default=0) + 1):
         counts = Counter(tails.values())

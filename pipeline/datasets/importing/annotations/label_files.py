@@ -49,23 +49,23 @@ def _name_object(label: str, *tracks: object) -> ObjectName:
     return ObjectName(label, next((str(track) for track in tracks if track is not None), ""))
 
 
-Masks = Iterator[tuple[str | int, LabelledFrame]]
-"""Path of an image without its suffix, or position in the video from 0, and the mask."""
+ExportFrames = Iterator[tuple[str | int, LabelledFrame]]
+"""Pairs of a name and a frame. The name is `VIDEO/FRAME`, `FRAME`, or CVAT's frame number."""
 
 
-def read_export(file: Path, classes: Container[str]) -> Masks:
+def read_export(file: Path, classes: Container[str]) -> ExportFrames:
     """Yield the labelled frames in `file`, none if it is not the export of a known tool.
 
     Only objects of these `classes` are foreground. Raises DataError for a damaged export.
     """
     export = _parse_file(file)
-    with report_damage(file):
-        yield from _open_export(export, file, classes) or ()
+    with wrap_export_errors(file):
+        yield from _read_by_format(export, file, classes) or ()
 
 
 @contextmanager
-def report_damage(file: Path) -> Iterator[None]:
-    """Raise DataError if the block fails to read or to render the export `file`."""
+def wrap_export_errors(file: Path) -> Iterator[None]:
+    """Turn errors from parsing or rendering an export into a DataError that names the `file`."""
     try:
         yield
     except AmbiguousExportError as error:
@@ -77,7 +77,7 @@ def report_damage(file: Path) -> Iterator[None]:
         ) from error
 
 
-def _open_export(export: Any, file: Path, classes: Container[str]) -> Masks | None:
+def _read_by_format(export: Any, file: Path, classes: Container[str]) -> ExportFrames | None:
     """Return the frames in `export`, the parsed `file`; None if the format is unknown."""
     if isinstance(export, ElementTree.Element):
         if export.tag == "annotations" and export.find("meta") is not None:
@@ -104,7 +104,7 @@ def explain_unread(file: Path, is_label_file: bool) -> str:
     folder suggests labels.
     """
     export = _parse_file(file)
-    if _open_export(export, file, ()) is not None:
+    if _read_by_format(export, file, classes=()) is not None:
         if _has_manual_twin(file):
             return "the manual annotations of the video are used instead"
         return "no polygons or masks; boxes, points and lines are not read"
@@ -133,7 +133,7 @@ def _parse_file(file: Path) -> Any:
         return None
 
 
-def _read_labelme(export: dict[str, Any], stem: str, classes: Container[str]) -> Masks:
+def _read_labelme(export: dict[str, Any], stem: str, classes: Container[str]) -> ExportFrames:
     """Yield the frame of a file that LabelMe saved beside its image."""
     frame = LabelledFrame(export["imageHeight"], export["imageWidth"], classes)
     for shape in export["shapes"]:
@@ -152,7 +152,7 @@ def _read_labelme(export: dict[str, Any], stem: str, classes: Container[str]) ->
         yield stem, frame
 
 
-def _read_coco(export: dict[str, Any], classes: Container[str]) -> Masks:
+def _read_coco(export: dict[str, Any], classes: Container[str]) -> ExportFrames:
     """Yield the frames of a COCO file, with polygons or RLE."""
     labels = {category["id"]: category["name"] for category in export["categories"]}
     objects: dict[Any, list[Any]] = {}
@@ -184,9 +184,9 @@ def _add_coco_shape(frame: LabelledFrame, shape: Any, label: ObjectName) -> None
         frame.add_polygons(label, *map(_parse_polygon, shape))
 
 
-def _read_youtube_vis(export: dict[str, Any], classes: Container[str]) -> Masks:
-    """Yield the frames of a YouTube-VIS file, in which a track has a shape or null for each."""
-    labels = {kind["id"]: kind["name"] for kind in export["categories"]}
+def _read_youtube_vis(export: dict[str, Any], classes: Container[str]) -> ExportFrames:
+    """Yield the frames of a YouTube-VIS file. Each object has a shape, or null, in each frame."""
+    labels = {category["id"]: category["name"] for category in export["categories"]}
     tracks: dict[Any, list[tuple[ObjectName, list[Any]]]] = {}
     for number, entry in enumerate(export["annotations"] or ()):
         if shapes := entry.get("segmentations"):
@@ -204,9 +204,9 @@ def _read_youtube_vis(export: dict[str, Any], classes: Container[str]) -> Masks:
             yield names[name], frame
 
 
-def _read_sav(export: dict[str, Any], classes: Container[str]) -> Masks:
+def _read_sav(export: dict[str, Any], classes: Container[str]) -> ExportFrames:
     """Yield the annotated frames of a video of SA-V; each has an RLE for each object."""
-    masklets = export["masklet"]
+    masklets = export["masklet"]  # for each annotated frame, the RLEs of its objects
     length = int(export.get("video_frame_count", SAV_STEP * len(masklets)))
     step = 1 if length == len(masklets) else SAV_STEP
     if abs(length - step * len(masklets)) > step:
@@ -228,7 +228,7 @@ def _read_sav(export: dict[str, Any], classes: Container[str]) -> Masks:
         yield f"{video}/{POSITION_NAME.format(number * step)}", frame
 
 
-def _read_cvat(export: ElementTree.Element, classes: Container[str]) -> Masks:
+def _read_cvat(export: ElementTree.Element, classes: Container[str]) -> ExportFrames:
     """Yield the frames of `annotations.xml`: images by name, and tracks by position."""
     names = image_names.name_frames(image.attrib["name"] for image in export.iter("image"))
     for image in export.iter("image"):
@@ -242,7 +242,7 @@ def _read_cvat(export: ElementTree.Element, classes: Container[str]) -> Masks:
     yield from _read_cvat_tracks(export, classes)
 
 
-def _read_cvat_tracks(export: ElementTree.Element, classes: Container[str]) -> Masks:
+def _read_cvat_tracks(export: ElementTree.Element, classes: Container[str]) -> ExportFrames:
     """Yield the frames of a video on which a track has a shape.
 
     An entry with `outside="1"` only ends a track, and CVAT adds one after every single shape. It
@@ -294,8 +294,11 @@ def _add_cvat_shape(frame: LabelledFrame, shape: ElementTree.Element, label: Obj
         frame.add_bitmap(label, decode, left, top)
 
 
-def _read_label_studio(export: list[Any], classes: Container[str]) -> Masks:
-    """Yield the frames of a JSON export; of several annotations of a task, the last one counts."""
+def _read_label_studio(export: list[Any], classes: Container[str]) -> ExportFrames:
+    """Yield the frames of Label Studio's JSON export.
+
+    A task is one image, and a region is a shape on it. Only a task's last annotation counts.
+    """
     labelled_tasks = [(task, regions) for task in export if (regions := _list_task_regions(task))]
     locations = [_find_task_image(task, regions) for task, regions in labelled_tasks]
     empty_locations = _list_empty_tasks(export)
@@ -308,13 +311,14 @@ def _read_label_studio(export: list[Any], classes: Container[str]) -> Masks:
             shape = result["value"]
             height, width = result["original_height"], result["original_width"]
             frame = frame or LabelledFrame(height, width, classes)
-            label = ObjectName(next(iter(shape.get(kind) or [""])))
+            class_names = shape.get(kind) or [""]
+            label = ObjectName(next(iter(class_names)))
             scale = (width / 100, height / 100)  # coordinates are percentages
             if shape.get("format") == "rle":
                 frame.add_bitmap(label, partial(_decode_brush_rle, shape["rle"], height, width))
             elif kind.startswith("polygon"):
                 frame.add_polygons(label, _parse_polygon(shape["points"]) * scale)
-            else:
+            else:  # an ellipse
                 x, radius_x = (shape[key] * width / 100 for key in ("x", "radiusX"))
                 y, radius_y = (shape[key] * height / 100 for key in ("y", "radiusY"))
                 points = _ellipse_to_polygon((x, y), (radius_x, radius_y), shape.get("rotation", 0))
@@ -322,7 +326,8 @@ def _read_label_studio(export: list[Any], classes: Container[str]) -> Masks:
         if frame:
             video_sizes[names[location].rpartition("/")[0]] = frame.size
             yield names[location], frame
-    for location in empty_locations:  # only regions have the size of their image
+    # An empty task does not state its image size, so take that from another frame of the video.
+    for location in empty_locations:
         if size := video_sizes.get(names[location].rpartition("/")[0]):
             yield names[location], LabelledFrame(*size, classes)
 
@@ -410,7 +415,11 @@ def _decode_coco_rle(counts: str | Sequence[int], height: int, width: int) -> ND
 
 
 def parse_coco_rle(text: str) -> list[int]:
-    """Return the run lengths in COCO's compressed RLE: 5 bits per character, as differences."""
+    """Return the run lengths in COCO's compressed RLE string.
+
+    Each character, minus 48, has five bits of a signed number, lowest first, and a sixth bit that
+    says whether more follow. From the fourth on, a number is the difference to the run two before.
+    """
     runs: list[int] = []
     number = shift = 0
     for character in text:
@@ -418,14 +427,19 @@ def parse_coco_rle(text: str) -> list[int]:
         number |= (code & 31) << shift
         shift += 5
         if not code & 32:  # the last character of a number
-            number -= (code & 16) << (shift - 4)
+            number -= (code & 16) << (shift - 4)  # extend the sign bit
             runs.append(number + (runs[-2] if len(runs) > 2 else 0))
             number = shift = 0
     return runs
 
 
 def _decode_brush_rle(code: Sequence[int], height: int, width: int) -> NDArray[np.bool_]:
-    """Return the bitmap (H, W) of a brush in Label Studio, whose code holds RGBA pixels."""
+    """Decode Label Studio's brush format to a bitmap (H, W).
+
+    `code` is a bit stream of RGBA values. Its header has the number of values, the bits per value,
+    and four possible widths of a length field. Each chunk then has a flag, a choice of width, a
+    length, and either one repeated value or literal values. The alpha channel is the mask.
+    """
     bits = "".join(f"{byte:08b}" for byte in code)
     offset = 0
 

@@ -39,15 +39,19 @@ class LabelReview:
     """Whether the format cannot tell a frame without objects from a frame without labels."""
 
     def __contains__(self, label: object) -> bool:
+        """Return whether a class is selected, and remember that the labels have this class."""
         self.seen_classes.add(str(label))
-        return not self.selected_classes or normalise_label(str(label)) in map(
-            normalise_label, self.selected_classes
-        )
+        if not self.selected_classes:
+            return True
+        return normalise_label(str(label)) in map(normalise_label, self.selected_classes)
 
     def report(self, source: str, reporter: Reporter) -> None:
         """Print the findings. Raises DataError if `source` has none of the selected classes."""
-        for reason in filter(None, dict.fromkeys(self.unread_files.values())):
-            files = [str(file) for file in self.unread_files if self.unread_files[file] == reason]
+        files_by_reason: dict[str, list[str]] = {}
+        for file, reason in self.unread_files.items():
+            if reason:
+                files_by_reason.setdefault(reason, []).append(str(file))
+        for reason, files in files_by_reason.items():
             reporter.warn(f"{few(files, 3)}: not read: {reason}.")
         seen_classes = sorted(self.seen_classes - {""})
         selected_classes = set(map(normalise_label, self.selected_classes))

@@ -41,9 +41,13 @@ class _Shape(NamedTuple):
 
 
 class LabelledFrame:
-    """The shapes of some `classes` in a frame. A frame without shapes is labelled as empty.
+    """The shapes in one frame. A frame without shapes is labelled as empty.
 
-    `omits_empty` says that the format does not list the frames that show no object.
+    Args:
+        height: The height of the frame in pixels.
+        width: Its width.
+        classes: The foreground classes. Objects of other classes are dropped.
+        omits_empty: Whether the label format leaves out frames that show no object.
     """
 
     def __init__(
@@ -66,7 +70,7 @@ class LabelledFrame:
         return [shape.name for shape in self._shapes if shape.is_object]
 
     def add_polygons(self, name: ObjectName, *parts: NDArray[np.float64]) -> None:
-        """Add an object with the polygons (n, 2) of its parts; whole x and y are pixel corners."""
+        """Add an object made of polygons (n, 2). As in COCO, integers are the corners of pixels."""
 
         def draw(canvas: Canvas) -> None:
             for points in parts:
@@ -75,11 +79,11 @@ class LabelledFrame:
         self._add_shape(name, draw)
 
     def add_contour(self, name: ObjectName, points: NDArray[np.float64]) -> None:
-        """Add an object whose boundary pixels (n, 2) belong to it, as in LabelMe's own masks."""
+        """Add a polygon (n, 2) that also covers the pixels on its outline, as LabelMe draws it."""
 
         def draw(canvas: Canvas) -> None:
-            fine = np.rint(points * 2**SUBPIXEL_BITS).astype(np.int32)
-            cv2.fillPoly(canvas, [fine], 1, shift=SUBPIXEL_BITS)
+            fixed_points = np.rint(points * 2**SUBPIXEL_BITS).astype(np.int32)
+            cv2.fillPoly(canvas, [fixed_points], 1, shift=SUBPIXEL_BITS)
 
         self._add_shape(name, draw)
 
@@ -89,19 +93,23 @@ class LabelledFrame:
         """Add the bitmap that `decode` returns, with its upper left pixel at (`x`, `y`)."""
 
         def draw(canvas: Canvas) -> None:
+            # Crop the bitmap where it sticks out of the frame.
             canvas_part = canvas[max(y, 0) :, max(x, 0) :]
-            bitmap = decode()[max(-y, 0) :, max(-x, 0) :][
-                : canvas_part.shape[0], : canvas_part.shape[1]
-            ]
+            bitmap = decode()[max(-y, 0) :, max(-x, 0) :]
+            bitmap = bitmap[: canvas_part.shape[0], : canvas_part.shape[1]]
             canvas_part[: bitmap.shape[0], : bitmap.shape[1]] = bitmap
 
         self._add_shape(name, draw)
 
     def _add_shape(self, name: ObjectName, draw: Callable[[Canvas], None]) -> None:
+        """Store a shape as an object, a hole or a void region; drop it if its class is not wanted.
+
+        A background or void class counts as an object if the user has selected it by name.
+        """
         self.has_objects = True
         if name.label == VOID_LABEL or name.label.lower() in BACKGROUND_LABELS:
-            takes_any_class = "" in self._classes
-            if takes_any_class or name.label not in self._classes:  # else it is chosen by name
+            takes_any_class = "" in self._classes  # only true without a filter
+            if takes_any_class or name.label not in self._classes:
                 self.has_holes |= name.label != VOID_LABEL
                 self._shapes.append(_Shape(name, draw, is_object=False))
                 return
@@ -109,9 +117,10 @@ class LabelledFrame:
             self._shapes.append(_Shape(name, draw, is_object=True))
 
     def render_regions(self) -> tuple[dict[ObjectName, Region], NDArray[np.bool_]]:
-        """Return the pixels of each object, which may overlap, and the void pixels (H, W).
+        """Rasterise the shapes. Holes and void regions erase the shapes added before them.
 
-        Holes and void regions erase the shapes that were added before them.
+        Returns:
+            The flat pixel indices of each object, which may overlap, and the void mask (H, W).
         """
         regions: dict[ObjectName, Region] = {}
         is_void = np.zeros(self.size, np.bool_)
@@ -121,7 +130,7 @@ class LabelledFrame:
             is_drawn = canvas.view(np.bool_)
             is_void[is_drawn] = not shape.is_object and shape.name.label == VOID_LABEL
             if shape.is_object:
-                if shape.name in regions:
+                if shape.name in regions:  # merge with the object's earlier shapes
                     is_drawn.put(regions[shape.name], True)
                 regions[shape.name] = np.flatnonzero(is_drawn)
             else:

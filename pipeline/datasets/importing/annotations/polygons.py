@@ -32,8 +32,10 @@ def fill_polygon(mask: NDArray[Any], vertices: NDArray[np.float64], value: int =
     if not crosses.any():
         return
     columns = columns[crosses]
-    above = np.minimum(y[:-1], y[1:])[crosses]
-    rows = np.ceil((above - CENTRE) / SUBPIXELS).astype(np.int64).clip(0, height)
+    crossing_y = np.minimum(y[:-1], y[1:])[crosses]
+    rows = np.ceil((crossing_y - CENTRE) / SUBPIXELS).astype(np.int64).clip(0, height)
+
+    # Within the bounding box, a pixel is inside if an odd number of crossings lies above it.
     top = rows.min()
     left = columns.min()
     crossings = np.zeros((rows.max() - top + 1, columns.max() - left + 1), np.bool_)
@@ -51,10 +53,13 @@ def _trace_boundary(vertices: NDArray[np.float64]) -> NDArray[np.int64]:
     if lengths.sum() > MAX_PERIMETER * SUBPIXELS:
         raise ValueError("a polygon far larger than the image")
     # each edge is computed from its lower end, so that its direction does not change the rounding
-    is_flat = np.abs(spans[:, 0]) == lengths
-    is_reversed = np.where(is_flat, spans[:, 0], spans[:, 1]) < 0
+    is_mostly_horizontal = np.abs(spans[:, 0]) == lengths
+    is_reversed = np.where(is_mostly_horizontal, spans[:, 0], spans[:, 1]) < 0
     origins = np.where(is_reversed[:, None], ends, starts)
     slopes = np.where(is_reversed[:, None], -spans, spans) / np.maximum(lengths, 1)[:, None]
+
+    # For each cell: its edge, and its step along that edge. Edges of the lengths 2 and 1 give
+    # edges = [0, 0, 0, 1, 1] and steps = [0, 1, 2, 0, 1].
     edges = np.repeat(np.arange(len(starts)), lengths + 1)
     steps = np.arange(len(edges)) - np.searchsorted(edges, edges)
     steps = np.where(is_reversed[edges], lengths[edges] - steps, steps)

@@ -2,6 +2,9 @@
 
 Coordinates are fractions of the frame's width and height. In the predictions of Ultralytics, a
 confidence and the ID of a track may follow.
+
+`read_rows` parses a file, `detect_tracks` decides for a whole video whether its rows have track
+IDs, and `add_rows` turns the rows into shapes, with the names from `read_class_names`.
 """
 
 import re
@@ -62,6 +65,7 @@ def read_rows(file: Path) -> list[Row] | None:
 
 
 def _parse_row(words: Sequence[str]) -> Row:
+    """Parse the words of a row. Raises ValueError unless they are a class and coordinates."""
     numbers = np.array(words, np.float64)
     last_integer = int(words[-1]) if len(words) > MIN_COLUMNS and words[-1].isdecimal() else 0
     fractions = numbers[1:-1] if last_integer else numbers[1:]
@@ -78,9 +82,10 @@ def split_frame_name(stem: str) -> tuple[str, str]:
 
 
 def detect_tracks(frames: Iterable[Sequence[Row]]) -> bool | None:
-    """Return whether the rows of a video end with the IDs of tracks; None if that is uncertain.
+    """Return whether the rows of a video's frames end with track IDs; None if that is uncertain.
 
-    A confidence with the ID 1 looks like a point on the lower edge of the frame.
+    A final integer above 1 must be an ID. But the ending `0.9 1` may be a confidence and the ID 1,
+    or a point on the lower edge. An ID must occur in most rows, and at most once in a frame.
     """
     row_count = 0
     rows_with_one = 0
@@ -107,7 +112,8 @@ def add_rows(
         if row.is_polygon(has_tracks):
             label = class_names.get(row.class_number, str(row.class_number))
             track = str(row.last_integer) if has_tracks and row.last_integer else ""
-            points = row.get_points(has_tracks) * frame.size[::-1]
+            height, width = frame.size
+            points = row.get_points(has_tracks) * (width, height)
             frame.add_polygons(ObjectName(label, track), points)
 
 
@@ -131,11 +137,12 @@ def read_class_names(folder: Path) -> dict[int, str]:
             return dict(enumerate(map(str.strip, text.read_text(file).splitlines())))
         for file in (directory / "data.yaml", directory / "dataset.yaml"):
             if file.is_file():
-                return _read_description(file)
+                return _read_yaml_names(file)
     return {}
 
 
-def _read_description(file: Path) -> dict[int, str]:
+def _read_yaml_names(file: Path) -> dict[int, str]:
+    """Return class number -> name from the YAML file of a YOLO dataset."""
     try:
         description = yaml.safe_load(text.read_text(file))
         names = description["names"]

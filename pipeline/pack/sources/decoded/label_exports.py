@@ -141,7 +141,7 @@ def _save_source_masks(
     }
     source_folder = next(iter(targets.values())).parents[1]  # SOURCE_HASH
     source_paths = {path for _, masks in labelled_videos for path in masks.list_sources()}
-    source_record.record_source_paths(source_folder, sorted(source_paths))
+    source_record.scan_and_record(source_folder, sorted(source_paths))
     version = source_record.hash_record(source_folder)
     for video, masks in labelled_videos:
         folder = targets[video.url].parent
