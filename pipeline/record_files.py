@@ -12,7 +12,7 @@ the folder*, because the files could be the user's own; delete the whole folder 
 IMPORT = "import.json"
 """In a dataset folder: the card, sources and options of its imports.
 
-Writer: `datasets.importing.data_folder`.
+Writer: `datasets.importing.import_record`.
 Reader: later imports, `manifest` and `trace`.
 If deleted: the folder no longer counts as imported, so its options are forgotten and changed
     sources go unnoticed.

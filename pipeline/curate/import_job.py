@@ -13,12 +13,8 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.card import load_cards
 from vsodpipe.datasets.hints import flow_hints, next_step
 from vsodpipe.datasets.importing import update
-from vsodpipe.datasets.importing.data_folder import (
-    ImportCall,
-    ImportSettings,
-    is_imported,
-    lock_data_root,
-)
+from vsodpipe.datasets.importing.data_folder import ImportSettings, lock_data_root
+from vsodpipe.datasets.importing.import_record import ImportCall, is_imported
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.user_videos import import_own
 from vsodpipe.datasets.lists.videos import is_list

@@ -11,7 +11,7 @@ from pathlib import Path
 from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.card import Card, CardSplit
-from vsodpipe.datasets.importing.data_folder import read_stride
+from vsodpipe.datasets.importing.import_record import read_stride
 from vsodpipe.errors import DataError, counted, shell
 
 

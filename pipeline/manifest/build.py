@@ -24,7 +24,7 @@ from vsodpipe.datasets import card as dataset_card
 from vsodpipe.datasets import catalogue, user_maps
 from vsodpipe.datasets.catalogue import group_in as group_in
 from vsodpipe.datasets.discovery.nearby_masks import NearbyMasks
-from vsodpipe.datasets.importing import data_folder
+from vsodpipe.datasets.importing import import_record
 from vsodpipe.errors import DataError, UsageError, shell, unwritable, use_slashes
 from vsodpipe.flows.foreign import adoption as flow_others
 from vsodpipe.flows.foreign import alignment, conversion
@@ -316,7 +316,7 @@ def split_of(
 def list_files(dataset: catalogue.Dataset, root: Path) -> DatasetFiles:
     """Return the files of a `dataset`, relative to the data root `root`."""
     base = Path(os.path.abspath(root))
-    files = DatasetFiles(dataset.name, imported=data_folder.is_imported(dataset.root))
+    files = DatasetFiles(dataset.name, imported=import_record.is_imported(dataset.root))
 
     @cache  # by folder, since a path keeps its text in memory once it is asked for it
     def locate_folder(folder: Path) -> Path:

@@ -12,7 +12,7 @@ from pathlib import Path
 import numpy as np
 
 from vsodpipe.datasets.card import Card
-from vsodpipe.datasets.importing.data_folder import is_imported
+from vsodpipe.datasets.importing.import_record import is_imported
 from vsodpipe.datasets.masks import cut_outs, mask_survey
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from vsodpipe import models, record_files
 from vsodpipe.datasets import card, catalogue
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
-from vsodpipe.datasets.importing.data_folder import read_calls
+from vsodpipe.datasets.importing.import_record import read_calls
 from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import VsodpipeError, few, shell
 from vsodpipe.io.files import shorten_path

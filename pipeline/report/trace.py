@@ -18,7 +18,7 @@ from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.importing import data_folder
+from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.flows.records import record as flow_record
@@ -78,7 +78,7 @@ def _trace_path(path: Path) -> Iterator[Step]:
         yield from _trace_path(next(result for result in results if result.exists()))
     elif (path / record_files.FLOW).is_file():
         yield _trace_flow(path)
-    elif data_folder.is_imported(path):
+    elif import_record.is_imported(path):
         folder = Path(os.path.abspath(path))
         source = open_source(folder.name, data=folder.parent)
         yield from _trace_dataset(source, source.split(folder.name))

@@ -35,7 +35,7 @@ from vsodpipe import models
 from vsodpipe.cli import main as cli_main
 from vsodpipe.datasets import card
 from vsodpipe.datasets.importing import mask_rules
-from vsodpipe.datasets.importing.data_folder import read_stride
+from vsodpipe.datasets.importing.import_record import read_stride
 from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.errors import WeightsError

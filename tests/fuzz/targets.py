@@ -29,7 +29,7 @@ from fuzz.engine import Parser
 from vsodpipe import models
 from vsodpipe.datasets import card, catalogue
 from vsodpipe.datasets.importing import mask_rules
-from vsodpipe.datasets.importing.data_folder import read_stride
+from vsodpipe.datasets.importing.import_record import read_stride
 from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.flows import files as flow_files

@@ -207,11 +207,7 @@ class MaskSource:
             files = (file for stem in stems for file in self._all_images.get(stem, ()))
             if mask := next((file for file in files if not file.samefile(frame.img)), None):
                 mask_files.append(PatternFile(str(mask), frame=frame.name))
-        return (
-            self._add_source_details(FileSet(placed=tuple(mask_files)))
-            if mask_files
-            else None
-        )
+        return self._add_source_details(FileSet(placed=tuple(mask_files))) if mask_files else None
 
     @cached_property
     def _top_images(self) -> dict[str, list[str]]:

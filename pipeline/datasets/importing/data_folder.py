@@ -9,32 +9,26 @@ source masks are read (`mask_rules`), and `target` is the folder of one video.
 """
 
 import functools
-import json
 import os
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import numpy as np
-from pydantic import TypeAdapter
 
 from vsodpipe import arrays, record_files
 from vsodpipe.datasets import array_files
-from vsodpipe.datasets.discovery import patterns
-from vsodpipe.datasets.importing import mask_rules, source_record
+from vsodpipe.datasets.importing import mask_rules
 from vsodpipe.datasets.masks import cut_outs, objects
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import DataError, counted
+from vsodpipe.errors import counted
 from vsodpipe.io import derived, images
 from vsodpipe.io.files import (
     link_or_copy,
-    name_in_project,
     read_bytes,
-    read_json,
     remove_atomically,
     replace_atomically,
-    shorten_path,
     write_bytes,
 )
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
@@ -439,189 +433,3 @@ def _is_present(file: Path, source: Path) -> bool:
     if file.is_symlink():
         return os.path.realpath(file) == os.path.realpath(source)
     return file.is_file()
-
-
-def is_imported(folder: Path) -> bool:
-    """Return whether a dataset was imported; its masks are then white on black."""
-    return (folder / record_files.IMPORT).is_file()
-
-
-@dataclass(frozen=True)
-class ImportCall:
-    """The arguments of one import into a dataset, with absolute paths."""
-
-    sources: tuple[str, ...] = ()
-    """Empty if the arguments are unknown."""
-    masks: str | None = None
-    classes: tuple[str, ...] = ()
-    masks_as: str | None = None
-    stride: int | None = None
-    damaged: bool = False
-    maps: tuple[str, ...] = ()
-    """The values of `--map`, each as `KEY[:ROLE]=FOLDER`."""
-    videos: tuple[str, ...] | None = None
-    """The videos that the import wrote; None if unknown."""
-    removed: tuple[str, ...] = ()
-    """The videos of the sources that `--remove` has excluded."""
-    unlabelled: str | None = None
-
-    @classmethod
-    def from_settings(cls, sources: Sequence[str], settings: ImportSettings) -> "ImportCall":
-        """Return the call that imports `sources` with `settings`."""
-        call = cls(
-            sources=tuple(sources),
-            masks=None if settings.masks is None else str(settings.masks),
-            classes=tuple(settings.classes or ()),
-            masks_as=settings.masks_as,
-            stride=settings.stride,
-            damaged=settings.damaged,
-            unlabelled=settings.unlabelled,
-            maps=tuple(settings.maps or ()),
-        )
-        return call.convert_paths(lambda path: os.path.abspath(os.path.expanduser(path)))
-
-    def has_sources(self, sources: Iterable[str]) -> bool:
-        """Return whether this call imported exactly these files, folders and globs."""
-        return set(map(os.path.realpath, self.sources)) == set(map(os.path.realpath, sources))
-
-    def repeats(self, earlier: "ImportCall") -> bool:
-        """Return whether this call covers all sources, masks and maps of an `earlier` call."""
-        new, old = (call.convert_paths(os.path.realpath) for call in (self, earlier))
-        has_videos = bool(old.sources) and set(old.sources) <= set(new.sources)
-        new_maps = dict(text.split("=", 1) for text in new.maps)
-        old_maps = dict(text.split("=", 1) for text in old.maps)
-        has_maps = all(_supersedes(new_maps.get(key), path) for key, path in old_maps.items())
-        return has_videos and has_maps and _supersedes(new.masks, old.masks)
-
-    def replaces_moved(self, earlier: "ImportCall") -> bool:
-        """Return whether this call wrote all videos of an `earlier` one whose sources are gone."""
-        is_gone = not any(map(source_record.exists, earlier.sources))
-        return (
-            is_gone and earlier.videos is not None and {*earlier.videos} <= {*(self.videos or ())}
-        )
-
-    def convert_paths(self, convert: Callable[[str], str]) -> "ImportCall":
-        """Return the call with `convert` applied to each of its paths."""
-        maps = (text.partition("=") for text in self.maps)
-        return replace(
-            self,
-            sources=tuple(map(convert, self.sources)),
-            masks=self.masks and convert(self.masks),
-            maps=tuple(f"{key}={convert(folder)}" for key, _, folder in maps),
-        )
-
-    def list_paths(self) -> list[str]:
-        """Return the files, folders and globs of the videos, masks and maps."""
-        paths = list(self.sources)
-        if self.masks:
-            paths.append(self.masks)
-        return paths + [text.partition("=")[2] for text in self.maps]
-
-    def list_arguments(self) -> list[object]:
-        """Return the command-line arguments that follow `vsodpipe import NAME`."""
-        short_call = self.convert_paths(lambda path: str(shorten_path(Path(path))))
-        values_by_flag: dict[str, Sequence[object]] = {
-            "--map": short_call.maps,
-            "--masks": [short_call.masks],
-            "--class": self.classes,
-            "--masks-as": [self.masks_as],
-            "--unlabelled": [self.unlabelled],
-            "--stride": [self.stride],
-            "--remove": self.removed,
-        }
-        words: list[object] = [*short_call.sources]
-        for flag, values in values_by_flag.items():
-            for value in values:
-                if value is not None:
-                    words += [flag, value]
-        if self.damaged:
-            words.append("--damaged")
-        return words
-
-
-def _supersedes(new: str | None, old: str | None) -> bool:
-    """Return whether a `new` source of masks or maps makes the `old` source obsolete.
-
-    It does if there was no old source, if both are equal, or if the new source is a pattern in the
-    same folder, which is taken as a correction.
-    """
-    if old is None or old == new:
-        return True
-    if new is None or not patterns.is_pattern(new):
-        return False
-    return patterns.locate_base(new) == patterns.locate_base(old)
-
-
-def read_calls(folder: Path) -> list[ImportCall]:
-    """Return the imports that made a dataset, in order; one empty call if they are unknown."""
-    with suppress(DataError, OSError, KeyError, TypeError, ValueError):
-        calls = read_json(folder / record_files.IMPORT, "")["calls"]
-        start = os.path.realpath(folder)
-        return [
-            call.convert_paths(lambda path: os.path.normpath(os.path.join(start, path)))
-            for call in TypeAdapter(list[ImportCall]).validate_python(calls)
-        ]
-    return [ImportCall()]
-
-
-def write_record(
-    folder: Path, card: str | None, call: ImportCall, stride: int, files: Iterable[Path] = ()
-) -> None:
-    """Record an import and the state of its sources in the dataset's folder.
-
-    Args:
-        folder: The folder of the dataset.
-        card: The key of the card; None for `--own`, whose calls add to the earlier calls.
-        call: The arguments of the import.
-        stride: The distance between the numbers of the imported frames.
-        files: What was read besides the paths of `call`: the masks of a download, or the mask
-            sources that were found near the user's videos.
-    """
-    calls = []
-    videos = call.videos or ()
-    earlier_calls = read_calls(folder) if card is None and is_imported(folder) else []
-    for earlier in earlier_calls:
-        if call.repeats(earlier):  # its videos stay, also if they have left their source
-            videos = tuple(dict.fromkeys([*videos, *(earlier.videos or ())]))
-        elif not call.replaces_moved(earlier):
-            removed = tuple(name for name in earlier.removed if name not in (call.videos or ()))
-            calls.append(replace(earlier, removed=removed))
-    if card is None:
-        source_record.scan_and_record(folder, [*call.list_paths(), *map(str, files)])
-        source_record.forget_patterns(folder, (p for c in (*calls, call) for p in c.list_paths()))
-    else:
-        source_record.record_source_files(folder, files, {})
-    record = {"card": card, "source": str(Path(call.sources[0]).resolve()), "stride": stride}
-    _write_calls(folder, record, [*calls, replace(call, videos=videos or None)])
-
-
-def replace_calls(folder: Path, calls: Sequence[ImportCall]) -> None:
-    """Replace the imports in the record of a dataset."""
-    _write_calls(
-        folder, read_json(folder / record_files.IMPORT, "Import the dataset again."), calls
-    )
-
-
-def _write_calls(folder: Path, record: Mapping[str, object], calls: Sequence[ImportCall]) -> None:
-    """Write `record` and `calls` as import.json. Paths inside the project become relative."""
-    relative_calls = (
-        call.convert_paths(lambda path: name_in_project(path, folder)) for call in calls
-    )
-    text = json.dumps({**record, "calls": list(map(asdict, relative_calls))}, indent=1)
-    write_bytes(folder / record_files.IMPORT, text.encode() + b"\n")
-
-
-def read_stride(folder: Path) -> int | None:
-    """Return the distance between imported frame numbers, None without a record.
-
-    Raises DataError if the file is not a valid record.
-    """
-    if not is_imported(folder):
-        return None
-    record = read_json(folder / record_files.IMPORT, "Delete it, or import the dataset again.")
-    stride = record.get("stride") if isinstance(record, dict) else None
-    if not isinstance(stride, int) or stride < 1:
-        raise DataError(
-            f"{folder / record_files.IMPORT}: not a valid import record. Delete it or import again."
-        )
-    return stride

@@ -15,7 +15,7 @@ from vsodpipe.datasets import user_maps
 from vsodpipe.datasets.card import Card, CardSplit
 from vsodpipe.datasets.discovery import matching
 from vsodpipe.datasets.discovery.found import FileSet
-from vsodpipe.datasets.importing import copies, data_folder, locate, mask_rules
+from vsodpipe.datasets.importing import copies, data_folder, import_record, locate, mask_rules
 from vsodpipe.datasets.importing.data_folder import (
     DEFAULT_SETTINGS,
     ImportedDataset,
@@ -123,8 +123,8 @@ def _import_splits(
                 for frame in video_frames
                 for mask in frame.masks
             )
-            call = data_folder.ImportCall.from_settings([str(source)], settings)
-            data_folder.write_record(folder, card.key, call, step, masks)
+            call = import_record.ImportCall.from_settings([str(source)], settings)
+            import_record.write_record(folder, card.key, call, step, masks)
         video_count = len(videos) if card.kind == "video" else 0
         frame_count = sum(map(len, videos.values()))
         notes += map_notes

@@ -17,8 +17,8 @@ from typing import NamedTuple
 from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import patterns
-from vsodpipe.datasets.importing import data_folder, source_record
-from vsodpipe.datasets.importing.data_folder import ImportCall
+from vsodpipe.datasets.importing import import_record, source_record
+from vsodpipe.datasets.importing.import_record import ImportCall
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io.files import read_json, shorten_location
@@ -48,7 +48,7 @@ def plan_repair(folder: Path, limit: TimeLimit = NO_LIMIT) -> Repair | None:
     reason = f"its sources have changed since the import: {names}"
 
     # Repeat the imports that read an affected path, or all imports if none is known to.
-    calls = [call for call in data_folder.read_calls(folder) if call.sources]
+    calls = [call for call in import_record.read_calls(folder) if call.sources]
     paths = [*changed_paths, *broken_links.values()]
     calls = [call for call in calls if _reads_any(call, paths)] or calls
     new_paths = _find_renamed(
@@ -111,7 +111,7 @@ def _update_arguments(
 
 def _find_broken_links(dataset: Path) -> dict[Path, Path]:
     """Return the folders, such as `cat/RGB`, whose links are all broken, each with one target."""
-    if not data_folder.is_imported(dataset):
+    if not import_record.is_imported(dataset):
         return {}
     broken_links = {}
     for video in folders.list_entries(dataset):

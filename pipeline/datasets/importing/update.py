@@ -13,8 +13,9 @@ from typing import TypeVar
 
 from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.importing import data_folder, source_record
-from vsodpipe.datasets.importing.data_folder import ImportCall, ImportSettings
+from vsodpipe.datasets.importing import import_record, source_record
+from vsodpipe.datasets.importing.data_folder import ImportSettings
+from vsodpipe.datasets.importing.import_record import ImportCall
 from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import UsageError, few, shell
@@ -34,9 +35,9 @@ def inherit_settings(
     `sources`, and `--class`, `--masks-as` and `--unlabelled` from imports of the same masks. With
     `--force`, nothing is inherited.
     """
-    if settings.force or not data_folder.is_imported(folder):
+    if settings.force or not import_record.is_imported(folder):
         return settings
-    calls = data_folder.read_calls(folder)
+    calls = import_record.read_calls(folder)
     same_source_calls = [call for call in calls if call.has_sources(sources)]
     masks = _find_earlier_masks(same_source_calls) if settings.masks is None else None
     maps = {_get_map_key(text): text for call in same_source_calls for text in call.maps}
@@ -45,7 +46,7 @@ def inherit_settings(
         call for call in calls if _used_same_masks(call, settings.masks or masks, same_source_calls)
     ]
     mask_call = same_mask_calls[-1] if same_mask_calls else ImportCall()
-    stride = data_folder.read_stride(folder) if settings.stride is None else None
+    stride = import_record.read_stride(folder) if settings.stride is None else None
 
     # Collect only the inherited options, so that the note can show them as arguments.
     inherited = ImportCall(
@@ -117,7 +118,7 @@ def choose_removed(
     no video would be left.
     """
     existing_videos = list_videos(folder)
-    calls = data_folder.read_calls(folder) if data_folder.is_imported(folder) else []
+    calls = import_record.read_calls(folder) if import_record.is_imported(folder) else []
     names = list(dict.fromkeys([*existing_videos, *source_videos]))
     removal = Removal(patterns)
     removed = [name for name in names if removal.is_removed(make_name_key(name))]
@@ -141,7 +142,7 @@ def list_left_out(
     folder: Path, sources: Sequence[str], source_videos: Collection[str]
 ) -> list[str]:
     """Return the videos at `sources` that an earlier command has removed from the dataset."""
-    calls = (call for call in data_folder.read_calls(folder) if call.has_sources(sources))
+    calls = (call for call in import_record.read_calls(folder) if call.has_sources(sources))
     return sorted({name for call in calls for name in call.removed if name in source_videos})
 
 
@@ -168,7 +169,7 @@ def _delete_videos(folder: Path, names: Sequence[str], exclude_in_future: bool =
         remove_atomically(folder / name)
     calls = []
     dropped_sources = []
-    for call in data_folder.read_calls(folder):
+    for call in import_record.read_calls(folder):
         deleted_videos = [name for name in names if call.videos is None or name in call.videos]
         videos = call.videos  # None if the record does not list them
         if videos is not None:
@@ -180,14 +181,14 @@ def _delete_videos(folder: Path, names: Sequence[str], exclude_in_future: bool =
             calls.append(replace(call, videos=videos, removed=removed))
     active_sources = [path for call in calls for path in call.list_paths()]
     source_record.forget_videos(folder, names, dropped_sources, active_sources)
-    data_folder.replace_calls(folder, calls)
+    import_record.replace_calls(folder, calls)
 
 
 def warn_of_differences(folder: Path, call: ImportCall, reporter: Reporter) -> None:
     """Warn of older videos that are gone from their source, or have another stride or class."""
     new_videos = set(call.videos or ())
     old_videos = [name for name in list_videos(folder) if name not in new_videos]
-    calls = data_folder.read_calls(folder) if data_folder.is_imported(folder) else []
+    calls = import_record.read_calls(folder) if import_record.is_imported(folder) else []
     same_source_videos = (
         name
         for old_call in calls

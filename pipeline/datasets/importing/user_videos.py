@@ -22,7 +22,7 @@ from vsodpipe.datasets.discovery import search
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
-from vsodpipe.datasets.importing import data_folder, update
+from vsodpipe.datasets.importing import data_folder, import_record, update
 from vsodpipe.datasets.importing.annotations import annotation_masks
 from vsodpipe.datasets.importing.data_folder import (
     DEFAULT_SETTINGS,
@@ -108,7 +108,7 @@ def _add_videos(
             video.name: labeller.label_images(video, step) for video in videos if video.frames
         }
         call = replace(
-            data_folder.ImportCall.from_settings(sources, settings),
+            import_record.ImportCall.from_settings(sources, settings),
             videos=tuple(video.name for video in videos),
             removed=tuple(video for video in names if video in removed),
         )
@@ -125,7 +125,7 @@ def _add_videos(
             update.remove_videos(folder, removed, reporter)
             update.warn_of_differences(folder, call, reporter)
             if videos:
-                data_folder.write_record(
+                import_record.write_record(
                     folder, card=None, call=call, stride=step, files=_list_nearby_sources(videos)
                 )
     mask_survey.report_surveys(name, writer.surveys, reporter)
@@ -418,12 +418,12 @@ def _has_moved_with_project(
     video: FoundVideo, old_record: derived.Record | None, folder: Path
 ) -> bool:
     """Return whether a video file has its recorded relative path, in a moved or copied project."""
-    if old_record is None or not data_folder.is_imported(folder):
+    if old_record is None or not import_record.is_imported(folder):
         return False
     path_ending = f"{os.sep}{shorten_path(video.path)}"
     if not any(name.endswith(path_ending) for name in old_record.inputs):
         return False
-    calls = (call for call in data_folder.read_calls(folder) if video.name in (call.videos or ()))
+    calls = (call for call in import_record.read_calls(folder) if video.name in (call.videos or ()))
     sources = (os.path.realpath(source) for call in calls for source in call.list_paths())
     real_path = Path(os.path.realpath(video.path))
     return any(real_path.is_relative_to(source) for source in sources)

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from vsodpipe import synthetic
-from vsodpipe.datasets.importing import data_folder, repair
+from vsodpipe.datasets.importing import import_record, repair
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 
@@ -76,7 +76,7 @@ def test_a_video_that_has_left_its_source_is_named(update: Callable[..., str]) -
     Path("files/bee.avi").unlink()
     update("--remove", "bee", "--remove", "cat")
     assert repair.plan_repair(DATASET) is None
-    assert [call.videos for call in data_folder.read_calls(DATASET)] == [("ant",)]
+    assert [call.videos for call in import_record.read_calls(DATASET)] == [("ant",)]
     assert "painted" not in (DATASET / ".sources.json").read_text()
     Path("files/ant.avi").rename("files/dog.avi")
     for _ in range(2):
@@ -92,7 +92,7 @@ def test_settings_are_kept(update: Callable[..., str]) -> None:
     assert {path.name for path in (DATASET / "dog").iterdir()} == {
         path.name for path in (DATASET / "ant").iterdir()
     }
-    assert len(data_folder.read_calls(DATASET)) == 1
+    assert len(import_record.read_calls(DATASET)) == 1
     write_clip("elk", "new", "other")
     assert "5 videos, 10 frames" in update("new")
     assert not (DATASET / "elk/GT").exists(), "the masks belong to the other videos"
