@@ -53,7 +53,9 @@ def names() -> tuple[str, ...]:
 def options(name: str | Callable[..., Any]) -> tuple[str, ...]:
     """Return the option names of flow engine `name`."""
     parameters = signature(_find_factory(name)).parameters
-    return (*(option for option in parameters if option not in ("name", "_")), "max_side")
+    # A factory's first parameter, `name` or `_`, receives the engine's name and is no option.
+    factory_options = [option for option in parameters if option not in ("name", "_")]
+    return (*factory_options, "max_side")  # `create` implements max_side for all engines
 
 
 def create(

@@ -4,6 +4,10 @@ The colour wheel of Baker et al., "A Database and Evaluation Methodology for Opt
 2011), computed as in Princeton's RAFT and torchvision, but normalised per frame. torchvision
 normalises per batch, so its colours depend on the batch.
 
+`flow_to_picture` renders flow (H, W, 2), and `longest_motion` measures it. `render_components` and
+`measure_longest` do the same for planar flow (2, H, W) in any unit. `turned` recolours a flow image
+after a flip or rotation.
+
 Colours come from a lookup table of the unit disc in steps of 1/512 of its radius. They differ from
 the formula by at most 2 of 255 levels (1 in all measurements), and this is six times as fast.
 """
@@ -45,7 +49,7 @@ strips are no faster, and make threads wait for the GIL more often."""
 
 
 class Components(NamedTuple):
-    """u and v of flow, in any unit."""
+    """Flow as two planes, u and v, in any unit and dtype, such as the int16 of a store."""
 
     values: NDArray[Any]
     """(2, H, W)."""
@@ -53,7 +57,11 @@ class Components(NamedTuple):
     """Pixels in a unit of u, and of v."""
 
     def convert_strips(self) -> Iterator[tuple[slice, NDArray[np.float32]]]:
-        """Yield the rows of each strip, and a copy of its vectors in pixels, (2, rows, W)."""
+        """Split the flow into horizontal strips that fit into the processor's cache.
+
+        Yields:
+            The slice of rows, and a float32 copy of their vectors in pixels, (2, rows, W).
+        """
         _, height, width = self.values.shape
         step = max(1, _STRIP_PIXELS // width)
         for start in range(0, height, step):
@@ -125,7 +133,7 @@ def render_components(
             vectors *= np.float32(_TABLE_RADIUS / (longest + np.finfo(np.float32).eps))
         else:
             vectors /= np.float32(radius)
-            if longest > radius:
+            if longest > radius:  # shorten the vectors that would leave the unit disc
                 vectors /= np.maximum(np.hypot(*vectors), 1)
             vectors *= _TABLE_RADIUS
         _look_up_colours(vectors, out[rows])
@@ -133,14 +141,18 @@ def render_components(
 
 
 def _look_up_colours(vectors: NDArray[np.float32], out: Image) -> None:
-    """Write the colours of `vectors`, (2, H, W) in table entries, which are overwritten."""
+    """Write the colour of each vector to `out`.
+
+    `vectors` is (2, H, W), scaled so that a length of `_TABLE_RADIUS` is full saturation. The array
+    is overwritten with table coordinates.
+    """
     column, row = vectors
     column += _TABLE_RADIUS
     # The wheel has a seam where v changes its sign (also of zero), so the table has two halves.
-    half = np.signbit(row).astype(np.float32)
-    half *= _TABLE_RADIUS + 1
+    row_offset = np.signbit(row).astype(np.float32)
+    row_offset *= _TABLE_RADIUS + 1
     np.abs(row, out=row)
-    row += half
+    row += row_offset
     table = _make_lookup_table()
     if max(row.shape) >= _MAX_REMAP_SIDE:
         colours = table[np.rint(row).astype(np.intp), np.rint(column).astype(np.intp)]
@@ -177,15 +189,22 @@ def turned(picture: Image, *, mirrored: bool, angle: float = 0.0) -> Image:
 
 def _make_hue_table(mirrored: bool, angle: float) -> NDArray[np.float32]:
     """Return the hue in degrees that each hue becomes, in steps of 1 / _HUE_STEPS degrees."""
-    wheel_hues, position = _locate_hues()
-    last = len(wheel_hues) - 1  # a whole turn
-    position = (1.5 * last - position if mirrored else position) - angle / 360 * last
-    return np.interp(position % last, np.arange(last + 1), wheel_hues).astype(np.float32)
+    wheel_hues, positions = _locate_hues()
+    full_turn = len(wheel_hues) - 1
+    if mirrored:  # a direction d becomes 180° - d, which equals 540° - d
+        positions = 1.5 * full_turn - positions
+    positions = (positions - angle / 360 * full_turn) % full_turn
+    return np.interp(positions, np.arange(full_turn + 1), wheel_hues).astype(np.float32)
 
 
 @cache
 def _locate_hues() -> tuple[NDArray[Any], NDArray[np.float64]]:
-    """Return the hues of the wheel in degrees, and the position on it of each step of hue."""
+    """Relate HSV hues to the colour wheel, on which they are unevenly spaced.
+
+    Returns:
+        The HSV hue in degrees of each of the wheel's 55 colours, and the inverse: the fractional
+        wheel index of each HSV hue, in steps of 1 / _HUE_STEPS degrees.
+    """
     wheel_hues = cv2.cvtColor(_make_colour_wheel()[None], cv2.COLOR_RGB2HSV)[0, :, 0]
     steps = np.arange(360 * _HUE_STEPS + 1) / _HUE_STEPS
     return wheel_hues, np.interp(steps, wheel_hues, np.arange(len(wheel_hues)))

@@ -40,18 +40,18 @@ class EngineOptions:
 
     @property
     def engine_arguments(self) -> dict[str, Any]:
-        """The engine and the options that were given, to pass them on to another job."""
+        """The fields that the user has set, such as {"engine": "dis", "preset": "fast"}."""
         values = {field.name: getattr(self, field.name) for field in fields(EngineOptions)}
         return {name: v for name, v in values.items() if v is not None and v is not False}
 
     @property
     def engine_settings(self) -> dict[str, Any]:
-        """The options that were given, without the engine, as `create_engine` takes them."""
+        """`engine_arguments` without the key "engine", as `create_engine` takes them."""
         return {name: value for name, value in self.engine_arguments.items() if name != "engine"}
 
     @property
     def engine_files(self) -> dict[str, str]:
-        """The absolute paths of an engine and of weights that are files."""
+        """Absolute paths under "engine" and "weights", for each option that names a file."""
         files = {}
         if self.engine is not None and own_code.parse_file_spec(self.engine):
             files["engine"] = own_code.make_spec_absolute(self.engine)

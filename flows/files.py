@@ -47,7 +47,7 @@ def read_flo(path: str | Path, *, allow_half: bool = False) -> Flow:
                 return values.reshape(height, width, 2).astype(np.float32, copy=False)
             if allow_half and size == _HEADER_BYTES + 2 * count:
                 flow = np.fromfile(file, "<f2", count).reshape(height, width, 2).astype(np.float32)
-                if _is_plausible(flow):
+                if _is_real_float16(flow):
                     return flow
     except OSError as error:
         raise DataError(f"{path}: flow file cannot be read: {error.strerror}.") from error
@@ -57,10 +57,11 @@ def read_flo(path: str | Path, *, allow_half: bool = False) -> Flow:
     )
 
 
-def _is_plausible(flow: Flow) -> bool:
-    """Return whether values that were read as float16 are flow, and not half a file of float32.
+def _is_real_float16(flow: Flow) -> bool:
+    """Tell float16 flow from a float32 file that was truncated to exactly half its size.
 
-    There, u would be the last bits of each number: any value at all, or always 0.
+    If float32 is misread as float16, u holds the low bits of each number. Then u is either huge in
+    places, or always 0 while v is not.
     """
     is_bounded = (np.abs(flow) <= max(flow.shape)).all()
     return bool(is_bounded and (flow[..., 0].any() or not flow.any()))
@@ -108,7 +109,8 @@ def read_kitti(path: str | Path) -> tuple[Flow, NDArray[np.bool_]]:
             f"{path}: expected KITTI's flow PNG with 3 channels of 16 bits, got {actual}. {_REMEDY}"
         )
     valid = image[..., 0] != 0  # OpenCV's order is B, G, R
-    flow = np.asarray((image[..., :0:-1].astype(np.float32) - _KITTI_ZERO) / STEPS, np.float32)
+    red_green = image[..., :0:-1]
+    flow = np.asarray((red_green.astype(np.float32) - _KITTI_ZERO) / STEPS, np.float32)
     flow[~valid] = 0
     return flow, valid
 
@@ -129,7 +131,7 @@ def _decode_png(data: NDArray[np.uint8]) -> NDArray[Any] | None:
 def write_kitti(path: str | Path, flow: Flow, where: str = "") -> None:
     """Write `flow`, (H, W, 2), to `path` as a KITTI PNG by atomic rename, all pixels valid.
 
-    Raises DataError, naming `where` or the path, for motion outside the 16-bit range.
+    Raises DataError for motion outside the 16-bit range. `where` replaces the path in that message.
     """
     steps = to_steps(flow, where or str(path))
     bgr = np.empty((*flow.shape[:2], 3), np.uint16)
@@ -143,9 +145,10 @@ def write_kitti(path: str | Path, flow: Flow, where: str = "") -> None:
 
 
 def to_steps(flow: Flow, where: str) -> NDArray[np.int16]:
-    """Return `flow`, (H, W, 2) in pixels, in steps of 1/64 px, rounded to the nearest.
+    """Quantise `flow`, (H, W, 2) in pixels, to int16 in steps of 1/64 px.
 
-    Raises DataError, naming `where`, for flow that is not from -512 px to under 512 px.
+    Raises DataError for values outside [-512, 512) px. `where` starts that message, as in "video
+    bear, frame 00003".
     """
     if flow.ndim != 3 or flow.shape[2] != 2 or not flow.size:
         raise DataError(f"{where}: expected flow (H, W, 2), got {flow.shape}.")

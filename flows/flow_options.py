@@ -47,7 +47,7 @@ class FlowOptions:
         for name in names:
             if name not in known_names:
                 raise unknown("flow format", name, known_names)
-        self.parse_radius()
+        self.parse_radius()  # raises for an invalid colour rule
         if not self.formats or len(set(self.formats)) < len(self.formats):
             formats = ", ".join(names)
             raise UsageError(f"expected one or more flow formats, none twice, got {formats!r}.")
@@ -83,7 +83,7 @@ class FlowOptions:
 
     @property
     def output_forms(self) -> tuple[str, ...]:
-        """What is written per direction: flow images, vectors, occlusion masks."""
+        """The format keys to write, in the order flow images, vectors, occlusion masks."""
         forms = sorted(self.formats, key=lambda form: not FLOW_FORMATS[form].is_flow_image)
         return (*forms, OCCLUSION) if self.occlusion else tuple(forms)
 

@@ -1,7 +1,9 @@
-"""A function of two frames as a flow engine, from Python or from a file.
+"""Wrap the user's function of two frames as a flow engine.
 
-def flow(frame, following):  # uint8 RGB (H, W, 3) each
-    ...                      # returns (u, v) in pixels, (H, W, 2)
+    def flow(frame, following):  # uint8 RGB (H, W, 3) each
+        ...                      # returns (u, v) in pixels, (H, W, 2)
+
+`flows.create` calls `create_from_function` for a callable, and `load_factory` for a Python file.
 """
 
 import hashlib
@@ -35,7 +37,8 @@ class FunctionEngine:
     def plan(self, height: int, width: int, direction: str = "forward", gap: int = 1) -> MemoryPlan:
         """See `vsodpipe.flows.Engine.plan`. The memory use of the function is unknown."""
         check_clip(direction, gap)
-        return MemoryPlan(1, "none", height * width * (3 * (gap + 1) + 8))
+        bytes_per_pixel = 3 * (gap + 1) + 8  # gap + 1 RGB frames, and one float32 flow field
+        return MemoryPlan(batch=1, volume="none", bytes=height * width * bytes_per_pixel)
 
     def clip(
         self, frames: Iterable[Image], direction: str = "forward", gap: int = 1
@@ -69,9 +72,10 @@ def create_from_function(function: Function) -> Engine:
 
 
 def load_factory(file: Path, name: str | None) -> Callable[..., Engine]:
-    """Return the `create` function of an engine file, or one for its function `name`.
+    """Import the user's engine file, and return a function that creates its engine.
 
-    Raises UsageError if the file has neither.
+    `name` is the FUNCTION of FILE.py:FUNCTION. Without it, the file's own factory `create` is used,
+    or else its function `flow`. Raises UsageError if the function is missing.
     """
     module = own_code.import_file(file)
     if name is None and callable(create := getattr(module, "create", None)):

@@ -1,4 +1,9 @@
-"""The interface of flow engines, and helpers to implement it. `vsodpipe.flows` exports them."""
+"""`Engine`, the interface of flow engines, and helpers to implement it.
+
+`pairwise` implements `Engine.clip` with a function of two frames. Other engines can use its steps:
+`check_clip` validates the arguments, `checked` validates the frames, `padded` pads a frame, and
+`cropped` removes that padding from the flow.
+"""
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -55,7 +60,7 @@ class IterationTally:
             self._iterations += sum(iterations)
 
     def take(self) -> tuple[int, int]:
-        """Return the flow fields and iterations since the last call."""
+        """Return the counts of (flow fields, iterations), and reset both to zero."""
         with self._lock:
             counts = self._fields, self._iterations
             self._fields = self._iterations = 0
@@ -204,7 +209,8 @@ def padded(frame: Image, least: int, multiple: int) -> tuple[Image, tuple[slice,
     borders = []
     window = []
     for side in frame.shape[:2]:
-        extra = max(least, side + -side % multiple) - side
+        rounded_up = side + -side % multiple
+        extra = max(least, rounded_up) - side
         borders.append((extra // 2, extra - extra // 2))
         window.append(slice(extra // 2, extra // 2 + side))
     # always a copy: the caller may reuse the buffer of a frame

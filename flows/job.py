@@ -86,6 +86,7 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
 
 
 def _run_job(options: JobOptions, reporter: Reporter) -> Outcome:
+    """Find the videos and create the engine; then compute the flow, or only estimate the job."""
     # imported here because it needs OpenCV's windows and video encoders
     from vsodpipe.flows import preview
 
@@ -96,7 +97,7 @@ def _run_job(options: JobOptions, reporter: Reporter) -> Outcome:
     out = options.out
     if options.cluster is not None:  # its workers may have another working directory
         root = root.absolute()
-        out = out and out.absolute()
+        out = None if out is None else out.absolute()
     dataset = discover_videos(options.names, root, reporter, takes_frame_lists=True).dataset
     if out is not None:
         has_several_outputs = len(options.output_forms) * len(options.directions) > 1
@@ -105,6 +106,7 @@ def _run_job(options: JobOptions, reporter: Reporter) -> Outcome:
     if options.video:  # after --out, so that output paths do not depend on --video
         dataset = local_videos.keep_videos(dataset, options.video)
     if not options.force and not options.engine_arguments:
+        # No engine was named, so continue with that of any existing flow.
         other_videos = all_videos if options.video else ()
         engine_options = continuation.inherit_engine(
             [*dataset.videos, *other_videos], options, reporter
@@ -148,7 +150,7 @@ def create_job_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, 
 
 def _propose_next(options: JobOptions, root: Path) -> str:
     """Return the shell command to suggest after this job; empty if there is no obvious one."""
-    if options.out is None and all(map(is_list, options.names)):
+    if options.out is None and all(map(is_list, options.names)):  # txt lists of frames
         if not options.is_flow_image:
             packs = (shell("vsodpipe", "pack", name, "--flow", "vectors") for name in options.names)
             return " && ".join(packs)
@@ -170,66 +172,95 @@ def compute_dataset_flow(
     where: str | None = None,
     spec: EngineSpec | None = None,
 ) -> FlowSummary:
-    """Compute and write the flow of every video of `dataset`.
+    """Compute and write the flow of every video, except flow that is up to date.
 
-    Existing flow is kept if it has the same settings and source frames. `where` is None or a
-    cluster (see `map_unordered`), whose workers create their engines from `spec`. Raises DataError
-    for frames that cannot be decoded, videos too short for the tail rule, folders with foreign
-    files and, unless `force`, flow with other settings; all but the first before it starts.
+    Args:
+        dataset: The videos.
+        engine: The engine of this process.
+        options: The directions and formats.
+        reporter: Receives progress and warnings.
+        force: Whether to replace flow that has other settings.
+        where: The cluster, `local:N` or a scheduler's address; None for this process.
+        spec: What the cluster's workers create their engines from.
+
+    Raises:
+        DataError: For corrupt frames, videos that are too short, folders with files of other
+            programs and, without `force`, flow with other settings.
     """
     started = time.monotonic()
     tasks = plan_tasks(dataset, engine, options, force=force, say=reporter.say)
-    todo = [task for task in tasks if task.todo]
-    warn_of_gaps([task.video for task in todo], reporter)
+    unfinished_tasks = [task for task in tasks if task.todo]
+    warn_of_gaps([task.video for task in unfinished_tasks], reporter)
     total_entries = sum(task.entries for task in tasks)
-    missing_entries = sum(task.entries for task in todo)
-    write: Callable[..., WrittenFlow] = partial(compute_video_flow, engine, options, reporter.say)
+    missing_entries = sum(task.entries for task in unfinished_tasks)
+    process_video: Callable[..., WrittenFlow] = partial(
+        compute_video_flow, engine, options, reporter.say
+    )
     engine.say = reporter.say
-    workers = 1 if where is None else clusters.parse_local_workers(where)
-    if todo and workers and advice.is_raft(engine) and not reporter.quiet:
+    local_worker_count = 1 if where is None else clusters.parse_local_workers(where)
+    if unfinished_tasks and local_worker_count and advice.is_raft(engine) and not reporter.quiet:
         work = estimate.describe_workload(tasks, options)
-        advice.announce_duration(engine, work, reporter.say, workers)
+        advice.announce_duration(engine, work, reporter.say, local_worker_count)
     if where is not None:
         assert spec is not None
-        write = partial(_compute_on_worker, spec, dict(engine.fingerprint), options)
-        todo.sort(key=lambda task: -task.entries)  # longest first, to balance the load
+        process_video = partial(_compute_on_worker, spec, dict(engine.fingerprint), options)
+        unfinished_tasks.sort(key=lambda task: -task.entries)  # longest first, to balance the load
     with reporter.task(
         f"flow {dataset.name}", total_entries, "frame", total_entries - missing_entries
     ) as counter:
         # without work, no cluster is needed
         results = clusters.map_unordered(
-            write, todo, where if todo else None, advance=counter.advance, say=reporter.say
+            process_video,
+            unfinished_tasks,
+            where if unfinished_tasks else None,
+            advance=counter.advance,
+            say=reporter.say,
         )
         written_flows = list(results)
-    for damage in filter(None, (video.damage for video in written_flows)):
-        reporter.warn(damage)
+    for written_flow in written_flows:
+        if written_flow.damage:
+            reporter.warn(written_flow.damage)
+    summary = _summarise_job(tasks, written_flows, seconds=time.monotonic() - started)
+    _warn_of_still_frames(summary, options, reporter)
+    _warn_of_cuts(summary.cuts, reporter)
+    return summary
+
+
+def _summarise_job(
+    tasks: Sequence[FlowTask], written_flows: Sequence[WrittenFlow], seconds: float
+) -> FlowSummary:
+    """Add up the results. `written_flows` has an item for each task that was unfinished."""
+    earlier_entries = sum(task.entries for task in tasks if not task.todo)
     computed_here = [video for video in written_flows if not video.kept]
     computed_frames = sum(video.entries - video.resumed for video in computed_here)
     still_frames = sum(video.still for video in computed_here)
-    has_images = any(FLOW_FORMATS[form].is_flow_image for form in options.formats)
-    if still_frames and options.colour == "frame" and has_images:
-        reporter.warn(
-            f"{still_frames} of {computed_frames} frames have less than 1 px of motion, so their "
-            "images mostly show noise. Use --colour video or radius:N."
-        )
     cuts = dict(sorted(item for video in written_flows for item in video.cuts.items()))
-    _warn_of_cuts(cuts, reporter)
-    flow_fields = sum(video.iterations[0] for video in written_flows)
-    iterations = sum(video.iterations[1] for video in written_flows)
+    tallies = [video.iterations for video in written_flows]
+    flow_fields = sum(field_count for field_count, _ in tallies)
+    iterations = sum(iteration_count for _, iteration_count in tallies)
     return FlowSummary(
         videos=len(tasks),
         # count what was written: a video file's header only estimates its length
-        frames=total_entries - missing_entries + sum(video.entries for video in written_flows),
+        frames=earlier_entries + sum(video.entries for video in written_flows),
         computed=computed_frames,
         kept=len(tasks) - len(computed_here),
         folders=tuple(dict.fromkeys(output.folder for task in tasks for output in task.outputs)),
         record=tasks[0].outputs[0].record,
         largest=max((video.largest for video in written_flows), default=0.0),
         still=still_frames,
-        seconds=time.monotonic() - started,
+        seconds=seconds,
         iterations=iterations / flow_fields if flow_fields else None,
         cuts=cuts,
     )
+
+
+def _warn_of_still_frames(summary: FlowSummary, options: FlowOptions, reporter: Reporter) -> None:
+    has_images = any(FLOW_FORMATS[form].is_flow_image for form in options.formats)
+    if summary.still and options.colour == "frame" and has_images:
+        reporter.warn(
+            f"{summary.still} of {summary.computed} frames have less than 1 px of motion, so their "
+            "images mostly show noise. Use --colour video or radius:N."
+        )
 
 
 def _warn_of_cuts(cuts: Mapping[str, Sequence[str]], reporter: Reporter) -> None:

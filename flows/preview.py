@@ -1,4 +1,8 @@
-"""`vsodpipe flow --preview`: show frames next to their flow, as a contact sheet or a video."""
+"""`vsodpipe flow --preview`: show frames next to their flow, as a contact sheet or a video.
+
+The job calls `check_options` first. After computing the flow, it passes the result of
+`find_flow_images` to `write_preview`.
+"""
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
@@ -68,7 +72,7 @@ def check_options(path: Path, formats: Sequence[str]) -> None:
     if not {"jpg", "png"} & set(formats):
         raise UsageError("--preview needs flow images. Add --format jpg.")
     if path.suffix.lower() == ".mp4":
-        video_writer.find_h264_encoder()
+        video_writer.find_h264_encoder()  # raises if there is none
 
 
 def write_preview(path: Path, sources: Sequence[VideoWithFlow]) -> None:
@@ -85,6 +89,7 @@ def write_preview(path: Path, sources: Sequence[VideoWithFlow]) -> None:
 
 
 def _render_sheet(sources: Sequence[VideoWithFlow]) -> Image:
+    """Return a grid of evenly sampled frames, each with its flow image below it."""
     entries = [(source, name) for source in sources for name in source.list_flow_images()]
     sampled_entries = images.sample_evenly(entries, SHEET_COLUMNS * SHEET_BLOCKS)
     titles = []
@@ -100,8 +105,15 @@ def _render_sheet(sources: Sequence[VideoWithFlow]) -> Image:
             titles.append(" ".join(words))
             frames.append(frame)
             flows.append(flow)
+    return _lay_out_grid(titles, frames, flows, len(sampled_entries))
+
+
+def _lay_out_grid(
+    titles: list[str], frames: list[Image], flows: list[Image], frame_count: int
+) -> Image:
+    """Stack blocks of two rows, frames above flow. Narrower blocks are padded with white."""
     blocks = []
-    for start in range(0, len(sampled_entries), SHEET_COLUMNS):
+    for start in range(0, frame_count, SHEET_COLUMNS):
         end = start + SHEET_COLUMNS
         rows: list[tuple[str, list[contact_sheet.Cell]]] = [
             ("frame", [*frames[start:end]]),
@@ -125,7 +137,7 @@ def _write_video(path: Path, sources: Sequence[VideoWithFlow]) -> None:
         writer: video_writer.VideoWriter | None = None
         for source in sources:
             for _, frame, flow in _read_images(source, list(source.list_flow_images())):
-                if writer is None:
+                if writer is None:  # the first frame sets the size; H.264 needs even sides
                     height = max(2, min(MAX_VIDEO_HEIGHT, frame.shape[0]) // 2 * 2)
                     width = max(2, round(frame.shape[1] * height / frame.shape[0] / 2) * 2)
                     writer = video_writer.VideoWriter(partial_file, (height, 2 * width), rate)
@@ -138,7 +150,7 @@ def _write_video(path: Path, sources: Sequence[VideoWithFlow]) -> None:
 
 
 def _read_images(source: VideoWithFlow, names: Sequence[str]) -> Iterator[tuple[str, Image, Image]]:
-    """Yield name, frame and flow image of the entries of these `names`, in order."""
+    """Yield (name, frame, flow image) for the frames called `names`."""
     flows = source.list_flow_images()
     if source.video.file is None:
         files = {frame.name: frame.img for frame in source.video.frames}

@@ -1,8 +1,9 @@
-"""Shot boundaries: flow across them is meaningless.
+"""Detect the cuts of a video, across which flow is meaningless.
 
-A cut is a change between two thumbnails that is large, and much larger than the changes around it.
-So fast motion is no cut, and neither is a flash or a dissolve. In dark footage and between black
-bars, no change is large; there it suffices that the thumbnails show something else.
+`record_changes` compares thumbnails of consecutive frames, and `find_cuts` evaluates the changes. A
+cut is a change that is large, and much larger than the changes around it. So fast motion is no cut,
+and neither is a flash or a dissolve. In dark footage and between black bars, no change is large;
+such a *faint* cut is recognised by the low correlation of the thumbnails.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -13,7 +14,7 @@ from vsodpipe.io.video.thumbnails import Change, compare_thumbnails, make_thumbn
 THUMBNAIL = (18, 32)
 """(height, width) at which frames are compared."""
 MIN_CUT_CHANGE = 20.0
-"""Mean difference of two thumbnails in grey levels that is large, however similar they are."""
+"""Mean difference of two thumbnails, in grey levels, above which a change counts as large."""
 MIN_FAINT_CUT_CHANGE = 3.0
 """Minimum of that difference at a cut between dissimilar thumbnails; noise stays below it."""
 MAX_FAINT_CUT_SIMILARITY = 0.5
@@ -23,17 +24,20 @@ MIN_CUT_RATIO = 3
 
 
 def find_cuts(changes: Sequence[Change | float]) -> list[int]:
-    """Return the frames that begin a new shot, given how each differs from the next.
+    """Return the indices of the frames that begin a new shot.
 
-    With plain numbers, which are a `Change.level`, only large changes can be cuts.
+    `changes[t]` compares the frames t and t+1. A plain number stands for `Change.level`, the mean
+    difference in grey levels; without the correlation, faint cuts are not found.
     """
     levels = [change.level if isinstance(change, Change) else change for change in changes]
     cuts = []
     for t, change in enumerate(changes):
-        around = (*levels[max(0, t - 2) : t], *levels[t + 1 : t + 3])
+        neighbour_levels = (*levels[max(0, t - 2) : t], *levels[t + 1 : t + 3])
         # without other changes to compare with, a faint one may be motion
-        is_faint_cut = bool(around) and isinstance(change, Change) and _is_dissimilar(change)
-        stands_out = levels[t] > MIN_CUT_RATIO * max(around, default=0)
+        is_faint_cut = (
+            bool(neighbour_levels) and isinstance(change, Change) and _is_dissimilar(change)
+        )
+        stands_out = levels[t] > MIN_CUT_RATIO * max(neighbour_levels, default=0)
         if stands_out and (levels[t] > MIN_CUT_CHANGE or is_faint_cut):
             cuts.append(t + 1)
     return cuts

@@ -34,10 +34,14 @@ def is_inside(targets: Positions, margin: float = 0) -> NDArray[np.bool_]:
 
 
 def fit_camera(targets: Positions, points: NDArray[np.bool_], max_residual: float) -> Positions:
-    """Return the targets that the camera's motion alone would cause.
+    """Fit a homography to the motion, and return the targets that the camera alone would cause.
 
-    That is a homography, fitted to the `targets` of the pixels `points`, bool (H, W). Points that
-    it misses by more than `max_residual` pixels are outliers. If none fits, the camera rests.
+    If no homography fits, the camera is assumed to be still.
+
+    Args:
+        targets: The position that each pixel moves to.
+        points: Which pixels to use for the fit, bool (H, W).
+        max_residual: RANSAC's threshold for outliers, in pixels.
     """
     grid = make_pixel_grid(*targets.shape[:2])
     homography = cv2.findHomography(grid[points], targets[points], cv2.RANSAC, max_residual)[0]

@@ -106,14 +106,22 @@ def compute_video_flow(
     task: FlowTask,
     advance: Callable[[], None],
 ) -> WrittenFlow:
-    """Compute the flow of a video once and write it to all unfinished folders, with metadata.
+    """Compute the flow of a video once, and write it to all its unfinished folders.
 
-    The folders appear when all are complete; those that another process is writing are awaited and
-    kept. `advance` is called per entry of the first direction. Decoding, colouring and writing run
-    in separate threads. Under colour rule `video`, the flow waits in a temporary file (8 bytes per
-    pixel) until the largest motion is known. Raises DataError for corrupt frames, videos too short
-    for the tail rule and NaN in 16-bit flow; VsodpipeError if some are missing.
-    A DataError deletes the unfinished folders; after others, the next call continues.
+    The folders appear when all are complete. A folder that another process is writing is awaited
+    and kept. Decoding, colouring and writing run in separate threads.
+
+    Args:
+        engine: Computes the flow.
+        options: The directions, formats and tail rule.
+        say: Prints notes.
+        task: The video and its folders.
+        advance: Advances the progress bar by one frame.
+
+    Raises:
+        DataError: For corrupt frames, a video too short for the tail rule, or NaN in 16-bit flow.
+            The drafts are then deleted; after other errors, the next call resumes them.
+        VsodpipeError: If entries are missing at the end.
     """
     with ExitStack() as stack:
         open_outputs = _open_outputs(task.video, options, task.todo, stack, say)
@@ -125,26 +133,32 @@ def compute_video_flow(
                 engine, options, task.video, unfinished_outputs, say, advance
             )
         else:  # an interrupted run has written all entries, but has not published the folders
-            count = open_outputs[0].start.entries or 0
-            cut_frames = find_video_cuts(task.video)
-            cuts = {task.video.name: cut_frames} if cut_frames else {}
-            written_flow = WrittenFlow(
-                count,
-                largest=0.0,
-                still=0,
-                damage=open_outputs[0].start.damage,
-                resumed=count,
-                cuts=cuts,
-            )
-            for _ in range(count):
+            written_flow = _summarise_finished_draft(task.video, open_outputs[0].start)
+            for _ in range(written_flow.entries):
                 advance()
         for folder in open_outputs:
-            if written_flow.entries:
-                folder.record.made["entries"] = written_flow.entries
-            folder.record.made[flow_record.CUTS] = written_flow.cuts.get(task.video.name, [])
-            files = list_flow_files(task.video, folder.output.form, folder.draft)
-            folder.record.made[integrity.CONTENT] = read_fingerprint(files)
+            _complete_record(folder, task.video, written_flow)
     return written_flow
+
+
+def _summarise_finished_draft(video: VideoFiles, checkpoint: Checkpoint) -> WrittenFlow:
+    """Return the result for a video whose entries were all written by an earlier run."""
+    count = checkpoint.entries or 0
+    cut_frames = find_video_cuts(video)
+    cuts = {video.name: cut_frames} if cut_frames else {}
+    return WrittenFlow(
+        count, largest=0.0, still=0, damage=checkpoint.damage, resumed=count, cuts=cuts
+    )
+
+
+def _complete_record(folder: _OpenOutput, video: VideoFiles, written_flow: WrittenFlow) -> None:
+    """Add the number of entries, the cuts and a hash of the files to the folder's flow.json."""
+    facts = folder.record.made
+    if written_flow.entries:
+        facts["entries"] = written_flow.entries
+    facts[flow_record.CUTS] = written_flow.cuts.get(video.name, [])
+    files = list_flow_files(video, folder.output.form, folder.draft)
+    facts[integrity.CONTENT] = read_fingerprint(files)
 
 
 def find_video_cuts(video: VideoFiles) -> list[str]:
@@ -166,33 +180,35 @@ def _fill_outputs(
     """Compute and write the missing entries of the folders, with regular checkpoints."""
     needed_ways = {folder.output.way for folder in open_outputs}
     ways = tuple(way for way in options.directions if way in needed_ways)
+    counted_way = ways[0]  # progress and statistics count each frame in one direction only
     # the flow of a stateful engine depends on earlier pairs, so a run cannot resume
     has_checkpoints = not getattr(unwrap_engine(engine), "stateful", False)
     first_pair = min(folder.start.pairs for folder in open_outputs)
-    motions: dict[int, float] = {}
+    motions: dict[int, float] = {}  # frame index -> its largest motion in pixels
     damage: list[str] = []
     changes: list[Change] = []
     limiter = MotionLimiter(video.name)
     has_16_bits = any(folder.output.form in SIXTEEN_BIT_FORMATS for folder in open_outputs)
     frame_count = 0
-    pixels = 0
+    pixel_count = 0
 
-    def check_frame_count(frames: int) -> None:
+    def check_frame_count(count: int) -> None:
         nonlocal frame_count
-        frame_count = frames
-        check_length(video, frames, options)
+        frame_count = count
+        check_length(video, count, options)
 
     def write_entry(result: flow_pairs.FrameFlow) -> None:
+        """Pass the flow of one frame to each folder that needs it. Runs in a writing thread."""
         frame = result.frame
         name = _name_frame(video, frame)
         motion = longest_motion(result.flow)
-        if result.way == ways[0]:
+        if result.way == counted_way:
             motions[frame] = motion
         number = frame
         if result.way == "backward" and options.tail == "none":
             number -= options.gap  # the first frames have no entry
-        where = f"video {video.name}, frame {name}"
-        entry = Entry(number, name, result.flow, motion, where, result.reverse)
+        error_context = f"video {video.name}, frame {name}"
+        entry = Entry(number, name, result.flow, motion, error_context, result.reverse)
         limited_entry = replace(entry, flow=limiter.limit(entry.flow)) if has_16_bits else entry
         for folder in open_outputs:
             if folder.needs(result):
@@ -217,33 +233,35 @@ def _fill_outputs(
             with_reverse=any(folder.output.form == OCCLUSION for folder in open_outputs),
             first_pair=first_pair,
         )
+        # A section is the flow between two checkpoints. Its writing threads finish before the next
+        # checkpoint is saved.
         for pairs_done, section in groupby(results, _find_last_checkpoint):
             # No checkpoint after the last pair: a resumed run needs its flow for tail `repeat`.
             if has_checkpoints and pairs_done is not None:
                 _save_checkpoints(open_outputs, pairs_done)
-            head = next(section)
-            pixels = math.prod(head.flow.shape[:2])
-            with _start_writers(pixels) as run:
-                for result in chain([head], section):  # noqa: B031
-                    run(partial(write_entry, result))
-                    if result.way == ways[0]:
+            first_result = next(section)
+            pixel_count = math.prod(first_result.flow.shape[:2])
+            with _start_writers(pixel_count) as submit:
+                for result in chain([first_result], section):  # noqa: B031
+                    submit(partial(write_entry, result))
+                    if result.way == counted_way:
                         advance()
     entry_count = count_entries(frame_count, options)
-    _finish_outputs(open_outputs, entry_count, "".join(damage), pixels)
+    _finish_outputs(open_outputs, entry_count, "".join(damage), pixel_count)
     limiter.warn("save it with --format flo")
-    resumed = entry_count - len(motions)
+    resumed_count = entry_count - len(motions)
     if options.tail == "zero":  # not a measured motion
-        first, last = flow_pairs.get_frame_range(frame_count, ways[0], options.gap, "none")
+        first, last = flow_pairs.get_frame_range(frame_count, counted_way, options.gap, tail="none")
         motions = {frame: motion for frame, motion in motions.items() if first <= frame < last}
-    still = sum(motion < MIN_MOTION for motion in motions.values())
+    still_count = sum(motion < MIN_MOTION for motion in motions.values())
     largest = max(motions.values(), default=0.0)
     cuts = [_name_frame(video, frame) for frame in shots.find_cuts(changes)]
     return WrittenFlow(
         entry_count,
         largest,
-        still,
+        still_count,
         "".join(damage),
-        resumed=resumed,
+        resumed=resumed_count,
         cuts={video.name: cuts} if cuts else {},
         iterations=_take_iterations(engine),
     )
@@ -254,7 +272,7 @@ def _name_frame(video: VideoFiles, frame: int) -> str:
 
 
 def _take_iterations(engine: Engine) -> tuple[int, int]:
-    """Return the flow fields and iterations since the last call, if `engine` counts them."""
+    """Return and reset the engine's counts of (flow fields, iterations); zeros if it has none."""
     tally = getattr(unwrap_engine(engine), "tally", None)
     return tally.take() if isinstance(tally, IterationTally) else (0, 0)
 
@@ -264,25 +282,26 @@ def _find_last_checkpoint(result: flow_pairs.FrameFlow) -> int | None:
     return None if result.pair is None else result.pair - result.pair % CHECKPOINT_PAIRS
 
 
-def _save_checkpoints(open_outputs: Sequence[_OpenOutput], pairs: int) -> None:
+def _save_checkpoints(open_outputs: Sequence[_OpenOutput], pairs_done: int) -> None:
+    """Save a checkpoint in each folder, unless an earlier run had already got this far."""
     for folder in open_outputs:
-        if pairs > folder.start.pairs:
-            folder.journal.commit(Checkpoint(pairs, folder.writer.save_state()))
+        if pairs_done > folder.start.pairs:
+            folder.journal.commit(Checkpoint(pairs_done, folder.writer.save_state()))
 
 
-def _start_writers(pixels: int) -> AbstractContextManager[Submit]:
-    """Start the writing threads. `pixels` is the size of a flow field, or 0 if unknown."""
-    threads = choose_threads(THREAD_BYTES_PER_PIXEL * (pixels or MAX_PIXELS))
+def _start_writers(pixel_count: int) -> AbstractContextManager[Submit]:
+    """Start the writing threads. `pixel_count` is the size of a flow field, or 0 if unknown."""
+    threads = choose_threads(THREAD_BYTES_PER_PIXEL * (pixel_count or MAX_PIXELS))
     return run_behind(threads, max(MIN_QUEUED_FLOWS, 2 * threads))
 
 
 def _finish_outputs(
-    open_outputs: Sequence[_OpenOutput], entry_count: int, damage: str, pixels: int
+    open_outputs: Sequence[_OpenOutput], entry_count: int, damage: str, pixel_count: int
 ) -> None:
     """Write the rest and mark the folders complete. Raises VsodpipeError for missing entries."""
-    with _start_writers(pixels) as run:
+    with _start_writers(pixel_count) as submit:
         for folder in open_outputs:
-            folder.writer.finish(run)
+            folder.writer.finish(submit)
     for folder in open_outputs:
         if (count := folder.writer.count()) != entry_count:
             raise VsodpipeError(
@@ -308,21 +327,28 @@ def _open_outputs(
         record = flow_record.make_derived_record({**output.record, "source": source_digests})
         if options.engine_files:
             record.made[flow_hints.FILES] = options.engine_files
-        inputs = partial(hash_sources, video)
+        hash_inputs = partial(hash_sources, video)
         is_whole = partial(is_intact, video, output, force=True)
-        file = output.record_file
-        if output.shared_as:
-            draft = shared_folder.build_result(
-                file, output.shared_as, record, inputs, is_whole, say
+        record_file = output.record_file
+        if output.shared_as:  # all videos have their flow images in one folder
+            draft_context = shared_folder.build_result(
+                record_file, output.shared_as, record, hash_inputs, is_whole, say
             )
         else:  # with force, since `plan_tasks` has checked the existing flow
-            draft = derived.build_result(
-                file, record, inputs, force=True, resume=True, is_whole=is_whole, say=say
+            draft_context = derived.build_result(
+                record_file,
+                record,
+                hash_inputs,
+                force=True,
+                resume=True,
+                is_whole=is_whole,
+                say=say,
             )
-        if (folder := stack.enter_context(draft)) is None:
+        draft = stack.enter_context(draft_context)
+        if draft is None:  # the folder is already complete
             continue
-        stack.enter_context(_remove_unless_resumable(folder))
-        journal = Journal(folder)
+        stack.enter_context(_remove_unless_resumable(draft))
+        journal = Journal(draft)
         if damaged_file := journal.restore():
             say(
                 f"{output.folder}: starting again, as {damaged_file} of the interrupted run is "
@@ -331,7 +357,7 @@ def _open_outputs(
         relation = f"t -> t{'+' if output.way == 'forward' else '-'}{options.gap}"
         writer = create_writer(
             output.form,
-            folder,
+            draft,
             options.colour,
             options.parse_radius(),
             relation,
@@ -340,7 +366,7 @@ def _open_outputs(
         )
         if journal.last.pairs:
             writer.load_state(journal.last.state)
-        open_outputs.append(_OpenOutput(output, folder, record, journal, writer, journal.last))
+        open_outputs.append(_OpenOutput(output, draft, record, journal, writer, journal.last))
     return open_outputs
 
 

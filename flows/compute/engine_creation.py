@@ -36,11 +36,11 @@ def create_engine(
     """
     name = _match_engine_to_weights(name or DEFAULT_ENGINE, settings.get("weights"), say)
     name = own_code.make_spec_absolute(name)
-    parameters = flows.options(name)
+    supported_options = flows.options(name)
     has_remote_workers = cluster is not None and clusters.parse_local_workers(cluster) is None
     local_settings = dict(settings)
     worker_settings = dict(settings)
-    if "device" in parameters:
+    if "device" in supported_options:
         from vsodpipe.runtime import devices  # imports torch, which DIS does not need
 
         worker_settings["device"] = device
@@ -49,26 +49,33 @@ def create_engine(
             say("note: the estimate is for the CPU of this machine, not for the cluster's workers")
     elif device not in ("auto", "cpu"):
         raise UsageError(f"{name} runs on the CPU only. Leave out --device {device}.")
-    if dry_run and "untrained" in parameters:
-        local_settings["untrained"] = True
-    lacks_precision = has_remote_workers and settings.get("precision") == "tf32"
-    if lacks_precision:  # no CPU has it
+    if dry_run and "untrained" in supported_options:
+        local_settings["untrained"] = True  # do not download weights
+    is_tf32_remote = has_remote_workers and settings.get("precision") == "tf32"
+    if is_tf32_remote:  # the local stand-in runs on the CPU, which has no tf32
         local_settings["precision"] = "fp32"
     engine = flows.create(name, **local_settings)
     engine.say = say
     if cluster is None:
         return engine, None
+
+    # Workers must reproduce the local engine's fingerprint, from any working directory.
     if (file := find_weights_file(settings.get("weights"))) is not None:
         worker_settings["weights"] = str(file)
-    if "precision" in parameters and "precision" in engine.fingerprint:
-        if lacks_precision:
+    if "precision" in supported_options and "precision" in engine.fingerprint:
+        if is_tf32_remote:
             engine.fingerprint["precision"] = settings["precision"]
         worker_settings["precision"] = engine.fingerprint["precision"]  # the same on every worker
-    return engine, EngineSpec(name, worker_settings, *clusters.divide_cores(cluster))
+    threads, workers_per_machine = clusters.divide_cores(cluster)
+    return engine, EngineSpec(name, worker_settings, threads, workers_per_machine)
 
 
 def _match_engine_to_weights(name: str, weights: object, say: Callable[[str], None]) -> str:
-    """Return the engine to use: `name`, or for the default, the RAFT that fits a weights file."""
+    """Return the name of the engine to use.
+
+    If `name` is the default engine and `weights` is a file of another RAFT variant, that variant is
+    used. Otherwise `name` stays.
+    """
     file = find_weights_file(weights)
     if name != DEFAULT_ENGINE or file is None:
         return name

@@ -5,6 +5,7 @@ such target, the last frames forward and the first frames backward, follow the *
 `backward` (the flow in the opposite direction), `repeat` (the nearest flow), `zero` or `none`.
 
 The entry points are `compute_frame_flows` for a video, and `compute_shot_flows` for a part of one.
+Both go through `run_engine`. Pair t consists of the frames t and t+gap, and a `Way` is a direction.
 """
 
 from collections import deque
@@ -36,20 +37,25 @@ class FrameFlow:
 
     way: Way
     frame: int
+    """The index of the frame."""
     flow: Flow
     reverse: Flow | None
     """The flow from its target frame back, if it was computed."""
     pair: int | None
-    """The number of the frame pair that it comes with; None after the last pair."""
+    """The index of the pair that gave this flow; None if the tail rule added it at the end."""
     backward: Flow | None = None
     """The backward flow of the same frame, from `add_backward_flow`."""
 
 
-def get_frame_range(frames: int, way: Way, gap: int, tail: Tail) -> tuple[int, int]:
+def get_frame_range(frame_count: int, way: Way, gap: int, tail: Tail) -> tuple[int, int]:
     """Return the range of frames that have flow: the first, and one past the last."""
     if tail != "none":
-        return 0, frames
-    return (min(gap, frames), frames) if way == "backward" else (0, max(0, frames - gap))
+        return 0, frame_count
+    return (
+        (min(gap, frame_count), frame_count)
+        if way == "backward"
+        else (0, max(0, frame_count - gap))
+    )
 
 
 def compute_frame_flows(
@@ -81,29 +87,48 @@ def compute_frame_flows(
     direction = "both" if len(ways) == 2 or with_reverse else ways[0]
     last_forward: _FlowAndReverse | None = None
     remaining_images = islice(ends.observe(images), first_pair, None)
-    results = run_engine(engine, remaining_images, direction, gap, not is_live)
+    results = run_engine(engine, remaining_images, direction, gap, in_parallel=not is_live)
     for pair, (flow, reverse) in enumerate(results, first_pair):
         if "forward" in ways:
             last_forward = flow, reverse
             yield FrameFlow("forward", pair, flow, reverse, pair)
         if "backward" in ways:
-            if reverse is not None:
+            if reverse is not None:  # the engine gave (forward, backward)
                 flow, reverse = reverse, flow
             repeats = range(gap) if tail == "repeat" and pair == 0 else ()
             for frame in (pair + gap, *repeats):
                 yield FrameFlow("backward", frame, flow, reverse, pair)
 
     check(ends.count)
+    yield from _compute_tail_flows(engine, ends, ways, gap, tail, last_forward, with_reverse)
+
+
+def _compute_tail_flows(
+    engine: Engine,
+    ends: "_VideoEnds",
+    ways: Sequence[Way],
+    gap: int,
+    tail: Tail,
+    last_forward: _FlowAndReverse | None,
+    with_reverse: bool,
+) -> Iterator[FrameFlow]:
+    """Yield the flow of the frames without a target frame, by the tail rule.
+
+    `last_forward` is the flow of the last pair, which the rule `repeat` copies.
+    """
     tail_length = min(gap, ends.count)
     for way in ways:
         first_frame = ends.count - tail_length if way == "forward" else 0
         frames = range(first_frame, first_frame + tail_length)
         tail_flows: Iterable[_FlowAndReverse] = ()
         if tail == "backward" and ends.count > 1:
-            # backward flow belongs to the later frame of each pair
-            last = list(ends.last)
-            order = last[gap:] + last[:gap] if way == "forward" else ends.first
-            tail_flows = run_engine(engine, order, "both" if with_reverse else "forward", gap)
+            if way == "forward":
+                # Swap the halves, so that the flow leads back: frames 6 7 8 9 become 8 9 6 7.
+                last_images = list(ends.last)
+                clip = last_images[gap:] + last_images[:gap]
+            else:
+                clip = ends.first
+            tail_flows = run_engine(engine, clip, "both" if with_reverse else "forward", gap)
         elif tail == "repeat" and way == "forward" and last_forward is not None:
             tail_flows = [last_forward] * tail_length
         elif tail in ("zero", "backward") and ends.last:  # a lone frame has no neighbour
@@ -114,9 +139,11 @@ def compute_frame_flows(
 
 
 def add_backward_flow(results: Iterable[FrameFlow], gap: int) -> Iterator[FrameFlow]:
-    """Yield the forward flows of consecutive frames, which have `reverse`, with `backward`.
+    """Fill in `FrameFlow.backward` without running the engine again.
 
-    The first `gap` frames get their forward flow, as by the tail rule `backward`.
+    `results` must be the forward flows of consecutive frames, with `reverse`. The backward flow of
+    frame t is the `reverse` of frame t-gap. The first `gap` frames get their forward flow instead,
+    as by the tail rule `backward`.
     """
     reverses: deque[Flow | None] = deque(maxlen=gap)
     for result in results:
@@ -140,12 +167,11 @@ def compute_shot_flows(
 
     Args:
         engine: Computes the flow.
-        images: The frames, read as needed, with the neighbours that the next two arguments name.
-            Neighbours are not yielded.
-        has_previous: Whether the first image is the frame before them.
-        has_next: Whether the last image is the frame after them; if not, they end the shot.
+        images: Consecutive frames, read lazily. The first and the last may be mere context.
+        has_previous: Whether the first image is context, which is not yielded.
+        has_next: Whether the last image is context, which is not yielded. If not, it ends the shot.
         with_reverse: Whether to compute `FrameFlow.reverse`, too.
-        with_backward: Whether to compute that and `FrameFlow.backward`.
+        with_backward: Whether to compute both `FrameFlow.reverse` and `FrameFlow.backward`.
     """
     pending_images: deque[Image] = deque()
 
@@ -155,17 +181,20 @@ def compute_shot_flows(
                 pending_images.append(image)
             yield image
 
+    context_pairs = 1 if has_previous else 0
+    inner_engine, engine_images = bypass_upscaling(engine, remember_images())
     results = compute_frame_flows(
-        *bypass_upscaling(engine, remember_images()),
-        ("forward",),
-        1,
-        "none" if has_next else "backward",
-        lambda _: None,
+        inner_engine,
+        engine_images,
+        ways=("forward",),
+        gap=1,
+        tail="none" if has_next else "backward",
+        check=lambda _: None,
         with_reverse=with_reverse or with_backward,
-        first_pair=int(has_previous and not with_backward),
+        first_pair=0 if with_backward else context_pairs,  # only backward flow needs that pair
     )
     if with_backward:
-        results = islice(add_backward_flow(results, 1), int(has_previous), None)
+        results = islice(add_backward_flow(results, gap=1), context_pairs, None)
     return ((pending_images.popleft(), result) for result in results)
 
 

@@ -3,6 +3,7 @@
 `plan_tasks` returns a `FlowTask` per video. A folder has one file format (`form`) and direction
 (`way`), and an *entry* per frame. The folder is done if its *record*, `flow.json`, has the
 requested settings and the hashes of the current frames, and if its files are intact.
+The *tail rule* decides the flow of frames without a target frame, such as the last frame.
 """
 
 import os
@@ -37,7 +38,7 @@ class Output:
     folder: Path
     record: dict[str, Any]
     shared_as: str = ""
-    """The name of the video, if the folder has the flow images of other videos, too."""
+    """The name of the video if all videos share the folder; otherwise empty."""
 
     @property
     def record_file(self) -> Path:
@@ -48,13 +49,14 @@ class Output:
 
 @dataclass(frozen=True)
 class FlowTask:
-    """One video with its output folders, the unfinished ones, and the number of entries."""
+    """The work for one video."""
 
     video: VideoFiles
     outputs: tuple[Output, ...]
     todo: tuple[Output, ...]
+    """The outputs that still have to be written."""
     entries: int
-    """An estimate for video files."""
+    """The number of flow fields per folder; only an estimate for a video file."""
 
 
 def list_outputs(
@@ -83,10 +85,13 @@ def list_outputs(
 
 
 def redirect_flow(dataset: Dataset, out: Path, several: bool = False) -> Dataset:
-    """Return `dataset` with its flow in folder `out`.
+    """Return `dataset` with its flow folders below `out`, for the option --out.
 
-    A single format goes to `out`/VIDEO, `several` go to `out`/FLOW/VIDEO, `out`/FLOW_FLO/VIDEO and
-    so on. A single video needs no folder of its own.
+    Args:
+        dataset: The videos. With only one video, the level VIDEO below is left out.
+        out: The output folder. Flow goes to `out`/VIDEO.
+        several: Whether there are several formats or directions. Flow then goes to
+            `out`/FLOW/VIDEO, `out`/FLOW_FLO/VIDEO and so on.
     """
     videos = (
         replace(
@@ -102,36 +107,38 @@ def redirect_flow(dataset: Dataset, out: Path, several: bool = False) -> Dataset
     return replace(dataset, videos=tuple(videos))
 
 
-def count_entries(frames: int, options: FlowOptions) -> int:
-    """Return the number of flow fields per folder for a video of `frames` frames."""
-    return max(0, frames - (options.gap if options.tail == "none" else 0))
+def count_entries(frame_count: int, options: FlowOptions) -> int:
+    """Return the number of flow fields per folder for a video of `frame_count` frames."""
+    return max(0, frame_count - (options.gap if options.tail == "none" else 0))
 
 
-def check_length(video: VideoFiles, frames: int, options: FlowOptions) -> None:
-    """Raise DataError if a video with this many `frames` is too short for the tail rule."""
+def check_length(video: VideoFiles, frame_count: int, options: FlowOptions) -> None:
+    """Raise DataError if the video has too few frames for the tail rule."""
     min_frames = {"backward": 2 * options.gap, "repeat": options.gap + 1}.get(options.tail, 0)
-    if frames < min_frames:
-        gap = f" at a gap of {options.gap}" if options.gap > 1 else ""
+    if frame_count < min_frames:
+        gap_text = f" at a gap of {options.gap}" if options.gap > 1 else ""
         raise DataError(
-            f"video {video.name}: expected at least {min_frames} frames for flow{gap}, "
-            f"got {frames}. Remove the video, or use --tail zero (zero flow)."
+            f"video {video.name}: expected at least {min_frames} frames for flow{gap_text}, "
+            f"got {frame_count}. Remove the video, or use --tail zero (zero flow)."
         )
 
 
 def hash_all_sources(videos: Sequence[VideoFiles]) -> list[dict[str, str]]:
-    """Return, for each video, the digests of its frames, or of its file, by name."""
-    files = []
+    """Hash many videos in one pass; return the result of `hash_sources` for each."""
+    files_per_video = []
     for video in videos:
         if video.file:
-            files.append({video.file.name: video.file})
+            files_per_video.append({video.file.name: video.file})
         else:
-            files.append({frame.name: frame.img for frame in video.frames})
-    results = iter(compute_digests([file for by_name in files for file in by_name.values()]))
-    return [{name: next(results) for name in by_name} for by_name in files]
+            files_per_video.append({frame.name: frame.img for frame in video.frames})
+    digests = iter(
+        compute_digests([file for by_name in files_per_video for file in by_name.values()])
+    )
+    return [{name: next(digests) for name in by_name} for by_name in files_per_video]
 
 
 def hash_sources(video: VideoFiles) -> dict[str, str]:
-    """Return the digests of the source files of `video`."""
+    """Return frame name -> hash of its image. A video file gives a single item, by file name."""
     return hash_all_sources([video])[0]
 
 
@@ -180,8 +187,12 @@ def is_done(
 ) -> bool:
     """Return whether the folder of `output` has complete flow of the current frames.
 
-    `made_from` has the digests of the source files, if known. See `derived.can_reuse_result` for
-    the rest.
+    Args:
+        video: The video.
+        output: The folder and its requested settings.
+        force: Whether flow with other settings gives False instead of a DataError.
+        made_from: The result of `hash_sources`, if already known.
+        say: Prints why existing flow is not reused.
     """
     made_from = hash_sources(video) if made_from is None else made_from
     if output.shared_as and not output.record_file.is_file():
@@ -215,8 +226,9 @@ def is_intact(
     files = list_flow_files(video, output.form, output.folder)
     recorded_hash = record.made.get(integrity.CONTENT)
     if recorded_hash is None:  # the record has no hash of the files
-        is_suspect = force or not all(file.stat().st_size for file in files.values())
-        return not is_suspect or integrity.is_decodable(output.folder, output.form, files)
+        if force or any(file.stat().st_size == 0 for file in files.values()):
+            return integrity.is_decodable(output.folder, output.form, files)
+        return True
     if force:
         return read_fingerprint(files) == recorded_hash
     if compute_fingerprints([files]) != [recorded_hash]:

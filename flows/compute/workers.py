@@ -49,7 +49,7 @@ def get_engine(spec: EngineSpec) -> flows.Engine:
 
 
 def _create_engine(spec: EngineSpec) -> tuple[flows.Engine, str | None]:
-    """Return a new engine and its device, None for an engine that has no choice of one."""
+    """Return a new engine and its device. The device is None if the engine has no such option."""
     settings = dict(spec.options)
     if spec.threads is not None:
         import cv2
@@ -66,14 +66,15 @@ def _create_engine(spec: EngineSpec) -> tuple[flows.Engine, str | None]:
     return engine, settings.get("device")
 
 
-def _count_sharers(requested: str, device: str, workers: int) -> int:
-    """Return how many of this machine's `workers` use `device`; GPUs are assigned round-robin."""
+def _count_sharers(requested_device: str, device: str, worker_count: int) -> int:
+    """Return how many workers of this machine share `device`, the result of `choose_device`."""
     import torch
 
-    kind, _, number = device.partition(":")
-    if kind != "cuda" or not number or requested == device:
-        return workers
-    return len(range(int(number), workers, torch.cuda.device_count()))
+    device_type, _, gpu_index = device.partition(":")
+    if device_type != "cuda" or not gpu_index or requested_device == device:
+        return worker_count  # all workers use the same device
+    # GPUs are assigned round-robin: with 5 workers and 2 GPUs, cuda:1 has the workers 1 and 3.
+    return len(range(int(gpu_index), worker_count, torch.cuda.device_count()))
 
 
 def require_engine(spec: EngineSpec, fingerprint: Mapping[str, object]) -> flows.Engine:
@@ -88,7 +89,10 @@ def require_engine(spec: EngineSpec, fingerprint: Mapping[str, object]) -> flows
 
 
 def choose_device(name: str, threads: int | None) -> str:
-    """Return the device of this worker: on a multi-GPU machine, the GPU of its rank."""
+    """Resolve the device `name` on this worker, and set torch's number of threads if given.
+
+    Plain "cuda" becomes one of the machine's GPUs, round-robin by the worker's number.
+    """
     import torch
 
     from vsodpipe.runtime.devices import resolve_device

@@ -31,6 +31,7 @@ UNKNOWN_METADATA = {"engine": {"engine": "unknown"}, "fingerprint": "published-p
 """The record for flow images without a flow.json."""
 _FORWARD_NAME = re.compile(r"(?i)(^|[_.-])(f|fw|fwd|forward)([_.-]|$)")
 _BACKWARD_NAME = re.compile(r"(?i)(^|[_.-])(b|bw|bwd|backward)([_.-]|$)")
+"""These two match a direction as a separate word of a file name, as in 00001_bwd."""
 
 
 @dataclass(frozen=True)
@@ -39,36 +40,39 @@ class FoundFlow:
 
     dataset: Dataset
     records: dict[str, dict[str, Any] | None]
+    """Video name -> the metadata of its flow; None if the video has no flow."""
     repeated: int
     """Number of videos with N - 1 flows for N frames, where one frame reuses its neighbour's."""
 
 
 def find_existing_flow(dataset: Dataset, reporter: Reporter) -> FoundFlow:
-    """Return `dataset` with the flow found next to its frames, from any program.
+    """Find the flow next to the frames of `dataset`, and give each frame its flow image.
 
-    Vectors are converted to flow images in `FLOW_COLOUR` once. With N - 1 flows for N frames,
-    `alignment` finds their frames, and the one that is left reuses the nearest. Raises DataError
-    for frames without flow, and vice versa. A folder of flow with another name is used if it is the
-    only flow, and else reported.
+    Vectors are converted to flow images once. If a video has N - 1 flow files for N frames, the
+    frame without a file reuses its neighbour's flow. A flow folder with an unusual name, such as
+    OF_FlowNet2, is used if the dataset has no other flow; otherwise it causes a warning.
+
+    Raises:
+        DataError: If frames lack flow, or flow files match no frame.
     """
     records = {
         video.name: flow_record.read_metadata(video.flow_folder, video.name)
         for video in dataset.videos
     }
-    foreign_files = _list_foreign_flow([v for v in dataset.videos if records[v.name] is None])
-    other_names = _find_other_names(dataset)
-    if len(other_names) == 1 and not foreign_files and not any(records.values()):
-        return _use_other_name(dataset, other_names[0], reporter)
-    if other_names:
+    foreign_files = _collect_files_by_video([v for v in dataset.videos if records[v.name] is None])
+    alternative_folders = _find_alternative_folders(dataset)
+    if len(alternative_folders) == 1 and not foreign_files and not any(records.values()):
+        return _adopt_alternative_folder(dataset, alternative_folders[0], reporter)
+    if alternative_folders:
         used_name = dataset.videos[0].flow_base.name
         reporter.warn(
-            f"{dataset.name}: the flow in {few(other_names)} is not used. To use "
-            f"{'it' if len(other_names) == 1 else 'one'}, rename it to {used_name}."
+            f"{dataset.name}: the flow in {few(alternative_folders)} is not used. To use "
+            f"{'it' if len(alternative_folders) == 1 else 'one'}, rename it to {used_name}."
         )
     return _attach_flow(dataset, records, foreign_files, reporter)
 
 
-def _find_other_names(dataset: Dataset) -> list[str]:
+def _find_alternative_folders(dataset: Dataset) -> list[str]:
     """Return the names of folders with flow beside the usual one, such as OF_FlowNet2."""
     list_folders = cache(folders.list_other_flow_folders)
     names: set[str] = set()
@@ -77,26 +81,26 @@ def _find_other_names(dataset: Dataset) -> list[str]:
             continue
         for folder in list_folders(video.flow_base.parent):
             if folder != video.flow_base and folder.name not in names:
-                if _list_foreign_flow([replace(video, flow_base=folder)]):
+                if _collect_files_by_video([replace(video, flow_base=folder)]):
                     names.add(folder.name)
     return sorted(names)
 
 
-def _use_other_name(dataset: Dataset, name: str, reporter: Reporter) -> FoundFlow:
+def _adopt_alternative_folder(dataset: Dataset, name: str, reporter: Reporter) -> FoundFlow:
     """Attach the flow in the folders called `name`. If it does not fit, warn and attach nothing."""
     videos = [replace(v, flow_base=v.flow_base.with_name(name)) for v in dataset.videos]
     records: dict[str, dict[str, Any] | None] = {video.name: None for video in videos}
     try:
-        flow = _attach_flow(dataset, dict(records), _list_foreign_flow(videos), reporter)
+        flow = _attach_flow(dataset, dict(records), _collect_files_by_video(videos), reporter)
     except DataError as error:
         reporter.warn(f"{dataset.name}: the flow in {name} is not used: {error}")
-        return FoundFlow(dataset, records, 0)
+        return FoundFlow(dataset, records, repeated=0)
     reporter.say(f"note: {dataset.name}: using the flow in {name}")
     return flow
 
 
-def _list_foreign_flow(videos: Sequence[VideoFiles]) -> dict[str, list[Path]]:
-    """Return the files in the flow folder of each of these videos that has any."""
+def _collect_files_by_video(videos: Sequence[VideoFiles]) -> dict[str, list[Path]]:
+    """Return video name -> its flow files. Videos without such files are left out."""
 
     @cache
     def list_shared(folder: Path) -> dict[str, list[Path]]:
@@ -104,10 +108,10 @@ def _list_foreign_flow(videos: Sequence[VideoFiles]) -> dict[str, list[Path]]:
 
     foreign_files = {}
     for video in videos:
-        if not video.is_flat:
+        if not video.is_flat:  # in a flat dataset, all videos share one flow folder
             files = _list_flow_files(video.flow_folder)
         elif shared_folder.is_unfinished(video.flow_folder / f"{video.name}.{record_files.FLOW}"):
-            files = []
+            files = []  # vsodpipe's own flow, whose record is not yet written
         else:
             files = list_shared(video.flow_folder).get(video.name, [])
         if files:
@@ -121,31 +125,39 @@ def _attach_flow(
     foreign_files: Mapping[str, list[Path]],
     reporter: Reporter,
 ) -> FoundFlow:
-    """Match `foreign_files`, by video, to the frames of `dataset`, and complete `records`."""
+    """Assign foreign flow files to frames, and convert the files to flow images where needed.
+
+    Args:
+        dataset: The videos.
+        records: Video name -> flow metadata. The items for foreign flow are filled in, in place.
+        foreign_files: Video name -> its foreign flow files.
+        reporter: Receives progress and notes.
+    """
     if not foreign_files:
-        return FoundFlow(dataset, records, 0)
+        return FoundFlow(dataset, records, repeated=0)
     without_flow = [
         v.name for v in dataset.videos if not (records[v.name] or v.name in foreign_files)
     ]
     if without_flow:
-        first = next(iter(foreign_files.values()))[0].parent
+        example_folder = next(iter(foreign_files.values()))[0].parent
         raise DataError(
             f"{dataset.name}: {len(without_flow)} of {len(records)} videos have no flow (first: "
-            f"{without_flow[0]}), but others do, such as {first}. Add the missing flow, "
+            f"{without_flow[0]}), but others do, such as {example_folder}. Add the missing flow, "
             "or remove the rest."
         )
     forward_files = {name: _drop_backward_files(files) for name, files in foreign_files.items()}
     if forward_files != foreign_files:
         reporter.say(f"note: {dataset.name}: has flow in both directions; the forward one is used")
-    by_number = {
-        v.name: _match_files(v, forward_files[v.name])
+    video_flows = {
+        v.name: _build_video_flow(v, forward_files[v.name])
         for v in dataset.videos
         if v.name in forward_files
     }
-    aligned_files = alignment.align_flow_files(dataset.name, by_number, reporter)
-    size_changes = set(map(conversion.choose_change, by_number.values())) - {None}
+    aligned_files = alignment.align_flow_files(dataset.name, video_flows, reporter)
+    size_changes = {conversion.choose_change(flow) for flow in video_flows.values()} - {None}
+    needs_fitting = bool(size_changes)  # some flow must be cropped or resized
     conversion.report_changes(dataset.name, size_changes, reporter)
-    repeated = 0
+    repeated_count = 0
     videos = []
     total = sum(map(len, forward_files.values()))
     with reporter.task(f"flow of {dataset.name}", total, "frame") as counter:
@@ -154,15 +166,15 @@ def _attach_flow(
                 names = [frame.name for frame in video.frames]
                 by_frame = aligned_files[video.name]
                 by_frame, records[video.name] = _convert_to_images(
-                    video, by_frame, bool(size_changes), counter, reporter.say
+                    video, by_frame, needs_fitting, counter, reporter.say
                 )
                 if len(by_frame) < len(names):
-                    repeated += 1
+                    repeated_count += 1
                 flows = fill_end_frame(names, by_frame)
                 frames = (replace(frame, flow=flows[frame.name]) for frame in video.frames)
                 video = replace(video, frames=tuple(frames))
             videos.append(video)
-    return FoundFlow(replace(dataset, videos=tuple(videos)), records, repeated)
+    return FoundFlow(replace(dataset, videos=tuple(videos)), records, repeated_count)
 
 
 def fill_end_frame(names: Sequence[str], flows: Mapping[str, T]) -> dict[str, T]:
@@ -186,7 +198,7 @@ def _list_flow_files(folder: Path) -> list[Path]:
 
 
 def _drop_backward_files(files: list[Path]) -> list[Path]:
-    """Return the forward flow among `files` if their names tell two directions, else all."""
+    """Remove the backward flow, if every file name is marked as either forward or backward."""
     forward_files = [file for file in files if _FORWARD_NAME.search(file.stem)]
     backward_files = [file for file in files if _BACKWARD_NAME.search(file.stem)]
     is_divided = (
@@ -195,7 +207,7 @@ def _drop_backward_files(files: list[Path]) -> list[Path]:
     return forward_files if is_divided else files
 
 
-def _match_files(video: VideoFiles, files: Sequence[Path]) -> alignment.VideoFlow:
+def _build_video_flow(video: VideoFiles, files: Sequence[Path]) -> alignment.VideoFlow:
     """Return the frames of a video with its flow files, matched by number."""
     frames = {frame.name: frame.img for frame in video.frames}
     return alignment.VideoFlow(
@@ -206,13 +218,17 @@ def _match_files(video: VideoFiles, files: Sequence[Path]) -> alignment.VideoFlo
 
 
 def _match_by_number(names: Sequence[str], files: Sequence[Path]) -> dict[str, Path]:
-    pairs = frame_names.match_files(names, files)
-    if pairs.extra and len(files) == len(names) - 1:  # N - 1 flows may be numbered differently
-        pairs = frame_names.match_files(names[:-1], files)
-    by_frame = pairs.require_one_per_frame()
-    if pairs.extra:
+    """Return frame name -> the flow file with the frame's number.
+
+    Raises DataError for surplus or missing files. Only the first or the last frame may lack one.
+    """
+    matches = frame_names.match_files(names, files)
+    if matches.extra and len(files) == len(names) - 1:  # N - 1 flows may be numbered differently
+        matches = frame_names.match_files(names[:-1], files)
+    by_frame = matches.require_one_per_frame()
+    if matches.extra:
         raise DataError(
-            f"{pairs.extra[0]}: {len(pairs.extra)} flows match no frame by number. Expected "
+            f"{matches.extra[0]}: {len(matches.extra)} flows match no frame by number. Expected "
             f"names like {names[0]}. Rename or remove them."
         )
     if missing := [name for name in names if name not in fill_end_frame(names, by_frame)]:
@@ -230,9 +246,10 @@ def _convert_to_images(
     counter: Counter,
     say: Callable[[str], None],
 ) -> tuple[dict[str, Path], dict[str, Any]]:
-    """Return the flow images of a video and their record; converts vectors once.
+    """Return frame name -> flow image for one video, and the metadata of these images.
 
-    If some flow of the dataset `needs_fitting` to its frames, images are converted too.
+    Vector files are always converted. Images are used as they are, unless `needs_fitting` says that
+    some flow of the dataset has another size than its frames.
     """
     first = next(iter(flows.values()))
     if not detect_format(first) and not needs_fitting:

@@ -52,7 +52,11 @@ class VideoFlow:
 
     @property
     def named_direction(self) -> Direction | None:
-        """The direction by the files' numbers; None unless just the first or last is missing."""
+        """The direction that the file numbers suggest.
+
+        It is forward if only the last frame lacks a file, backward if only the first does, and
+        otherwise None.
+        """
         names = list(self.frames)
         missing = [name for name in names if name not in self.flows]
         if len(names) < 2 or missing not in (names[:1], names[-1:]):
@@ -67,9 +71,13 @@ class VideoFlow:
 def align_flow_files(
     dataset: str, videos: Mapping[str, VideoFlow], reporter: Reporter
 ) -> dict[str, dict[str, Path]]:
-    """Return the flow file of each frame of each video, and report what was found or assumed.
+    """Assign the flow files to the frames that they belong to, and report unusual cases.
 
-    A video with too little motion follows the others if they agree, and else its file numbers.
+    If a video moves too little to show its direction, it takes the direction of the videos that are
+    numbered in the same way, provided that they agree. Otherwise its file numbers are trusted.
+
+    Returns:
+        Video name -> frame name -> flow file.
     """
     named_directions: dict[str, Direction] = {}  # what the file numbers suggest
     measured_directions: dict[str, Direction | None] = {}  # what the frames show
@@ -79,21 +87,19 @@ def align_flow_files(
             # Flow images are weak evidence, so they are only examined for unusual numbers.
             if named_direction == "backward" or video.read_vectors:
                 measured_directions[name] = detect_direction(video)
-    verdicts = {
-        (named_directions[name], verdict)
-        for name, verdict in measured_directions.items()
-        if verdict
-    }
+    # direction by file numbers -> the directions measured in videos that are numbered so
+    verdicts: dict[Direction, set[Direction]] = {"forward": set(), "backward": set()}
+    for name, direction in measured_directions.items():
+        if direction:
+            verdicts[named_directions[name]].add(direction)
 
     aligned_files = {name: dict(video.flows) for name, video in videos.items()}
     outcomes: Counter[tuple[Direction, Direction]] = Counter()
     unclear_videos = []
     for name, direction in measured_directions.items():
-        votes = [
-            verdict for by_numbers, verdict in verdicts if by_numbers == named_directions[name]
-        ]
-        if direction is None and len(votes) == 1:
-            direction = votes[0]
+        peer_directions = verdicts[named_directions[name]]
+        if direction is None and len(peer_directions) == 1:
+            (direction,) = peer_directions
         if direction is None:
             if named_directions[name] == "backward":
                 unclear_videos.append(name)
@@ -102,6 +108,17 @@ def align_flow_files(
         source_frames = frames[:-1] if direction == "forward" else frames[1:]
         aligned_files[name] = dict(zip(source_frames, videos[name].list_flow_files(), strict=True))
         outcomes[named_directions[name], direction] += 1
+    _report_directions(dataset, outcomes, unclear_videos, reporter)
+    return aligned_files
+
+
+def _report_directions(
+    dataset: str,
+    outcomes: Counter[tuple[Direction, Direction]],
+    unclear_videos: list[str],
+    reporter: Reporter,
+) -> None:
+    """Print what was found. `outcomes` counts the videos by (suggested, true) direction."""
     for outcome, count in outcomes.items():
         if outcome in _NOTES:
             reporter.say(f"note: {dataset}: in {counted(count, 'video')}, {_NOTES[outcome]}")
@@ -111,7 +128,6 @@ def align_flow_files(
             "do not show why. The files are taken as backward flow. If they are forward flow "
             "numbered from 1, give each the number of the frame before."
         )
-    return aligned_files
 
 
 _NOTES: dict[tuple[Direction, Direction], str] = {
@@ -134,7 +150,8 @@ def detect_direction(video: VideoFlow) -> Direction | None:
     files = video.list_flow_files()
     for number in images.sample_evenly(range(len(files)), MAX_PAIRS):
         first, second = (images.read_image(frame) for frame in frames[number : number + 2])
-        field = (video.read_vectors or images.read_image)(files[number])
+        read_flow = video.read_vectors or images.read_image
+        field = read_flow(files[number])
         if foreign_size.choose_change(field.shape[:2], first.shape[:2]):
             field = foreign_size.fit_flow(files[number], field, first.shape[:2])
         if not field.shape[:2] == first.shape[:2] == second.shape[:2]:
@@ -155,17 +172,21 @@ def _compare_warps(first: Image, second: Image, flow: NDArray[np.generic]) -> Di
 
     def measure_error(source: Image, target: Image) -> float:
         warped = warping.warp_image(target, targets)
-        return cv2.mean(cv2.absdiff(warped, source), is_used.astype(np.uint8))[1] + ERROR_FLOOR
+        green_error = cv2.mean(cv2.absdiff(warped, source), is_used.astype(np.uint8))[1]
+        return green_error + ERROR_FLOOR
 
-    forward = measure_error(first, second)
-    backward = measure_error(second, first)
-    if min(forward, backward) > ERROR_RATIO * max(forward, backward):
+    forward_error = measure_error(first, second)
+    backward_error = measure_error(second, first)
+    if min(forward_error, backward_error) > ERROR_RATIO * max(forward_error, backward_error):
         return None
-    return "forward" if forward < backward else "backward"
+    return "forward" if forward_error < backward_error else "backward"
 
 
 def _compare_colours(first: Image, second: Image, image: NDArray[np.generic]) -> Direction | None:
-    """Return the direction whose flow, estimated with DIS, has the colours of a flow image."""
+    """Estimate the flow both ways with DIS; return the direction that resembles the flow `image`.
+
+    Returns None if neither direction is clearly more similar.
+    """
     engine = flows.create("dis", max_side=MAX_SIDE)
     (estimates,) = engine.clip([first, second], "both")
     chroma = _normalise_chroma(image)

@@ -41,7 +41,7 @@ def has_other_size(flow_image: Path, frame: Path) -> bool:
 
 
 def report_changes(dataset: str, changes: Collection[Change | None], reporter: Reporter) -> None:
-    """Say once what is done to the flow of a dataset."""
+    """Print a note for each kind of size change, crop or resize, that occurs in `changes`."""
     for change, note in foreign_size.NOTES.items():
         if change in changes:
             reporter.say(f"note: {dataset}: {note}")
@@ -63,10 +63,15 @@ def fit_flow_images(
             flows = videos[name].flows
             frame, file = next(iter(flows.items()))
             size = images.image_size(videos[name].frames[frame])
-            # Lists may name other parts of one video, and each keeps its copies.
+            # Two txt lists may select different frames of a video, so each selection gets a
+            # folder that is named by its hash.
             files = (f"{frame} {file.name}" for frame, file in flows.items())
-            key = flow_record.add_fingerprint({"size": size, "files": [*files]})["fingerprint"]
-            record_file = file.parent / record_files.FITTED_FOLDER / key / record_files.FITTED_FLOW
+            selection_hash = flow_record.add_fingerprint({"size": size, "files": [*files]})[
+                "fingerprint"
+            ]
+            record_file = (
+                file.parent / record_files.FITTED_FOLDER / selection_hash / record_files.FITTED_FLOW
+            )
             fitted_files[name], _ = convert_flow(flows, size, record_file, counter, reporter.say)
     return fitted_files
 
@@ -78,9 +83,17 @@ def convert_flow(
     counter: Counter,
     say: Callable[[str], None],
 ) -> tuple[dict[str, Path], dict[str, Any]]:
-    """Write the `flows` of a video, by frame, as images of this `size` beside `record_file`.
+    """Convert the flow files of one video to flow images, unless an earlier result is up to date.
 
-    Returns these images and their metadata. They are kept until one of the `flows` changes.
+    Args:
+        flows: Frame name -> a vector file or a flow image.
+        size: (height, width) of the frames.
+        record_file: The record to write. The images go into its folder.
+        counter: The progress bar, which advances per frame.
+        say: Prints notes.
+
+    Returns:
+        Frame name -> the new flow image, and the metadata of the images.
     """
     vector_format = detect_format(next(iter(flows.values())))
     suffix = "jpg" if vector_format else "png"  # images are not compressed a second time
@@ -111,7 +124,7 @@ def convert_flow(
         is_whole=is_whole,
         say=say,
     ) as draft:
-        if draft is None:
+        if draft is None:  # up to date; otherwise `draft` is a temporary folder to fill
             counter.advance(len(flows))
             return flow_images, record
 
@@ -128,6 +141,7 @@ def convert_flow(
 
 
 def _encode_image(file: Path, vector_format: str, size: Size) -> bytes:
+    """Return the flow image of `file` at `size`: a JPEG for vectors, and a PNG for an image."""
     if not vector_format:
         return images.encode_png(foreign_size.fit_flow(file, images.read_image(file), size))
     image = flow_to_picture(foreign_size.fit_flow(file, read_vectors(file), size))

@@ -1,4 +1,4 @@
-"""Bring the flow of other programs to the size of its frames."""
+"""Crop or resize the flow of other programs to the size of its frames (`fit_flow`)."""
 
 from pathlib import Path
 from typing import Any, Literal
@@ -20,36 +20,43 @@ NOTES: dict[Change, str] = {
 }
 
 
-def choose_change(actual: Size, size: Size) -> Change | None:
-    """Return how to bring flow from the size `actual` to `size`, both (height, width).
+def choose_change(flow_size: Size, frame_size: Size) -> Change | None:
+    """Return how to bring flow from the size `flow_size` to `frame_size`, both (height, width).
 
     None means that the sizes are equal, or that neither cropping nor resizing would be right.
     """
-    if actual == size:
+    if flow_size == frame_size:
         return None
-    if actual == tuple(side + -side % PADDING_MULTIPLE for side in size):
+    if flow_size == tuple(side + -side % PADDING_MULTIPLE for side in frame_size):
         return "crop"
     # the same aspect ratio, if the smaller one may be rounded by a pixel
-    is_similar = abs(actual[0] * size[1] - actual[1] * size[0]) < max(*actual, *size)
+    is_similar = abs(flow_size[0] * frame_size[1] - flow_size[1] * frame_size[0]) < max(
+        *flow_size, *frame_size
+    )
     return "resize" if is_similar else None
 
 
-def fit_flow(file: Path, flow: NDArray[Any], size: Size) -> NDArray[Any]:
-    """Return the vectors (H, W, 2) or the flow image (H, W, 3) of `file` at this `size`.
+def fit_flow(file: Path, flow: NDArray[Any], frame_size: Size) -> NDArray[Any]:
+    """Crop or resize vectors (H, W, 2) or a flow image (H, W, 3) to `frame_size`.
 
-    Raises DataError if it is neither padded, nor has the same aspect ratio.
+    Raises DataError, which names `file`, if the flow is neither padded nor of the same aspect
+    ratio.
     """
-    actual = flow.shape[:2]
-    change = choose_change(actual, size)
+    flow_size = flow.shape[:2]
+    change = choose_change(flow_size, frame_size)
     if change is None:
         remedy = "Compute it at the size or the aspect ratio of the frames."
-        images.check_size(file, actual, size, "like its frame", remedy)
+        images.check_size(file, flow_size, frame_size, "like its frame", remedy)
         return flow
-    if change == "crop":  # an odd pixel is at the end
-        top, left = ((padded - side) // 2 for padded, side in zip(actual, size, strict=True))
-        return np.ascontiguousarray(flow[top : top + size[0], left : left + size[1]])
-    interpolation = cv2.INTER_AREA if actual > size else cv2.INTER_LINEAR
-    resized = cv2.resize(flow, size[::-1], interpolation=interpolation)
-    if flow.shape[2] == 3:
+    if change == "crop":  # centred; an odd pixel of padding is at the bottom or right
+        top, left = (
+            (padded - side) // 2 for padded, side in zip(flow_size, frame_size, strict=True)
+        )
+        return np.ascontiguousarray(flow[top : top + frame_size[0], left : left + frame_size[1]])
+    interpolation = cv2.INTER_AREA if flow_size > frame_size else cv2.INTER_LINEAR
+    resized = cv2.resize(flow, frame_size[::-1], interpolation=interpolation)
+    if flow.shape[2] == 3:  # a flow image; vectors are in pixels, so they must be scaled too
         return resized
-    return resized * np.array([size[1] / actual[1], size[0] / actual[0]], np.float32)
+    return resized * np.array(
+        [frame_size[1] / flow_size[1], frame_size[0] / flow_size[0]], np.float32
+    )

@@ -29,7 +29,7 @@ def detect_format(file: Path) -> str:
         return VECTOR_FORMATS.get(file.suffix.lower(), "")
     with open(file, "rb") as stream:
         header = stream.read(26)
-    return KITTI if header[24:] == b"\x10\x02" else ""  # 16 bits, RGB
+    return KITTI if header[24:] == b"\x10\x02" else ""  # bit depth 16, colour type RGB
 
 
 def read_vectors(file: Path) -> Flow:
@@ -38,7 +38,8 @@ def read_vectors(file: Path) -> Flow:
     `.flo` holds float32 or float16, `.npy` and `.npz` (H, W, 2) or (2, H, W), and `.pfm` u and v as
     its first two channels. Raises DataError for a file that does not hold flow.
     """
-    return read_with_validity(file)[0]
+    flow, _valid = read_with_validity(file)
+    return flow
 
 
 def read_with_validity(file: Path) -> tuple[Flow, NDArray[np.bool_]]:
@@ -61,6 +62,7 @@ def read_with_validity(file: Path) -> tuple[Flow, NDArray[np.bool_]]:
 
 
 def _load_array(file: Path) -> NDArray[Any]:
+    """Return the single array of a `.pfm`, `.npy` or `.npz` file. Raises DataError if invalid."""
     try:
         if file.suffix.lower() == ".pfm":
             values = cv2.imread(str(file), cv2.IMREAD_UNCHANGED)

@@ -20,7 +20,7 @@ class FlowFormat:
     suffix: str
     """File extension; empty if all frames are in one store."""
     words: str
-    """Name in flow.json."""
+    """The description of the format that is saved in flow.json."""
 
     @property
     def is_flow_image(self) -> bool:
@@ -51,7 +51,9 @@ class Entry:
     """Flow of one frame, (H, W, 2) in pixels."""
 
     number: int
+    """The index among the entries of the folder."""
     name: str
+    """The name of the frame, which becomes the file stem."""
     flow: Flow
     longest: float
     """Its largest motion in pixels."""
@@ -69,7 +71,7 @@ class FlowWriter(ABC):
         """Write an entry, or keep it for `finish`."""
 
     def finish(self, run: Submit) -> None:  # noqa: B027
-        """Write the rest, in tasks that `run` may execute later in other threads."""
+        """Write the entries that `put` has kept back. `run` submits a task to a thread pool."""
 
     @abstractmethod
     def count(self) -> int:

@@ -29,9 +29,9 @@ class MotionLimiter:
         largest = max(-flow.min(), flow.max())
         if largest <= MAX_COMPONENT or not np.isfinite(largest):
             return flow
-        components = np.abs(flow).max(axis=2, keepdims=True)
-        self._counts.append(int(np.count_nonzero(components > MAX_COMPONENT)))
-        limited: Flow = flow * (MAX_COMPONENT / np.maximum(components, MAX_COMPONENT))
+        larger_component = np.abs(flow).max(axis=2, keepdims=True)
+        self._counts.append(int(np.count_nonzero(larger_component > MAX_COMPONENT)))
+        limited: Flow = flow * (MAX_COMPONENT / np.maximum(larger_component, MAX_COMPONENT))
         return limited
 
     def warn(self, remedy: str) -> None:

@@ -3,7 +3,8 @@
     flow        int16 (frame, component, y, x)   u then v, 64 steps a pixel, as scale_factor says
     frame_name  uint8 (entry, character)         file stem in UTF-8, padded with zeros
 
-One frame is one inner chunk. Both arrays end with the last entry.
+An *entry* is the flow of one frame, and one chunk of a shard. `RawFlowWriter` writes the store;
+`open_raw_flow` and `read_entry` read it.
 """
 
 import json
@@ -45,8 +46,14 @@ class _OpenShard:
 class RawFlowWriter(FlowWriter):
     """Writes all frames of a video to one store; only unfinished shards stay in memory.
 
-    `relation` describes the frame pairs, such as `t -> t+1`. At a checkpoint, the entries of
-    unfinished shards are saved as `.npy` files beside the store, until their shard is written.
+    So that an interrupted run can resume, `save_state` writes temporary files beside the store:
+    `INDEX.npy` for each entry of an unfinished shard, and `COUNT.names` with the new frame names.
+
+    Args:
+        folder: The folder of the store.
+        relation: The frame pairs, such as `t -> t+1`; only saved as an attribute.
+        tail: The rule for the flow of the last frame; only saved as an attribute.
+        journal: Tracks the written files for resuming.
     """
 
     def __init__(
@@ -64,39 +71,43 @@ class RawFlowWriter(FlowWriter):
         }
         self._lock = threading.Lock()
         self._array: zarr.Array[Any] | None = None
-        self._shard_frames = 1
+        self._frames_per_shard = 1
         self._open_shards: dict[int, _OpenShard] = {}
         self._names: dict[int, str] = {}
-        self._saved: set[int] = set()  # entries in `.npy` files
+        self._entries_in_npy: set[int] = set()
         self._unsaved_names: dict[int, str] = {}
 
     def put(self, entry: Entry) -> None:
-        """Write an entry, or keep it. Raises DataError for flow beyond ±512 px."""
-        steps = to_steps(entry.flow, entry.where).transpose(2, 0, 1)
+        """Add an entry to its shard, and write the shard once it is full.
+
+        Raises DataError for flow beyond ±512 px.
+        """
+        quantised_flow = to_steps(entry.flow, entry.where).transpose(2, 0, 1)
         with self._lock:
             if self._array is None:
-                self._create_array(*steps.shape[1:])
-            number, row = divmod(entry.number, self._shard_frames)
-            shard = self._open_shard(number, steps.shape)
+                self._create_array(*quantised_flow.shape[1:])
+            shard_index, row = divmod(entry.number, self._frames_per_shard)
+            shard = self._get_or_allocate_shard(shard_index, quantised_flow.shape)
             self._names[entry.number] = entry.name
             self._unsaved_names[entry.number] = entry.name
-        shard.data[row] = steps
+        shard.data[row] = quantised_flow
         with self._lock:
             shard.filled_rows.append(row)
-            is_full = len(shard.filled_rows) == self._shard_frames
+            is_full = len(shard.filled_rows) == self._frames_per_shard
             if is_full:
-                del self._open_shards[number]
-                self._grow_array((number + 1) * self._shard_frames)
+                del self._open_shards[shard_index]
+                self._grow_array((shard_index + 1) * self._frames_per_shard)
         if is_full:  # the thread that completes a shard writes it
-            self._write_shard(number, shard.data)
+            self._write_shard(shard_index, shard.data)
 
     def finish(self, run: Submit) -> None:
         """Write the partial shards and the names."""
         if self._array is None:
             return
         self._grow_array(len(self._names))
-        for number, shard in sorted(self._open_shards.items()):
-            self._write_shard(number, shard.data[: len(self._names) - number * self._shard_frames])
+        for shard_index, shard in sorted(self._open_shards.items()):
+            remaining_count = len(self._names) - shard_index * self._frames_per_shard
+            self._write_shard(shard_index, shard.data[:remaining_count])
         self._open_shards.clear()
         self._array.resize((len(self._names), *self._array.shape[1:]))
         name_bytes = encode_names([self._names[n] for n in sorted(self._names)])
@@ -107,9 +118,9 @@ class RawFlowWriter(FlowWriter):
             dimension_names=("frame", "character"),
             config={"write_empty_chunks": True},
         )
-        shards = self._path / "flow" / "c"
+        shard_dir = self._path / "flow" / "c"  # `_write_shard` has registered these files
         for file in self._path.rglob("*"):
-            if file.is_file() and not file.is_relative_to(shards):
+            if file.is_file() and not file.is_relative_to(shard_dir):
                 self._journal.add(file)
         for file in (*self._folder.glob("*.npy"), *self._folder.glob("*.names")):
             self._journal.discard(file)
@@ -118,56 +129,58 @@ class RawFlowWriter(FlowWriter):
         """Save the entries of unfinished shards, and the names of new entries."""
         assert self._array is not None
         pending_entries = {
-            number * self._shard_frames + row: shard.data[row]
+            number * self._frames_per_shard + row: shard.data[row]
             for number, shard in self._open_shards.items()
             for row in shard.filled_rows
         }
-        for number in pending_entries.keys() - self._saved:
+        for number in pending_entries.keys() - self._entries_in_npy:
             np.save(self._folder / f"{number}.npy", pending_entries[number])
             self._journal.add(self._folder / f"{number}.npy")
-        for number in self._saved - pending_entries.keys():
+        for number in self._entries_in_npy - pending_entries.keys():
             self._journal.discard(self._folder / f"{number}.npy")
-        self._saved = set(pending_entries)
-        names = self._folder / f"{len(self._names)}.names"
-        names.write_text(json.dumps(self._unsaved_names), "ascii")
-        self._journal.add(names)
+        self._entries_in_npy = set(pending_entries)
+        names_file = self._folder / f"{len(self._names)}.names"
+        names_file.write_text(json.dumps(self._unsaved_names), "ascii")
+        self._journal.add(names_file)
         self._unsaved_names = {}
         return {"size": self._array.shape[2:]}
 
     def load_state(self, state: Mapping[str, Any]) -> None:
-        """Create the metadata around the finished shards, and load the other entries."""
+        """Resume: recreate zarr's metadata, and load the temporary files of `save_state`."""
         height, width = state["size"]
         self._create_array(height, width, overwrite=False)
         for file in self._folder.glob("*.names"):
             self._names |= {int(n): name for n, name in json.loads(file.read_bytes()).items()}
         self._grow_array(max(self._names) + 1)
         for file in self._folder.glob("*.npy"):
-            steps = numpy_files.load_array(file)
-            number, row = divmod(int(file.stem), self._shard_frames)
-            shard = self._open_shard(number, steps.shape)
-            shard.data[row] = steps
+            quantised_flow = numpy_files.load_array(file)
+            shard_index, row = divmod(int(file.stem), self._frames_per_shard)
+            shard = self._get_or_allocate_shard(shard_index, quantised_flow.shape)
+            shard.data[row] = quantised_flow
             shard.filled_rows.append(row)
-            self._saved.add(int(file.stem))
+            self._entries_in_npy.add(int(file.stem))
 
     def count(self) -> int:
         """Return the number of entries; 0 if any is missing."""
         return len(self._names) if set(self._names) == set(range(len(self._names))) else 0
 
-    def _open_shard(self, number: int, shape: tuple[int, ...]) -> _OpenShard:
+    def _get_or_allocate_shard(self, number: int, shape: tuple[int, ...]) -> _OpenShard:
         """Return shard `number` in memory, which is allocated for entries of `shape` if new."""
         if number not in self._open_shards:
-            self._open_shards[number] = _OpenShard(np.empty((self._shard_frames, *shape), np.int16))
+            self._open_shards[number] = _OpenShard(
+                np.empty((self._frames_per_shard, *shape), np.int16)
+            )
         return self._open_shards[number]
 
     def _create_array(self, height: int, width: int, overwrite: bool = True) -> None:
         # a power of two of frames, near 64 MB, as in packed stores
-        self._shard_frames = 2 ** max(0, round(math.log2(SHARD_BYTES / (4 * height * width))))
+        self._frames_per_shard = 2 ** max(0, round(math.log2(SHARD_BYTES / (4 * height * width))))
         group = zarr.create_group(self._path, zarr_format=3, overwrite=overwrite)
         self._array = group.create_array(
             "flow",
-            shape=(self._shard_frames, 2, height, width),
+            shape=(self._frames_per_shard, 2, height, width),
             chunks=(1, 2, height, width),
-            shards=(self._shard_frames, 2, height, width),
+            shards=(self._frames_per_shard, 2, height, width),
             dtype="int16",
             compressors=BloscCodec(cname="lz4", shuffle="shuffle", typesize=2),
             dimension_names=("frame", "component", "y", "x"),
@@ -175,16 +188,17 @@ class RawFlowWriter(FlowWriter):
             config={"write_empty_chunks": True},
         )
 
-    def _grow_array(self, frames: int) -> None:
+    def _grow_array(self, min_length: int) -> None:
         assert self._array is not None
-        if frames > self._array.shape[0]:
-            self._array.resize((frames, *self._array.shape[1:]))
+        if min_length > self._array.shape[0]:
+            self._array.resize((min_length, *self._array.shape[1:]))
 
-    def _write_shard(self, number: int, block: NDArray[np.int16]) -> None:
+    def _write_shard(self, shard_index: int, entries: NDArray[np.int16]) -> None:
+        """Write a shard, and register its file, which zarr names flow/c/INDEX/0/0/0."""
         assert self._array is not None
-        start = number * self._shard_frames
-        self._array[start : start + len(block)] = block
-        self._journal.add(self._path / "flow" / "c" / str(number) / "0" / "0" / "0")
+        start = shard_index * self._frames_per_shard
+        self._array[start : start + len(entries)] = entries
+        self._journal.add(self._path / "flow" / "c" / str(shard_index) / "0" / "0" / "0")
 
 
 def _corruption_error(folder: Path, problem: str) -> DataError:

@@ -36,7 +36,8 @@ def is_unfinished(record_file: Path) -> bool:
 def check_is_free(record_file: Path, video: str) -> None:
     """Raise DataError if a video without a record has flow from another program."""
     files = list_video_files(record_file.parent, video)
-    # in this order, as another process may be moving its images in
+    # Another process may be publishing. Its record appears before its temporary folder goes, so
+    # look for the folder first.
     if files and not get_partial_path(record_file).exists() and not record_file.exists():
         raise DataError(
             f"{record_file.parent}: holds files that vsodpipe flow did not write, such as "
@@ -72,7 +73,8 @@ def build_result(
             record_file, existing_record, record, force=True, is_whole=is_whole, say=say
         )
 
-    # the inputs are checked below, before any image is replaced
+    # The lambda disables the usual final check for changed frames, which would come too late.
+    # `check_unchanged` below does it before any image is replaced.
     with derived.build_result_with(
         record_file,
         record,
@@ -88,11 +90,13 @@ def build_result(
         if not record_file.exists():  # an interrupted run may have moved some images in
             _remove_images(record_file.parent, video)
         yield draft
+
+        # Publish. The syncs keep the order after a power failure: old record, images, new record.
         derived.check_unchanged(record_file, record, inputs)
         record_file.unlink(missing_ok=True)
         sync.sync_path(record_file.parent)
         _remove_images(record_file.parent, video)
-        for file in folders.list_images(draft):  # which their journal has synced
+        for file in folders.list_images(draft):  # their writer has already synced them
             os.replace(file, record_file.with_name(file.name))
         sync.sync_path(record_file.parent)
         (draft / record_files.FLOW).write_bytes(record.dump())

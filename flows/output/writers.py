@@ -88,7 +88,7 @@ class _SpoolingWriter(_FrameFileWriter):
 
     def __init__(self, form: str, folder: Path, journal: Journal) -> None:
         super().__init__(form, folder, None, journal)
-        self._magnitudes = [0.0]
+        self._magnitudes = [0.0]  # the largest motion of each frame; threads append to it
 
     def put(self, entry: Entry) -> None:
         file = self._folder / f"{entry.name}.npy"
@@ -110,6 +110,7 @@ class _SpoolingWriter(_FrameFileWriter):
             run(partial(self._convert_spooled, file))
 
     def _convert_spooled(self, file: Path) -> None:
+        """Render a temporary `.npy` file as a flow image, and mark the file for deletion."""
         target = file.with_suffix(self._suffix)
         target.write_bytes(self._encode_flow_image(numpy_files.load_array(file)))
         self._journal.add(target)

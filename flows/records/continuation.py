@@ -37,13 +37,14 @@ def inherit_engine(
     fingerprint = record.settings["engine"]
     name = fingerprint["engine"]
     engine = flow_hints.read_engine(fingerprint, record.made.get(flow_hints.FILES))
-    if "source" in fingerprint or name not in flows.names() or engine.options["engine"] != name:
+    has_code_hash = "source" in fingerprint  # as the user's own function has
+    if has_code_hash or name not in flows.names() or engine.options["engine"] != name:
         raise UsageError(
             f"the existing flow is from your own engine {name}. Add --engine FILE.py to continue "
             "with it, or --force to replace that flow."
         )
     description = flow_hints.name_engine(record.settings)
-    if engine.missing:
+    if engine.missing:  # the weights file was not found
         raise UsageError(
             f"the existing flow is from --engine {description}. Add these options with the path of "
             "the weights to continue, or --force to replace that flow."
@@ -54,10 +55,10 @@ def inherit_engine(
 
 
 def _read_records(videos: Sequence[VideoFiles], options: FlowOptions) -> Iterator[derived.Record]:
-    """Yield the records that name an engine."""
+    """Yield each flow.json that names an engine: from the folders of `options`, then from all."""
     for folder_options in (options, _EVERY_FOLDER):
         for video in videos:
-            for output in list_outputs(video, {}, folder_options):
+            for output in list_outputs(video, engine_fingerprint={}, options=folder_options):
                 with suppress(DataError):  # the job reports a corrupt record if it needs the folder
                     record = derived.read_record(output.record_file)
                     if record and _names_engine(record):

@@ -16,15 +16,17 @@ CONTENT = "content"
 """Key of the hash of the flow files, in the section `made` of flow.json. It may be missing."""
 
 
-def list_files(folder: Path, form: str, frames: Collection[str]) -> dict[str, Path]:
-    """Return relative name -> path of the flow files of `frames`; of all frames if that is
-    empty.
+def list_files(folder: Path, form: str, frame_names: Collection[str]) -> dict[str, Path]:
+    """Return the existing flow files of a video, by their path relative to `folder`.
+
+    `frame_names` is empty for a video file; then all numbered files are listed. The format "raw" is
+    a zarr store, of which all files but hidden ones are listed.
     """
     suffix = OUTPUT_FORMATS[form].suffix
     if form == "raw":
         paths = list(folder.glob("*.zarr/**/[!.]*"))
-    elif frames:
-        paths = [folder / f"{frame}{suffix}" for frame in frames]
+    elif frame_names:
+        paths = [folder / f"{frame}{suffix}" for frame in frame_names]
     else:
         paths = list(folder.glob(f"[0-9]*{suffix}"))
     return {path.relative_to(folder).as_posix(): path for path in paths if path.is_file()}

@@ -3,6 +3,9 @@
 Each line is a checkpoint in JSON: the number of frame pairs that are done, the state of the writer,
 and the checksums of the files that were written or discarded since the line before. A line is
 appended only when its files are on the disk. Files that no line lists are never reused.
+
+Call `Journal.restore` first, then `add` for each written file, and `commit` at each checkpoint.
+The folder's plan (`record_files.PLAN`), which has the settings of the run, is always kept.
 """
 
 import json
@@ -38,18 +41,23 @@ class Journal:
         self._folder = folder
         self._file = folder / record_files.JOURNAL
         self._changes: dict[str, int | None] = {}
+        """File name -> checksum, or None if discarded, for changes since the last commit."""
         self.last = Checkpoint()
+        """The latest checkpoint that was committed or restored."""
 
     def add(self, file: Path) -> None:
         """Register a file that is completely written."""
         self._changes[file.relative_to(self._folder).as_posix()] = _compute_checksum(file)
 
     def discard(self, file: Path) -> None:
-        """Delete a file as soon as the last checkpoint no longer needs it."""
+        """Mark a file for deletion at the next `commit`; until then, resuming may need it."""
         self._changes[file.relative_to(self._folder).as_posix()] = None
 
     def commit(self, checkpoint: Checkpoint) -> None:
-        """Append a checkpoint. No thread may write meanwhile."""
+        """Sync the new files, append `checkpoint`, and delete the discarded files.
+
+        No thread may write meanwhile.
+        """
         names = [Path(name) for name, checksum in self._changes.items() if checksum is not None]
         paths: list[Path] = []
         for file in (Path(record_files.PLAN), *names):
@@ -65,10 +73,11 @@ class Journal:
         self._changes = {}
 
     def restore(self) -> str | None:
-        """Return the folder to its last checkpoint, which becomes `last`.
+        """Roll the folder back to its last checkpoint, and set `last` to that checkpoint.
 
-        If a file differs from what was written, the folder is emptied and the name of that file is
-        returned.
+        Returns:
+            None on success. If a file is damaged, the folder is emptied, and the result is the name
+            of that file.
         """
         text = self._file.read_bytes() if self._file.is_file() else b""
         lines = text.split(b"\n")[:-1]  # a kill may have cut the last one
@@ -86,12 +95,13 @@ class Journal:
         for name, checksum in checksums.items():
             if name not in existing_names or _compute_checksum(self._folder / name) != checksum:
                 return self._start_over(name)
-        if text:
+        if text:  # drop an incomplete last line
             os.truncate(self._file, text.rfind(b"\n") + 1)
         self.last = checkpoint
         return None
 
     def _start_over(self, damaged_name: str) -> str:
+        """Empty the folder, and pass `damaged_name` through as the result of `restore`."""
         remove(self._file)
         self._keep_only(set())
         return damaged_name

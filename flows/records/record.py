@@ -103,7 +103,7 @@ def read_beside(flow_image: Path) -> dict[str, Any] | None:
 
 def read_cuts(video: VideoFiles) -> list[str] | None:
     """Return the frames at which `vsodpipe flow` has found cuts; None if no record tells."""
-    for suffix in ("", *flow_hints.VECTOR_FOLDERS):
+    for suffix in ("", *flow_hints.VECTOR_FOLDERS):  # "" is the folder of flow images
         record = derived.read_record(locate_flow_record(video.flow_beside(suffix), video.name))
         if record is not None and isinstance(cuts := record.made.get(CUTS), list):
             return list(map(str, cuts))
@@ -120,7 +120,10 @@ def validate_metadata(record: Any) -> dict[str, Any]:
 
 
 def make_derived_record(record: Mapping[str, Any], entries: int = 0) -> derived.Record:
-    """Return the contents of flow.json for a folder with `entries` flow fields."""
+    """Convert flat metadata, as from `read_metadata`, to the form that is saved as flow.json.
+
+    `entries` is the number of flow fields; 0 leaves that number out.
+    """
     settings = {k: v for k, v in record.items() if k not in ("fingerprint", "source")}
     counts = {"entries": entries} if entries else {}
     return derived.Record("vsodpipe flow", settings, record.get("source", {}), counts)
@@ -129,10 +132,16 @@ def make_derived_record(record: Mapping[str, Any], entries: int = 0) -> derived.
 def get_common_metadata(
     dataset: str, records: Mapping[str, dict[str, Any] | None], root: str | Path, more: str = ""
 ) -> dict[str, Any] | None:
-    """Return the metadata that all videos share, without `source`; None if no video has flow.
+    """Return the flow metadata that all videos share, without `source`; None if none has flow.
 
-    `root` has their files. Raises DataError if the videos have flow with different settings, or if
-    only some have flow; `more` is for its remedy, as in `format_remedy`.
+    Args:
+        dataset: The name of the dataset.
+        records: Video name -> the result of `read_metadata`.
+        root: Where the dataset's files are, for the remedy in an error.
+        more: Further options for the command in that remedy.
+
+    Raises:
+        DataError: If the settings differ between videos, or if only some videos have flow.
     """
     with_flow = {video: record for video, record in records.items() if record is not None}
     if not with_flow:
@@ -183,30 +192,37 @@ def format_remedy(
     # the root that has the files first, as the default one may have another dataset of this name
     roots = [default_root] if "://" in str(root) else [Path(root), default_root]
     dataset_root = next((folder for folder in roots if (folder / dataset).is_dir()), None)
-    lists = [Path(file) for file in (root, manifest) if file and is_list(file)]
-    dataset_root = lists[0] if lists else dataset_root
+    txt_lists = [Path(file) for file in (root, manifest) if file and is_list(file)]
+    dataset_root = txt_lists[0] if txt_lists else dataset_root
     if dataset_root is None:
         return (
             f"Its files are in {root}, which is no dataset of the data root {default_root}. If a "
             "list names them, give that to vsodpipe flow and vsodpipe manifest; else run vsodpipe "
             "import before these."
         )
-    proposed_words = flow_hints.propose_options(dataset, dataset_root)
-    settings: list[str] = []
-    for option, value in zip(proposed_words[::2], proposed_words[1::2], strict=True):
-        if option not in more.split():
-            settings += [option, value]
-    names = (lists[0],) if lists else (dataset, *data_option(dataset_root))
-    flow = shell("vsodpipe", "flow", *names, *settings)
-    if lists:
-        update = manifest_commands.format_conversion(lists[:1])
+    settings = _propose_settings(dataset, dataset_root, overridden_options=more.split())
+    names = (txt_lists[0],) if txt_lists else (dataset, *data_option(dataset_root))
+    flow_command = shell("vsodpipe", "flow", *names, *settings)
+    if txt_lists:
+        manifest_command = manifest_commands.format_conversion(txt_lists[:1])
     elif manifest is None:
-        update = manifest_commands.propose_update([dataset], dataset_root)
+        manifest_command = manifest_commands.propose_update([dataset], dataset_root)
     else:
-        update = manifest_commands.format_update(manifest, dataset_root)
-    choice = flow_hints.describe_choice(dataset, dataset_root)
-    end = "." if update == "vsodpipe manifest" else ""
-    return f"{choice} Run: {flow}{more}, then {update}{end}".lstrip()
+        manifest_command = manifest_commands.format_update(manifest, dataset_root)
+    engine_advice = flow_hints.describe_choice(dataset, dataset_root)
+    # No full stop after an argument, where it would be copied with the command.
+    end = "." if manifest_command == "vsodpipe manifest" else ""
+    return f"{engine_advice} Run: {flow_command}{more}, then {manifest_command}{end}".lstrip()
+
+
+def _propose_settings(dataset: str, root: Path, overridden_options: Collection[str]) -> list[str]:
+    """Return the proposed options of `vsodpipe flow` as words, such as ["--engine", "dis"]."""
+    words = flow_hints.propose_options(dataset, root)
+    settings: list[str] = []
+    for option, value in zip(words[::2], words[1::2], strict=True):
+        if option not in overridden_options:
+            settings += [option, value]
+    return settings
 
 
 def format_options(record: Mapping[str, Any]) -> str:

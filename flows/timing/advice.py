@@ -1,8 +1,11 @@
-"""How long RAFT will take for a job of `flow` or `pack`, and which settings would be faster.
+"""Estimate how long RAFT will take for a job of `flow` or `pack`, and find faster settings.
 
-`advise` times the engine on a few of the user's frames. For a long job, it also runs *trials* of
-other settings, and compares their flow by end-point error (EPE). The result is only printed: no
-setting is ever applied.
+`advise` times the engine on a few of the user's frames, and `announce_duration` prints the result.
+For a long job, `advise` also runs *trials* of other settings. Some should give the *same flow*
+(precision, tolerance), which the end-point error (EPE) verifies. The rest give *other flow*
+(another engine, smaller frames). No setting is ever applied.
+
+`propose_max_side` and `time_proposal` suggest smaller frames if a store downscales the flow anyway.
 """
 
 import math
@@ -33,17 +36,17 @@ MAX_COST = 0.03
 MAX_MEAN_ERROR = 0.1
 """Mean EPE in pixels up to which the flow of another setting counts as the same."""
 MIN_FACTOR = 1.1
-"""Speed-up from which a setting with the same flow is named; less may be noise."""
+"""Minimum speed-up to recommend a setting with the same flow; less may be noise."""
 MIN_OTHER_FLOW_FACTOR = 1.5
-"""Speed-up from which a setting with other flow is named."""
+"""Minimum speed-up to recommend a setting with other flow."""
 TOLERANCE = 0.1
 """The value of `--tolerance` that is tried."""
 CPU_RAFT_ITERATIONS = 9
 """Mean iterations of `hints.CPU_RAFT` on DAVIS_train. Random weights would not stop early."""
 CPU_ENGINE_COST = 0.1
-"""Time of the engines for a CPU, as a share of a RAFT that is slow enough to run out of budget."""
+"""Assumed time of DIS or of the small RAFT, as a fraction of the time of the job's engine."""
 EXPECTED_SETTINGS = 6
-"""Settings among which the budget is divided, with that of the job."""
+"""The number of settings that share the time for measuring, including the job's setting."""
 OVERSAMPLING = 2.5
 """Longer side of the computed flow, over that of a store; measured in docs/benchmarks.md."""
 MIN_PROPOSED_SIDE = 960
@@ -57,10 +60,11 @@ class Trial:
     """What a job would take with other options."""
 
     options: str
+    """The command-line options that were tried, such as "--precision fp16"."""
     seconds: float | None = None
-    """None if it has failed."""
+    """The estimated duration of the whole job; None if the trial has failed."""
     factor: float = 0.0
-    """Its speed relative to the job as it is."""
+    """The speed-up over the job's current settings."""
     keeps_flow: bool = False
     """Whether it is meant to give the same flow."""
     mean_error: float | None = None
@@ -161,7 +165,11 @@ def is_raft(engine: Engine) -> bool:
 def announce_duration(
     engine: Engine, work: Workload, say: Callable[[str], None], workers: int = 1
 ) -> None:
-    """Say how long RAFT takes on so many local `workers`; on a GPU, only for a long job."""
+    """Print the expected duration of a RAFT job: on a CPU for any job, on a GPU for a long one.
+
+    `workers` is the number of processes on this machine. Nothing is printed if the job is too short
+    to measure.
+    """
     advice = advise(engine, work, workers=workers)
     if advice is not None and (advice.seconds > LONG_SECONDS or _get_raft(engine).device == "cpu"):
         say(advice.format_line())
@@ -170,37 +178,46 @@ def announce_duration(
 def advise(
     engine: Engine, work: Workload, *, workers: int = 1, is_dry_run: bool = False
 ) -> Advice | None:
-    """Time `engine` for `work`, and for a long job of RAFT also other settings.
+    """Estimate the duration of a job. For a long job of RAFT, also try other settings.
 
-    Returns None if there is no pair, or if even one measurement would exceed `MAX_COST`.
+    Args:
+        engine: The engine of the job.
+        work: The job's frame counts and sample frames.
+        workers: The number of processes on this machine, each of which can use a GPU.
+        is_dry_run: Whether measuring may take more than `MAX_COST` of the job's time.
+
+    Returns:
+        The advice; None if there is no frame pair, or if one measurement would take too long.
     """
     started = time.perf_counter()
     device = _get_raft(engine).device if is_raft(engine) else "cpu"
-    gpus = _count_gpus(device)
-    used_gpus = min(workers, gpus) if device == "cuda" else 1
-    batch = work.count_batch_pairs(engine)
+    gpu_count = _count_gpus(device)
+    used_gpus = min(workers, gpu_count) if device == "cuda" else 1
+    batch_size = work.count_batch_pairs(engine)
     # the batches that may be spent on measuring
-    batch_budget = MAX_COST * work.count_pairs() / used_gpus / batch
+    batch_budget = MAX_COST * work.count_pairs() / used_gpus / batch_size
     min_batches = 1 if is_raft(engine) and device == "cpu" else 2  # others need a warm-up
     if batch_budget < min_batches and not is_dry_run:
         return None
-    count = min(max(min_batches, int(batch_budget / EXPECTED_SETTINGS)), trials.MAX_CLIPS)
-    clips = work.read_clips(batch, count)
+    clip_count = min(max(min_batches, int(batch_budget / EXPECTED_SETTINGS)), trials.MAX_CLIPS)
+    clips = work.read_clips(batch_size, clip_count)
     if not clips:
         return None
     baseline = trials.measure_engine(engine, clips, work)
     seconds = baseline.pair_seconds * work.count_pairs() / used_gpus
     subject = f"{engine.fingerprint.get('engine')} on {_name_device(device, used_gpus)}"
-    advice = Advice(subject, round(sum(work.frames.values())), seconds, baseline.timed_pairs)
+    advice = Advice(
+        subject, round(sum(work.pending_counts.values())), seconds, baseline.timed_pairs
+    )
     if not is_raft(engine) or seconds <= LONG_SECONDS:
         return advice
     deadline = math.inf if is_dry_run else started + MAX_COST * seconds
-    search = _Search(engine, work, clips, baseline, seconds, deadline)
+    runner = _TrialRunner(engine, work, clips, baseline, seconds, deadline)
     gpu_hint = ""
-    if gpus > used_gpus:
-        any_gpu = "" if device == "cuda" else "--device cuda "
-        gpu_hint = f"{any_gpu}--cluster local:{gpus} uses all {gpus} GPUs."
-    return replace(advice, trials=search.run(), gpus=gpu_hint)
+    if gpu_count > used_gpus:
+        device_option = "" if device == "cuda" else "--device cuda "
+        gpu_hint = f"{device_option}--cluster local:{gpu_count} uses all {gpu_count} GPUs."
+    return replace(advice, trials=runner.run(), gpus=gpu_hint)
 
 
 def propose_max_side(engine: Engine, work: Workload) -> SizeProposal | None:
@@ -208,18 +225,20 @@ def propose_max_side(engine: Engine, work: Workload) -> SizeProposal | None:
     if work.stored_side is None or not is_raft(engine) or "max_side" in engine.fingerprint:
         return None
     max_side = max(MIN_PROPOSED_SIDE, 8 * math.ceil(OVERSAMPLING * work.stored_side / 8))
-    frames = work.frames.items()
-    native = sum(count * math.prod(size) for size, count in frames)
-    reduced = sum(count * math.prod(fit_size(*size, max_side)) for size, count in frames)
-    if reduced >= (1 - MIN_SAVING) * native:
+    frame_counts = work.pending_counts.items()
+    native_pixels = sum(count * math.prod(size) for size, count in frame_counts)
+    reduced_pixels = sum(
+        count * math.prod(fit_size(*size, max_side)) for size, count in frame_counts
+    )
+    if reduced_pixels >= (1 - MIN_SAVING) * native_pixels:
         return None
-    return SizeProposal(max_side, 1 - reduced / native)
+    return SizeProposal(max_side, 1 - reduced_pixels / native_pixels)
 
 
 def time_proposal(engine: Engine, work: Workload, proposal: SizeProposal) -> SizeProposal:
     """Return `proposal` with its duration."""
     resized = Resized(engine, proposal.max_side)
-    clips = work.read_clips(work.count_batch_pairs(resized), 2)
+    clips = work.read_clips(work.count_batch_pairs(resized), clip_count=2)
     if not clips:
         return proposal
     pair_seconds = trials.measure_engine(resized, clips, work).pair_seconds
@@ -227,8 +246,8 @@ def time_proposal(engine: Engine, work: Workload, proposal: SizeProposal) -> Siz
 
 
 @dataclass
-class _Search:
-    """Tries settings on the `clips` of a job that takes `seconds`, until a `deadline`."""
+class _TrialRunner:
+    """Times other settings on the sample clips of a job, as long as the deadline allows."""
 
     engine: Engine
     work: Workload
@@ -236,6 +255,7 @@ class _Search:
     baseline: Measurement
     """The measurement of `engine` with the settings of the job."""
     seconds: float
+    """The estimated duration of the job with its current settings."""
     deadline: float
     """In the seconds of `time.perf_counter`."""
 
@@ -248,6 +268,7 @@ class _Search:
         return [trial for trial in results if trial is not None]
 
     def _try_other_flow(self) -> Iterator[Trial | None]:
+        """Try lighter engines on a CPU, and smaller frames. A skipped trial yields None."""
         if _get_raft(self.engine).device == "cpu":
             create_small = partial(
                 flows.create,
@@ -257,40 +278,46 @@ class _Search:
                 updates=CPU_RAFT_ITERATIONS,
                 max_side=hints.CPU_RAFT_SIDE,
             )
-            yield self._try(hints.CPU_RAFT, create_small, CPU_ENGINE_COST)
-            yield self._try("--engine dis", partial(flows.create, "dis"), CPU_ENGINE_COST)
+            yield self._run_trial(hints.CPU_RAFT, create_small, CPU_ENGINE_COST)
+            yield self._run_trial("--engine dis", partial(flows.create, "dis"), CPU_ENGINE_COST)
         if proposal := propose_max_side(self.engine, self.work):
-            create_resized = partial(self._vary, max_side=proposal.max_side)
-            yield self._try(f"--max-side {proposal.max_side}", create_resized, 1 - proposal.saving)
+            create_resized = partial(self._create_variant, max_side=proposal.max_side)
+            yield self._run_trial(
+                f"--max-side {proposal.max_side}", create_resized, 1 - proposal.saving
+            )
 
     def _try_same_flow(self) -> Iterator[Trial | None]:
         """Try each precision, the tolerance, and both together. What the user has chosen stays."""
         raft = _get_raft(self.engine)
         reference = self.baseline
         if raft.is_compiled:  # compiling every setting would take minutes
-            if not self._has_time(2):
+            if not self._has_time(cost=2):
                 return
-            reference = trials.measure_engine(self._vary(), self.clips, self.work)
+            reference = trials.measure_engine(self._create_variant(), self.clips, self.work)
         speedup_by_precision = {}
         is_fp32 = raft.fingerprint["precision"] == "fp32"
         precisions = raft.list_fast_precisions() if is_fp32 else ()
         for precision in precisions:
-            create = partial(self._vary, precision=precision)
-            trial = self._try(f"--precision {precision}", create, 1, reference)
+            create = partial(self._create_variant, precision=precision)
+            trial = self._run_trial(f"--precision {precision}", create, cost=1, reference=reference)
             yield trial
             if trial is not None and trial.is_accurate and trial.factor > 1:
                 speedup_by_precision[precision] = trial.factor
         if "tolerance" in raft.fingerprint or not raft.is_trained:
             return
         option = f"--tolerance {TOLERANCE}"
-        trial = self._try(option, partial(self._vary, tolerance=TOLERANCE), 1, reference)
+        trial = self._run_trial(
+            option, partial(self._create_variant, tolerance=TOLERANCE), cost=1, reference=reference
+        )
         yield trial
         if speedup_by_precision and trial is not None and trial.is_accurate:
             fastest = max(speedup_by_precision, key=speedup_by_precision.__getitem__)
-            create = partial(self._vary, precision=fastest, tolerance=TOLERANCE)
-            yield self._try(f"--precision {fastest} {option}", create, 1, reference)
+            create = partial(self._create_variant, precision=fastest, tolerance=TOLERANCE)
+            yield self._run_trial(
+                f"--precision {fastest} {option}", create, cost=1, reference=reference
+            )
 
-    def _vary(
+    def _create_variant(
         self, precision: str | None = None, tolerance: float | None = None, max_side: int = 0
     ) -> Engine:
         """Return the engine of the job with other settings, and not compiled."""
@@ -303,7 +330,7 @@ class _Search:
         expected = cost * self.baseline.pair_seconds * len(self.baseline.flows)
         return time.perf_counter() + expected <= self.deadline
 
-    def _try(
+    def _run_trial(
         self,
         options: str,
         create: Callable[[], Engine],
@@ -321,12 +348,13 @@ class _Search:
         if not self._has_time(cost):
             return None
         trial = Trial(options, keeps_flow=reference is not None)
-        if any(self.work.finished.values()):  # the flow of two settings cannot be mixed
+        if any(self.work.finished_counts.values()):  # the flow of two settings cannot be mixed
             trial = replace(trial, options=f"{options} --force")
         try:
             measurement = trials.measure_engine(create(), self.clips, self.work)
         except (VsodpipeError, RuntimeError) as error:  # such as an overflow of float16
             return replace(trial, failure=summarise_error(error).partition(". ")[0])
+        # Other settings must also recompute the finished frames, which lowers their speed-up.
         work_share = self.work.count_pairs() / self.work.count_pairs(with_finished=True)
         factor = work_share * (reference or self.baseline).pair_seconds / measurement.pair_seconds
         trial = replace(trial, seconds=self.seconds / factor, factor=factor)

@@ -1,4 +1,9 @@
-"""`vsodpipe flow --dry-run`: estimate files, bytes, memory and time (`estimate_job`)."""
+"""`vsodpipe flow --dry-run`: estimate the files, bytes, memory and time of a job.
+
+`estimate_job` makes the estimate, and `format_estimate` turns it into text. `describe_workload`
+prepares the timing, also for a real run. A `FlowTask` is one video: `entries` is its number of flow
+fields, and `todo` lists its unfinished folders, each of one format (`form`) and direction (`way`).
+"""
 
 import math
 from collections import Counter
@@ -48,7 +53,7 @@ class FormatEstimate:
 
 @dataclass(frozen=True)
 class FlowEstimate:
-    """Estimate of a whole run."""
+    """The result of a dry run. The integer fields are counts, unless they name a unit."""
 
     videos: int
     frames: int
@@ -62,6 +67,7 @@ class FlowEstimate:
     memory: int | None
     """Peak working memory of the engine in bytes; None if there is nothing to compute."""
     batch: int | None
+    """The engine's batch size, at the frame size that needs the most memory."""
     volume: str | None
     """How the correlation volume is stored, see `vsodpipe.flows.MemoryPlan`."""
     seconds: float | None
@@ -84,8 +90,8 @@ def estimate_job(
     todo = [task for task in tasks if task.todo]
     sizes = {task.video.name: _read_frame_size(task.video) for task in todo}
     direction = _get_engine_direction(options)
-    plans = [engine.plan(*size, direction, options.gap) for size in set(sizes.values())]
-    largest = max(plans, key=lambda plan: plan.bytes, default=None)
+    memory_plans = [engine.plan(*size, direction, options.gap) for size in set(sizes.values())]
+    largest_plan = max(memory_plans, key=lambda plan: plan.bytes, default=None)
     timing = advise(engine, describe_workload(tasks, options), is_dry_run=True) if todo else None
     return FlowEstimate(
         videos=len(tasks),
@@ -93,9 +99,9 @@ def estimate_job(
         computed=sum(task.entries for task in todo),
         kept=len(tasks) - len(todo),
         written=_estimate_files(todo, sizes),
-        memory=largest.bytes if largest else None,
-        batch=largest.batch if largest else None,
-        volume=largest.volume if largest else None,
+        memory=largest_plan.bytes if largest_plan else None,
+        batch=largest_plan.batch if largest_plan else None,
+        volume=largest_plan.volume if largest_plan else None,
         seconds=timing.seconds if timing else None,
         measured=timing.measured if timing else 0,
         advice=timing if timing and is_raft(engine) else None,
@@ -103,21 +109,24 @@ def estimate_job(
 
 
 def describe_workload(tasks: Sequence[FlowTask], options: FlowOptions) -> Workload:
-    """Return what the `tasks` of a job have to compute; some must be unfinished."""
+    """Count the frames of a job by size, and choose sample videos of the most common size.
+
+    At least one task must be unfinished.
+    """
     sizes = {task.video.name: _read_frame_size(task.video) for task in tasks}
-    missing: Counter[tuple[int, int]] = Counter()
-    finished: Counter[tuple[int, int]] = Counter()
+    pending_counts: Counter[tuple[int, int]] = Counter()
+    finished_counts: Counter[tuple[int, int]] = Counter()
     for task in tasks:
-        counts = missing if task.todo else finished
+        counts = pending_counts if task.todo else finished_counts
         counts[sizes[task.video.name]] += task.entries
-    size, _ = missing.most_common(1)[0]
+    size, _ = pending_counts.most_common(1)[0]
     videos = [task.video for task in tasks if task.todo and sizes[task.video.name] == size]
     sampled_videos = images.sample_evenly(videos, trials.MAX_CLIPS)
     return Workload(
-        frames=missing,
-        finished=finished,
+        pending_counts=pending_counts,
+        finished_counts=finished_counts,
         size=size,
-        shots=[partial(video.images, video_files.ignore) for video in sampled_videos],
+        frame_readers=[partial(video.images, video_files.ignore) for video in sampled_videos],
         direction=_get_engine_direction(options),
         gap=options.gap,
     )
@@ -131,7 +140,7 @@ def _estimate_files(tasks: list[FlowTask], sizes: Sizes) -> dict[str, FormatEsti
         for output in task.todo:
             total = estimates.setdefault(f"{output.form} {output.way}", FormatEstimate())
             header = FLO_HEADER_BYTES if output.form == "flo" else 0
-            total.files += task.entries if output.form != "raw" else 1
+            total.files += task.entries if output.form != "raw" else 1  # raw flow is one zarr store
             total.bytes += task.entries * round(pixels * PIXEL_BYTES[output.form] + header)
     return estimates
 
@@ -144,15 +153,17 @@ def _complete_weights_hash(
     A dry run downloads nothing, so it only knows the start of the hash. Flow that was computed with
     these weights would seem to have other settings.
     """
-    names = ("engine", "weights")
     prefix = str(fingerprint.get("weights_sha256", ""))
-    if len(prefix) in (0, 64):
+    if len(prefix) in (0, 64):  # no weights, or already a whole SHA-256
         return
     for video in dataset.videos:
         for output in list_outputs(video, fingerprint, options):
-            engine = (record.read_metadata(output.folder, output.shared_as) or {}).get("engine", {})
-            digest = str(engine.get("weights_sha256"))
-            if digest.startswith(prefix) and all(engine[n] == fingerprint[n] for n in names):
+            metadata = record.read_metadata(output.folder, output.shared_as) or {}
+            recorded_engine = metadata.get("engine", {})
+            digest = str(recorded_engine.get("weights_sha256"))
+            if not digest.startswith(prefix):
+                continue
+            if all(recorded_engine[key] == fingerprint[key] for key in ("engine", "weights")):
                 fingerprint["weights_sha256"] = digest
                 return
 
@@ -168,24 +179,26 @@ def _read_frame_size(video: VideoFiles) -> tuple[int, int]:
 
 def format_estimate(plan: FlowEstimate) -> list[str]:
     """Return the estimate as lines of text."""
-    text = [
+    lines = [
         f"{counted(plan.videos, 'video')}, {counted(plan.frames, 'frame')}: "
         f"{plan.computed} to compute"
     ]
     if plan.kept:
-        text[0] += f", {plan.kept} videos are already done"
-    for kind, form in plan.written.items():
-        key, way = kind.split()
-        size = filesize.decimal(form.bytes)
-        text.append(f"{name_format(key)} {way}: {counted(form.files, 'file')}, about {size}")
+        lines[0] += f", {plan.kept} videos are already done"
+    for label, output in plan.written.items():
+        format_key, direction = label.split()
+        size = filesize.decimal(output.bytes)
+        lines.append(
+            f"{name_format(format_key)} {direction}: {counted(output.files, 'file')}, about {size}"
+        )
     if plan.memory is not None:
         volume = "" if plan.volume == "none" else f", correlation {plan.volume}"
-        text.append(
+        lines.append(
             f"working memory: about {filesize.decimal(plan.memory)} (batch {plan.batch}{volume})"
         )
     if plan.seconds is not None:
         pair_count = f"{plan.measured} pairs" if plan.measured > 1 else "one pair"
-        text.append(
+        lines.append(
             f"flow: about {format_duration(plan.seconds)} in one process (measured on {pair_count})"
         )
-    return text + (plan.advice.format_lines() if plan.advice else [])
+    return lines + (plan.advice.format_lines() if plan.advice else [])

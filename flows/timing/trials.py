@@ -5,9 +5,10 @@ A `Workload` describes the job and supplies short clips of it, on which `measure
 
 import math
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import islice, zip_longest
+from itertools import islice
 
 import numpy as np
 
@@ -17,7 +18,7 @@ from vsodpipe.flows.engines.resized import unwrap_engine
 from vsodpipe.runtime.cores import choose_threads
 
 MAX_CLIPS = 3
-"""Clips, each a batch of pairs, on which an engine is tried."""
+"""Maximum number of clips on which an engine is timed. Each clip fills one batch."""
 
 Size = tuple[int, int]
 """(height, width) in pixels."""
@@ -25,42 +26,54 @@ Size = tuple[int, int]
 
 @dataclass(frozen=True, kw_only=True)
 class Workload:
-    """The flow that a job has to compute."""
+    """How much flow a job has to compute, and where to get sample frames for timing it."""
 
-    frames: Mapping[Size, float]
-    """Frames that lack their flow, by size."""
-    finished: Mapping[Size, float]
-    """Frames that already have flow, by size. Other settings would have to recompute them."""
+    pending_counts: Mapping[Size, float]
+    """Frame size -> the number of frames that still need flow."""
+    finished_counts: Mapping[Size, float]
+    """Frame size -> the number of frames that have flow, which other settings would recompute."""
     size: Size
-    """The frame size of `shots`."""
-    shots: Sequence[Callable[[], Iterable[Image]]]
-    """Functions that each read consecutive frames from a different part of the job."""
+    """The size of the sample frames."""
+    frame_readers: Sequence[Callable[[], Iterable[Image]]]
+    """Functions that each yield consecutive sample frames, from different videos or shots."""
     direction: str = "forward"
     gap: int = 1
+    """The distance between the frames of a pair, so a clip of N frames has N - gap pairs."""
     stored_side: int | None = None
     """The longest side at which the flow is kept, if it is resized for a store."""
 
     def count_pairs(self, *, with_finished: bool = False) -> float:
-        """Return the work in pairs of the `size`, as if time grew with the pixels."""
-        counts = [*self.frames.items(), *(self.finished.items() if with_finished else ())]
-        return sum(count * math.prod(size) for size, count in counts) / math.prod(self.size)
+        """Return the amount of work, as an equivalent number of frame pairs of the sample size.
+
+        Time is assumed to be proportional to pixels, so a frame with twice the pixels counts twice.
+        `with_finished` includes the frames that already have flow.
+        """
+        counts = list(self.pending_counts.items())
+        if with_finished:
+            counts += self.finished_counts.items()
+        total_pixels = sum(count * math.prod(size) for size, count in counts)
+        return total_pixels / math.prod(self.size)
 
     def count_batch_pairs(self, engine: Engine) -> int:
-        """Return the pairs that `engine` computes at once."""
+        """Return how many pairs `engine` computes at once: one per thread, or its batch size."""
         if getattr(unwrap_engine(engine), "parallel_pairs", False):
             return choose_threads()
         return engine.plan(*self.size, self.direction, self.gap).batch
 
-    def read_clips(self, pairs: int, count: int) -> list[list[Image]]:
-        """Return up to `count` clips of up to so many `pairs`, from each of the shots in turn."""
+    def read_clips(self, pairs_per_clip: int, clip_count: int) -> list[list[Image]]:
+        """Read sample clips. Short videos may give fewer or shorter clips than requested.
 
-        def split_shot(read_shot: Callable[[], Iterable[Image]]) -> Iterator[list[Image]]:
-            frames = iter(read_shot())
-            while len(clip := list(islice(frames, pairs + self.gap))) > self.gap:
-                yield clip
-
-        turns = zip_longest(*map(split_shot, self.shots[:count]))
-        return list(islice((clip for turn in turns for clip in turn if clip), count))
+        The frame readers are used round-robin: readers A and B give the clips A1, B1, A2 and so on.
+        """
+        clips: list[list[Image]] = []
+        streams = deque(iter(read_frames()) for read_frames in self.frame_readers[:clip_count])
+        while streams and len(clips) < clip_count:
+            frames = streams.popleft()
+            clip = list(islice(frames, pairs_per_clip + self.gap))
+            if len(clip) > self.gap:  # otherwise this reader has no pair left
+                clips.append(clip)
+                streams.append(frames)
+        return clips
 
 
 @dataclass(frozen=True)
@@ -70,9 +83,10 @@ class Measurement:
     flows: list[Flow]
     pair_seconds: float
     timed_pairs: int
+    """The number of pairs over which `pair_seconds` is averaged."""
 
     def compare(self, reference: "Measurement") -> tuple[float, float]:
-        """Return the mean and the largest EPE against `reference`, in pixels."""
+        """Return the mean and the largest end-point error against `reference`, in pixels."""
         means = []
         peaks = []
         for flow, reference_flow in zip(self.flows, reference.flows, strict=True):
@@ -88,8 +102,9 @@ def measure_engine(engine: Engine, clips: Sequence[list[Image]], work: Workload)
     seconds = []
     for clip in clips:
         started = time.perf_counter()
-        flows += (flow for flow, _ in run_engine(engine, clip, work.direction, work.gap, True))
+        results = run_engine(engine, clip, work.direction, work.gap, in_parallel=True)
+        flows.extend(flow for flow, _reverse in results)
         seconds.append(time.perf_counter() - started)
-    first_timed = int(len(clips) > 1)
-    pairs = sum(len(clip) - work.gap for clip in clips[first_timed:])
-    return Measurement(flows, sum(seconds[first_timed:]) / pairs, pairs)
+    warm_up_count = 1 if len(clips) > 1 else 0
+    timed_pairs = sum(len(clip) - work.gap for clip in clips[warm_up_count:])
+    return Measurement(flows, sum(seconds[warm_up_count:]) / timed_pairs, timed_pairs)

@@ -90,10 +90,10 @@ def _make_workload(
     """
     has_reverse = {"occlusion", "flow_backward"} & set(settings.computed_arrays)
     return Workload(
-        frames=frames,
-        finished=finished,
+        pending_counts=frames,
+        finished_counts=finished,
         size=size,
-        shots=shots,
+        frame_readers=shots,
         direction="both" if has_reverse else "forward",
         stored_side=max(max(settings.choose_size(native)) for native in frames),
     )

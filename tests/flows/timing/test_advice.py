@@ -69,8 +69,8 @@ def create(**options):
 
 def plan_work(frames=30_000, finished=0, size=SIZE, **more):
     clip = [np.zeros((*size, 3), np.uint8)] * 20
-    sizes = {"frames": {size: frames}, "finished": {size: finished}, "size": size}
-    return trials.Workload(shots=[lambda: clip], **sizes, **more)
+    sizes = {"pending_counts": {size: frames}, "finished_counts": {size: finished}, "size": size}
+    return trials.Workload(frame_readers=[lambda: clip], **sizes, **more)
 
 
 def announce(engine, work, workers=1):
