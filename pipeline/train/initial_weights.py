@@ -42,12 +42,10 @@ def check_transfers(job: run_folder.Job) -> None:
         if stage.relabel_from is not None and hasattr(models.load(job.model), "objective"):
             raise UsageError(f"recipe key relabel_from: {job.model} does not use labels.")
         if stage.transfer:
-            _find_transfer(job.model, stage)
-        elif (
-            stage_index
-            and not stage.from_scratch
-            and architectures[stage_index] != architectures[stage_index - 1]
-        ):
+            _find_transfer(job.model, stage)  # raises if the function is missing
+            continue
+        inherits_weights = stage_index > 0 and not stage.from_scratch
+        if inherits_weights and architectures[stage_index] != architectures[stage_index - 1]:
             raise UsageError(
                 f"stage {stage.name} has another network than stage "
                 f"{job.stages[stage_index - 1].name}, so the weights cannot be passed on. Run the "
@@ -60,6 +58,8 @@ def initialise_network(
 ) -> nn.Module:
     """Return the network of a stage with its initial weights.
 
+    The first source that applies is used: the stages in `init_from`, `--init`, the previous stage,
+    the recipe's pretrained checkpoint, and finally random weights with any backbone weights.
     Rank 0 reads the checkpoints, so all ranks must call this together.
 
     Args:
@@ -87,8 +87,9 @@ def initialise_network(
         _check_init_stages(stage, checkpoints)
         states = [item.state_dict for item in checkpoints]
         is_plain = checkpoints[0].is_plain
-        if [(item.model, item.stage.name) for item in checkpoints] == [(job.model, stage.name)]:
-            transfer = ""  # weights of this stage itself
+        origins = [(item.model, item.stage.name) for item in checkpoints]
+        if origins == [(job.model, stage.name)]:
+            transfer = ""  # weights of this very stage need no conversion
     elif previous_weights is not None and not stage.from_scratch:
         states = [previous_weights]
     remedy = "Use the recipe they were trained with."
@@ -98,7 +99,7 @@ def initialise_network(
         remedy = "To train another network from random weights: --set from_scratch=true."
     if not states and not stage.from_scratch:
         _check_may_start_untrained(job.model, stage)
-    network = _build_network(job.model, stage, initial=not states)
+    network = _build_network(job.model, stage, load_backbone=not states)
     if states:
         state = states[0]
         if is_plain:
@@ -111,7 +112,7 @@ def initialise_network(
     return network
 
 
-def fetch_other_weights(job: run_folder.Job, stage_index: int, network: nn.Module) -> None:
+def prefetch_later_weights(job: run_folder.Job, stage_index: int, network: nn.Module) -> None:
     """Download the pretrained weights that are needed later, so that a failure comes early.
 
     These are the frozen encoder of `network`, and the backbones of the stages after `stage_index`.
@@ -119,10 +120,10 @@ def fetch_other_weights(job: run_folder.Job, stage_index: int, network: nn.Modul
     """
     if isinstance(network, NetworkWithDino) and network.has_dinov2:
         _downloads.fetch_weights(_downloads.DINO)
-    first = job.stages[stage_index]
+    current_stage = job.stages[stage_index]
     for stage in job.stages[stage_index + 1 :]:
-        if stage.from_scratch and (job.init or stage.network != first.network):
-            _build_network(job.model, stage, initial=True)
+        if stage.from_scratch and (job.init or stage.network != current_stage.network):
+            _build_network(job.model, stage, load_backbone=True)  # only for its download
 
 
 def _read_init(job: run_folder.Job) -> list[checkpoint.Checkpoint]:
@@ -138,7 +139,7 @@ def restore_network(
     job: run_folder.Job, stage_index: int, saved: checkpoint.Checkpoint
 ) -> nn.Module:
     """Return the network of the unfinished stage `stage_index` with the weights of `saved`."""
-    network = _build_network(job.model, job.stages[stage_index], initial=False)
+    network = _build_network(job.model, job.stages[stage_index], load_backbone=False)
     checkpoint.load_into(network, saved)
     return network
 
@@ -153,10 +154,10 @@ def build_encoder(
     """
     stages = job.stages
     # The encoder's weights date from the last stage that does not inherit any.
-    first = max(n for n in range(stage_index + 1) if n == 0 or stages[n].from_scratch)
-    if any(stage.transfer for stage in stages[first + 1 : stage_index + 1]):
+    origin_index = max(n for n in range(stage_index + 1) if n == 0 or stages[n].from_scratch)
+    if any(stage.transfer for stage in stages[origin_index + 1 : stage_index + 1]):
         encoder = frozen.require_encoder(
-            _build_network(job.model, stages[stage_index], initial=False)
+            _build_network(job.model, stages[stage_index], load_backbone=False)
         )
         if not encoder.state_dict():  # its weights are no part of a checkpoint
             return encoder
@@ -164,10 +165,10 @@ def build_encoder(
             f"recipe key data.features: the encoder of stage {stages[stage_index].name} comes from "
             "an earlier stage. Run the stages separately."
         )
-    names = [stage.name for stage in stages[first : stage_index + 1]]
+    names = [stage.name for stage in stages[origin_index : stage_index + 1]]
     if saved is not None and saved.stage.name in names:
         return frozen.require_encoder(restore_network(job, stage_index, saved))
-    return frozen.require_encoder(initialise_network(job, first, None))
+    return frozen.require_encoder(initialise_network(job, origin_index, None))
 
 
 def _check_init_stages(stage: recipe.Stage, checkpoints: Sequence[checkpoint.Checkpoint]) -> None:
@@ -185,9 +186,10 @@ def _check_init_stages(stage: recipe.Stage, checkpoints: Sequence[checkpoint.Che
             )
 
 
-def _build_network(model: str, stage: recipe.Stage, *, initial: bool) -> nn.Module:
+def _build_network(model: str, stage: recipe.Stage, *, load_backbone: bool) -> nn.Module:
+    """Build the network with the stage's seed, and check that it accepts the recipe's inputs."""
     options = stage.network
-    if not initial:  # no backbone download if trained weights are loaded next
+    if not load_backbone:  # no backbone download if trained weights are loaded next
         options = recipe.without_backbone_weights(options)
     torch.manual_seed(stage.seed)
     network = models.load(model).build(options)
@@ -202,16 +204,19 @@ def _build_network(model: str, stage: recipe.Stage, *, initial: bool) -> nn.Modu
 
 def _check_may_start_untrained(model: str, stage: recipe.Stage) -> None:
     """Raise UsageError if `stage` has no initial weights, but is meant to follow another."""
-    chain = models.load(model).CHAIN
-    cpu_chain = name_cpu_stages(model)
-    if stage.name in cpu_chain[1:]:
-        previous = cpu_chain[cpu_chain.index(stage.name) - 1]
+    default_stages = models.load(model).CHAIN
+    cpu_stages = name_cpu_stages(model)
+    if stage.name in cpu_stages[1:]:
+        previous = cpu_stages[cpu_stages.index(stage.name) - 1]
         raise UsageError(
             f"stage {stage.name} starts from the weights of stage {previous}. Use --init RUN, or "
-            f"run all stages: {' '.join(f'--stage {name}' for name in cpu_chain)}."
+            f"run all stages: {' '.join(f'--stage {name}' for name in cpu_stages)}."
         )
-    if stage.name in chain[1:] and getattr(stage.network, "backbone_weights", None) is None:
-        previous = chain[chain.index(stage.name) - 1]
+    if (
+        stage.name in default_stages[1:]
+        and getattr(stage.network, "backbone_weights", None) is None
+    ):
+        previous = default_stages[default_stages.index(stage.name) - 1]
         raise UsageError(
             f"stage {stage.name} starts from the weights of stage {previous}. Use "
             "--init RUN, or start from --backbone-weights imagenet."

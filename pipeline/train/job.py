@@ -13,7 +13,7 @@ A2S_V2 = "a2s-v2"
 
 
 def run(options: TrainOptions, reporter: Reporter) -> Outcome:
-    """Train a network, or resume a run; the value has the run folder and its weights.
+    """Train a network, or resume a run. `Outcome.value` has the run folder and its weights.
 
     Raises Interrupted if the run can be resumed, and the errors of `loop.train`.
     """

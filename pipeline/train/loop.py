@@ -7,6 +7,8 @@
 
 `checkpoints/last.pt` has everything needed to resume. Samples and random numbers depend only on
 seed, epoch and step, so a resumed run gives the same result, with any number of workers.
+A `Position` is the (stage, epoch, step) to train next, and the *provenance* is the record of the
+run's data and initial weights. `job.ranks` coordinates the processes of DDP.
 """
 
 import math
@@ -61,11 +63,11 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
     or is in use, and VsodpipeError if the loss becomes NaN or infinite. A new run that fails before
     its first step leaves no files. Only rank 0 needs the run folder and the files of `job.init`.
     """
-    with job.claims:
-        return _train(job, reporter, resume)
+    with job.claims:  # until the end, other trainings must not repack this run's stores
+        return _prepare_and_train(job, reporter, resume)
 
 
-def _train(job: Job, reporter: Reporter, resume: bool) -> Path:
+def _prepare_and_train(job: Job, reporter: Reporter, resume: bool) -> Path:
     """Check and load everything that can fail, and only then write to the run folder."""
     ranks = job.ranks
     if not resume:
@@ -76,6 +78,8 @@ def _train(job: Job, reporter: Reporter, resume: bool) -> Path:
     stages = [train_data.add_ignored_pixels(job.model, stage, job.source) for stage in stages]
     data = ranks.run_on_each(lambda: _select_data(job, stages, reporter))
     nodes.check_same_data(job, data)
+
+    # Find where to start.
     last_checkpoint = _read_last(job) if resume else None
     position = Position(**last_checkpoint.training["position"]) if last_checkpoint else Position()
     if last_checkpoint is not None:
@@ -86,18 +90,19 @@ def _train(job: Job, reporter: Reporter, resume: bool) -> Path:
             reporter.say(f"{job.run} is finished. To train again, choose another run folder.")
             return job.last
     else:
-        train_data.report_choice(job, data, reporter)
+        train_data.report_missing_datasets(job, data, reporter)
         _propose_tf32(job, reporter)
-    # before anything is written, so that missing weights leave no files
+
+    # Load the weights before packing any store, so that missing weights leave no files.
     network = _load_network(job, position, last_checkpoint)
-    initial_weights.fetch_other_weights(job, position.stage, network)
+    initial_weights.prefetch_later_weights(job, position.stage, network)
     clips = [
         _open_clips(job, stage_index, stage, data[stage_index], last_checkpoint, reporter)
         for stage_index, stage in enumerate(stages)
     ]
-    for stage, selection in zip(job.stages, data, strict=True):
+    for stage, stage_data in zip(job.stages, data, strict=True):
         ranks.run_on_each(
-            partial(validate.prepare_vectors, job, stage, selection.validation, reporter)
+            partial(validate.prepare_vectors, job, stage, stage_data.validation, reporter)
         )
     nodes.check_same_position(job, clips, position)
     if last_checkpoint is not None:
@@ -106,7 +111,9 @@ def _train(job: Job, reporter: Reporter, resume: bool) -> Path:
             f"{job.run}: continuing stage {job.stages[position.stage].name} at epoch "
             f"{position.epoch + 1}, step {position.step + 1}"
         )
-    state = _start_stage(job, position.stage, network)
+
+    # Create the optimiser; a resumed run restores it, and its place in the sample order.
+    state = _create_stage_state(job, position.stage, network)
     if last_checkpoint is not None and last_checkpoint.stage.name == state.stage.name:
         state.load_state_dict(last_checkpoint.training)
     if last_checkpoint is None:
@@ -115,7 +122,7 @@ def _train(job: Job, reporter: Reporter, resume: bool) -> Path:
         provenance = last_checkpoint.provenance
         if "stream" in last_checkpoint.training:  # raises if the sample order differs
             clips[position.stage].resume(StreamState(**last_checkpoint.training["stream"]))
-    stage_runs = _plan_stages(job, data, clips, provenance, reporter)
+    stage_runs = _create_stage_runs(job, data, clips, provenance, reporter)
     _train_in_run_folder(stage_runs, position, state, resume=resume)
     return job.last
 
@@ -124,15 +131,15 @@ def _select_data(job: Job, stages: Sequence[Stage], reporter: Reporter) -> list[
     """Return the data of each stage. Raises DataError if the manifest is outdated for it."""
     data = [train_data.select_data(stage, job.source, strict=job.strict_data) for stage in stages]
     if job.ranks.is_main:
-        used_datasets = [name for selection in data for name in selection.datasets]
-        used_datasets += [split.dataset for selection in data for split in selection.validation]
+        used_datasets = [name for stage_data in data for name in stage_data.datasets]
+        used_datasets += [split.dataset for stage_data in data for split in stage_data.validation]
         changes.warn_of_changes(job.source, used_datasets, reporter.warn)
     train_data.check_current(job.source, data)
     return data
 
 
 def _propose_tf32(job: Job, reporter: Reporter) -> None:
-    """Name the precision tf32 if the job trains in fp32 on a GPU that has it."""
+    """Suggest precision tf32 if the job trains in fp32 on a GPU that supports tf32."""
     is_fp32 = any(stage.precision == "fp32" for stage in job.stages)
     if is_fp32 and devices.has_tf32(torch.device(job.device)):
         reporter.say(
@@ -156,19 +163,23 @@ def _open_clips(
     reporter: Reporter,
 ) -> Clips:
     """Return the training samples of a stage, after packing any missing stores."""
+    encoder = None
+    if stage.data.features:
+        encoder = initial_weights.build_encoder(job, stage_index, last_checkpoint)
+    from_files: list[str] = []
+    has_lanes = True  # the current way of shuffling; see `stream.sampling.lanes`
+    if last_checkpoint is not None:  # a resumed run must read and shuffle as before
+        from_files = _list_read_from_files(last_checkpoint.provenance, stage, data)
+        has_lanes = bool(last_checkpoint.provenance.get("has_lanes"))
     return train_data.open_clips(
         stage,
         data,
         job,
         job.ranks,
         reporter,
-        encoder=initial_weights.build_encoder(job, stage_index, last_checkpoint)
-        if stage.data.features
-        else None,
-        from_files=_list_read_from_files(last_checkpoint.provenance, stage, data)
-        if last_checkpoint
-        else (),
-        has_lanes=last_checkpoint is None or bool(last_checkpoint.provenance.get("has_lanes")),
+        encoder=encoder,
+        from_files=from_files,
+        has_lanes=has_lanes,
     )
 
 
@@ -185,19 +196,20 @@ def _load_network(
     """Return the network at `position`: new, between two stages, or within a stage."""
     stage_index = position.stage
     if last_checkpoint is None:
-        return initial_weights.initialise_network(job, 0, None)
+        return initial_weights.initialise_network(job, stage_index=0, previous_weights=None)
     if last_checkpoint.stage.name != job.stages[stage_index].name:
         return initial_weights.initialise_network(job, stage_index, last_checkpoint.state_dict)
     return initial_weights.restore_network(job, stage_index, last_checkpoint)
 
 
-def _start_stage(job: Job, stage_index: int, network: nn.Module) -> TrainState:
+def _create_stage_state(job: Job, stage_index: int, network: nn.Module) -> TrainState:
+    """Set torch's thread count for the stage's batch, and create its optimiser and other state."""
     stage = job.stages[stage_index]
     devices.use_threads(stage.batch * stage.data.clip * math.prod(stage.data.size))
     return create_state(network, stage, job.device, job.ranks, compiled=job.compiled)
 
 
-def _plan_stages(
+def _create_stage_runs(
     job: Job,
     data: Sequence[StageData],
     clips: Sequence[Clips],
@@ -249,14 +261,16 @@ def _train_in_run_folder(
     with ExitStack() as after_unlocking, ExitStack() as stack:
         job.ranks.run_on_main(open_run_folder)
         try:
-            _run_stages(stage_runs, position, state)
+            _train_remaining_stages(stage_runs, position, state)
         except Exception as error:
             if job.ranks.is_main and not (resume or distributed.is_communication_error(error)):
                 after_unlocking.callback(run_folder.remove_unless_started, job.run)
             raise
 
 
-def _run_stages(stage_runs: Sequence[StageRun], position: Position, state: TrainState) -> None:
+def _train_remaining_stages(
+    stage_runs: Sequence[StageRun], position: Position, state: TrainState
+) -> None:
     """Run the stages from `position` on, for which `state` is ready."""
     for stage_index, run in enumerate(stage_runs[position.stage :], position.stage):
         job = run.job
@@ -264,10 +278,10 @@ def _run_stages(stage_runs: Sequence[StageRun], position: Position, state: Train
             network = initial_weights.initialise_network(
                 job, stage_index, state.eval_network.state_dict()
             )
-            state = _start_stage(job, stage_index, network)
+            state = _create_stage_state(job, stage_index, network)
             position = Position(stage_index)
         _announce_stage(run, state)
-        _run_stage(run, position, state)
+        _train_epochs(run, position, state)
 
 
 def _announce_stage(run: StageRun, state: TrainState) -> None:
@@ -288,12 +302,13 @@ def _announce_stage(run: StageRun, state: TrainState) -> None:
             data_hooks.warn_of_unused_hooks(job.model, state.network, stage, reporter.warn)
 
 
-def _run_stage(run: StageRun, start: Position, state: TrainState) -> None:
+def _train_epochs(run: StageRun, start: Position, state: TrainState) -> None:
     """Train the epochs of one stage from `start` on."""
     job = run.job
     stage = run.stage
     total = run.clips.steps() * stage.epochs
     finished_steps = start.epoch * run.clips.steps() + start.step
+    # Leaks are evaluation frames in the training data. A slow search waits for the first epoch.
     are_leaks_deferred = leaks.report_leaks(run, may_defer=True)
     previews = validate.choose_previews(run) if run.loggers else []
     title = f"train {job.model}" if stage.name == "train" else f"train {job.model} {stage.name}"
@@ -350,22 +365,26 @@ class _StageTrainer:
                 raise KeyboardInterrupt
 
     def _run_step(self, batch: Sample, position: Position) -> None:
+        """Set the learning rate, train on one batch, and queue the step for logging."""
         job = self.run.job
         stage = self.run.stage
         state = self.state
-        steps = self.run.clips.steps()
-        stage_step = position.epoch * steps + position.step
+        steps_per_epoch = self.run.clips.steps()
+        stage_step = position.epoch * steps_per_epoch + position.step
         lr = optimisers.compute_learning_rate(
-            stage.optim, stage_step, steps * stage.epochs, position.epoch
+            stage.optim, stage_step, steps_per_epoch * stage.epochs, position.epoch
         )
         optimisers.set_learning_rate(state.optimiser, lr, position.epoch)
+        # After running out of memory, the step changes these two settings, which is reported below.
         accumulate_before = state.accumulate
         was_checkpointing = state.is_checkpointing
         if stage_step == self.first_step:
             detect_probabilities(job.model, state, batch, self.run.reporter.say)
             agree_on_micro_batches(job, state, batch, position)
         read_loss = devices.start_copy_to_host(train_step(job, state, batch, position))
-        if warning := self.gradients.check_step(is_last=stage_step + 1 == steps * stage.epochs):
+        if warning := self.gradients.check_step(
+            is_last=stage_step + 1 == steps_per_epoch * stage.epochs
+        ):
             self.run.reporter.warn(f"stage {stage.name}: {warning}")
         self.log.log_pending()  # the previous step, while the GPU computes this one
         if state.is_checkpointing and not was_checkpointing:
@@ -384,7 +403,7 @@ class _StageTrainer:
         is_last_step = position.step + 1 == run.clips.steps()
         epoch_end_saves = is_last_step and not run.needs_validation(position.epoch)
         is_overdue = time.monotonic() - self.saved_at > SAVE_SECONDS and not epoch_end_saves
-        # if one rank stops or saves, all must
+        # If one rank stops or saves, all must. A mean above 0 says that some rank has the flag.
         stop_share, overdue_share = run.job.ranks.all_reduce_mean([self.stop.requested, is_overdue])
         if stop_share > 0 or overdue_share > 0:
             self.log.log_pending()
@@ -404,6 +423,7 @@ class _StageTrainer:
         steps = run.clips.steps()
         metrics = validate.compute_metrics(run.job, state, run.data.validation, run.reporter.say)
         is_best = validate.is_better(run.stage, metrics, state.best)
+        # "proxy", because these metrics only approximate those of `vsodpipe eval`
         scalars = {f"proxy_{name}": value for name, value in metrics.items()}
         for logger in run.loggers:
             logger.log_scalars(run.compute_global_step(epoch, steps - 1), scalars)

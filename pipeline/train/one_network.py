@@ -31,13 +31,13 @@ from vsodpipe.train.parallel import distributed, nodes
 
 
 def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
-    """Train the network `options.model`, or resume its run; the value has run folder and weights.
+    """Train the network `options.model`, or resume its run.
 
     Raises Interrupted if the run can be resumed, and the errors of `loop.train`.
     """
     if options.task is not None:
         raise UsageError("--task is only for a2s-v2. Use --stage for the tasks of a network.")
-    if options.resume and options.changes_run:
+    if options.resume and options.conflicts_with_resume:
         raise UsageError("--resume uses the saved recipe. Remove the options that change it.")
     cluster.check_cluster(options.cluster)
     device = distributed.assign_device(devices.resolve_device(options.device))
@@ -54,12 +54,12 @@ def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
             weights = loop.train(job, reporter, resume=is_started)
         except KeyboardInterrupt:
             if ranks.is_main and not (job.run / record_files.RUN).is_file():
-                raise
+                raise  # there is nothing to resume yet
             raise options.explain_interruption(job.run) from None
         except WeightsError as error:
             if is_started or options.from_python or not _has_offline_stage(job):
                 raise
-            raise options.add_offline_training(error) from error.__cause__
+            raise options.add_offline_hint(error) from error.__cause__
         except (RuntimeError, MemoryError) as error:
             if devices.is_out_of_memory(error):
                 raise _explain_out_of_memory(job, error) from error
@@ -67,7 +67,12 @@ def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
                 raise
             remedy = options.explain_resuming(job.run)
             raise distributed.explain_communication_error(error, remedy) from error
-    next_command = _propose_test(options.model, job)
+    return _summarise_run(options.model, job, weights)
+
+
+def _summarise_run(model: str, job: Job, weights: Path) -> Outcome:
+    """Return the paths of run folder and weights, as a dict and as text, and the next command."""
+    next_command = _propose_test(model, job)
     value = {"run": str(job.run), "weights": str(weights)}
     summary = [f"weights: {weights}"]
     if job.last.is_file():
@@ -111,7 +116,7 @@ def _prepare_job(
     folder, is_started = ranks.run_on_main(lambda: _find_run(options, name))
     saved_stages = nodes.share_saved_stages(ranks, folder, name, source) if is_started else ()
     stages = ranks.run_on_each(
-        lambda: _choose_stages(options, name, source, device, reporter, saved_stages)
+        lambda: _build_recipe(options, name, source, device, reporter, saved_stages)
     )
     job = Job(
         name,
@@ -151,7 +156,7 @@ def _find_run(options: TrainOptions, model: str) -> tuple[Path, bool]:
     return folder, bool(options.resume) or (folder / record_files.RUN).is_file()
 
 
-def _choose_stages(
+def _build_recipe(
     options: TrainOptions,
     model: str,
     source: Source,
@@ -159,7 +164,11 @@ def _choose_stages(
     reporter: Reporter,
     saved_stages: tuple[Stage, ...],
 ) -> tuple[Stage, ...]:
-    """Return the stages that the options ask for. `saved_stages` is empty for a new run."""
+    """Return the stages to train, with all their settings.
+
+    --resume takes `saved_stages`, which is empty for a new run. Otherwise the stages follow from
+    the options and, without --strict-data, are adapted to the datasets of the manifest.
+    """
     if options.resume:
         return saved_stages
     names = _choose_stage_names(options, model, device, reporter, saved_stages)
@@ -194,19 +203,19 @@ def _choose_stage_names(
     reporter: Reporter,
     saved_stages: Sequence[Stage] = (),
 ) -> Sequence[str]:
-    """Return the stages to run, and say so if a CPU has changed the choice.
+    """Return the names from --stage, or else the default for the device; announce CPU stages.
 
     A run that has `saved_stages` keeps its choice, also on another device.
     """
     cpu_stages = choose.name_cpu_stages(model)
-    if options.names_stages or not cpu_stages:
+    if options.has_explicit_stages or not cpu_stages:
         return options.stage
     is_changed = bool(options.recipe_option)
     saved_names = [stage.name for stage in saved_stages]
     names = choose.choose_stage_names(model, device, is_changed=is_changed, begun=saved_names)
     if device == "cpu" and names == cpu_stages:
         full_command = options.format_command(
-            "train", options.model, *_list_flags(models.load(model).CHAIN)
+            "train", options.model, *_format_stage_options(models.load(model).CHAIN)
         )
         reporter.say(
             f"No GPU in use, so {model} trains its stage {', '.join(names)}. The full recipe takes "
@@ -218,19 +227,25 @@ def _choose_stage_names(
 def _warn_of_full_recipe(options: TrainOptions, model: str, reporter: Reporter) -> None:
     """Warn if an option has selected the full recipe for a new run on a CPU."""
     cpu_stages = choose.name_cpu_stages(model)
-    if cpu_stages and options.recipe_option and not options.names_stages:
-        words = ("train", options.model, *_list_flags(cpu_stages), *options.list_changes())
+    if cpu_stages and options.recipe_option and not options.has_explicit_stages:
+        words = (
+            "train",
+            options.model,
+            *_format_stage_options(cpu_stages),
+            *options.list_changes(),
+        )
         command = options.format_command(*words)
         choose.warn_of_full_recipe(options.recipe_option, model, command, reporter)
 
 
-def _list_flags(stages: Sequence[str]) -> list[str]:
+def _format_stage_options(stages: Sequence[str]) -> list[str]:
     return [word for stage in stages for word in ("--stage", stage)]
 
 
 def _propose_test(model: str, job: Job) -> str:
     """Return the commands that write the saliency maps of a finished run."""
     stage = job.stages[-1]
+    # the recipe's training sets first
     splits = sorted(
         job.source.manifest.datasets, key=lambda s: s.dataset not in stage.data.datasets
     )

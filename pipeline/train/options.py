@@ -1,4 +1,4 @@
-"""The options of `vsodpipe train`, for one network and for A2S-v2."""
+"""`TrainOptions`: the options of `vsodpipe train`, and the messages that quote its command line."""
 
 import time
 from collections.abc import Sequence
@@ -29,14 +29,19 @@ class TrainOptions:
     recipe: tuple[Stage, ...] = ()
     """Complete stages; replaces `stage`, `file`, `assignments` and `backbone_weights`."""
     task: str | None = None
+    """Only for A2S-v2: its task letters, such as "o" for video."""
     init: Sequence[Path] = ()
+    """Runs or checkpoints with the initial weights."""
     strict_data: bool = False
+    """Whether to fail if the manifest lacks a dataset of the recipe."""
     run: Path | None = None
     """The run folder; if the same options have started a run there, it continues."""
     resume: Path | None = None
+    """A run folder to continue with its saved recipe."""
     from_python: bool = False
     """Whether the caller is `fit` or another job, so that remedies name no command."""
     log: Sequence[str] = ()
+    """Names of loggers, such as "tensorboard"."""
     compiled: bool = False
     workers: int | None = None
     cache_dir: Path | None = None
@@ -47,7 +52,7 @@ class TrainOptions:
     """Where stores are packed and features computed; see `runtime.cluster`."""
 
     @property
-    def names_stages(self) -> bool:
+    def has_explicit_stages(self) -> bool:
         """Whether an option says which stages to run."""
         return any((self.stage, self.file, self.recipe))
 
@@ -76,7 +81,7 @@ class TrainOptions:
         return words
 
     @property
-    def changes_run(self) -> bool:
+    def conflicts_with_resume(self) -> bool:
         """Whether an option changes the recipe or the run folder, which `resume` does not allow."""
         recipe_options = (self.stage, self.file, self.assignments, self.backbone_weights, self.task)
         return any((*recipe_options, self.init, self.run, self.strict_data))
@@ -98,7 +103,7 @@ class TrainOptions:
         file = self.manifest.file if isinstance(self.manifest, Source) else self.manifest
         return shell("vsodpipe", *words, "--manifest", file)
 
-    def add_offline_training(self, error: WeightsError) -> WeightsError:
+    def add_offline_hint(self, error: WeightsError) -> WeightsError:
         """Return `error`. After a failed download, add a command that trains without downloads."""
         if not isinstance(error.__cause__, DownloadError):
             return error

@@ -191,7 +191,7 @@ def _choose_size(items: Sequence[DataArgument]) -> tuple[int, int]:
     sizes = set()
     for item in items:
         if isinstance(item, VideoDataset):
-            size = item.describe_samples()[1]
+            _, size = item.describe_samples()
             if size:
                 sizes.add(size)
     if len(sizes) > 1:
@@ -212,6 +212,7 @@ def _join_data(
         for item in items:
             for source, split in _list_splits(item, role, with_val=not validation):
                 if any(split.dataset in part.names() for part in parts):
+                    # Names must be unique, also if a dataset serves for training and validation.
                     name = f"{split.dataset}_{role}"
                     split = split.model_copy(
                         update={"dataset": name, "origin": split.original_name}
@@ -220,12 +221,17 @@ def _join_data(
                 parts.append(replace(source, manifest=manifest, roots={}))
                 if isinstance(item, VideoDataset) and role == "train":
                     stage = _adopt_sampling(stage, item, split.dataset)
+    return _save_joined_manifest(parts), stage
+
+
+def _save_joined_manifest(parts: list[Source]) -> Source:
+    """Join the manifests `parts`, write the result as manifests/fit-HASH.json, and open that."""
     joined = subset.join_sources(parts, "fit")
     joined = replace(joined, manifest=current.add_fingerprints(joined))
     content = compact.encode_manifest(build.relocate(joined, names.MANIFESTS), names.MANIFESTS)
     file = names.MANIFESTS / f"fit-{hashlib.sha256(content).hexdigest()[:8]}.json"
     write_bytes(file, content)
-    return compact.load_manifest(file), stage
+    return compact.load_manifest(file)
 
 
 def _list_splits(item: DataArgument, role: str, with_val: bool) -> list[tuple[Source, Split]]:
@@ -237,12 +243,7 @@ def _list_splits(item: DataArgument, role: str, with_val: bool) -> list[tuple[So
         with_val: Whether to take the val splits of such a manifest, too.
     """
     if isinstance(item, VideoDataset):
-        pairs: list[tuple[Source, Split]] = []
-        video_names = set(item.videos)
-        for source, split in (reader.describe_source() for reader in item.readers):
-            videos = tuple(v for v in split.videos if f"{split.dataset}/{v.name}" in video_names)
-            if videos:
-                pairs.append((source, split.model_copy(update={"videos": videos})))
+        pairs = _list_selected_videos(item)
     elif isinstance(item, Store):
         pairs = [StoreReader(item).describe_source()]
     else:
@@ -256,6 +257,7 @@ def _list_splits(item: DataArgument, role: str, with_val: bool) -> list[tuple[So
                 )
             split_names = {role, "val"} if with_val else {role}
             return [(source, split) for source, split in pairs if split.split in split_names]
+    # Data without a choice of splits is used whole, and relabelled as `role`.
     if tests := [split.dataset for _, split in pairs if split.split == "test"]:
         Reporter().warn(
             f"{', '.join(tests)} is test data but serves as {role}: its scores will be biased."
@@ -263,12 +265,28 @@ def _list_splits(item: DataArgument, role: str, with_val: bool) -> list[tuple[So
     return [(source, split.model_copy(update={"split": role})) for source, split in pairs]
 
 
+def _list_selected_videos(dataset: VideoDataset) -> list[tuple[Source, Split]]:
+    """Return (manifest, dataset) for each source of a VideoDataset, with only the videos in use."""
+    pairs = []
+    video_names = set(dataset.videos)
+    for reader in dataset.readers:
+        source, split = reader.describe_source()
+        videos = tuple(v for v in split.videos if f"{split.dataset}/{v.name}" in video_names)
+        if videos:
+            pairs.append((source, split.model_copy(update={"videos": videos})))
+    return pairs
+
+
 def _adopt_sampling(stage: recipe.Stage, dataset: VideoDataset, name: str) -> recipe.Stage:
-    """Return `stage` with the frame steps and flow format that `dataset` uses for `name`."""
-    sampling = dataset.describe_samples()[0]
+    """Copy the frame steps, stride and flow settings of a VideoDataset into the recipe `stage`.
+
+    `name` is the dataset's name in the manifest. Raises UsageError if the clip lengths of the
+    VideoDataset and the network differ.
+    """
+    sampling, _ = dataset.describe_samples()
     data = stage.data
-    has_even_clips = sampling.sample != "frame" and dataset.get_clip_sampler() is None
-    if has_even_clips and (data.sample == "frame" or data.clip != sampling.clip):
+    uses_default_clips = sampling.sample != "frame" and dataset.get_clip_sampler() is None
+    if uses_default_clips and (data.sample == "frame" or data.clip != sampling.clip):
         raise UsageError(
             f"source: has clips of {sampling.clip} frames, unlike the network. Give its class the "
             f"attribute frames_per_clip = {sampling.clip}, or remove frames_per_clip here."
@@ -285,8 +303,10 @@ def _adopt_sampling(stage: recipe.Stage, dataset: VideoDataset, name: str) -> re
 def _register_network(network: Any, loss: Callable[[Any, Tensor], Tensor] | None) -> str:
     """Register the class or file `network` with its `loss`; return its name."""
     if isinstance(network, nn.Module):
-        kind = type(network).__name__
-        raise UsageError(f"network: expected a class, got an instance. Pass {kind}, not {kind}().")
+        class_name = type(network).__name__
+        raise UsageError(
+            f"network: expected a class, got an instance. Pass {class_name}, not {class_name}()."
+        )
     if isinstance(network, type) and issubclass(network, nn.Module):
         models.register(network.__name__, contract.wrap_class(network, loss=loss))
         return network.__name__

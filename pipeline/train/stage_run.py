@@ -24,7 +24,7 @@ class StageRun:
     clips: Clips
     """The training samples of this rank."""
     provenance: dict[str, Any]
-    """Saved in every checkpoint; see `run_folder`."""
+    """The record of the run's data and initial weights, which every checkpoint includes."""
     reporter: Reporter
     loggers: list[Logger]
     """Shared by all stages; empty except on rank 0."""
@@ -39,12 +39,18 @@ class StageRun:
 
     def needs_validation(self, epoch: int) -> bool:
         """Return whether to validate after `epoch`."""
-        done = epoch + 1
-        is_due = done % self.stage.validate.every == 0 or done == self.stage.epochs
+        finished_epochs = epoch + 1
+        is_due = (
+            finished_epochs % self.stage.validate.every == 0 or finished_epochs == self.stage.epochs
+        )
         return is_due and bool(self.data.validation)
 
     def advance_step(self, position: Position) -> Position:
-        """Return the position after a step; an epoch ends only after its validation."""
+        """Return the position at which to resume after the step at `position`.
+
+        If validation follows the last step of an epoch, the result stays in that epoch, one step
+        past its end, so that a resumed run still validates.
+        """
         if position.step + 1 < self.clips.steps() or self.needs_validation(position.epoch):
             return replace(position, step=position.step + 1)
         return self.advance_epoch(position)

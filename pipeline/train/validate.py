@@ -1,5 +1,8 @@
 """Validation during training, and preview images of a few fixed samples.
 
+The loop calls `prepare_vectors` and `choose_previews` before training. After an epoch, it calls
+`compute_metrics`, `is_better` and `render_preview`.
+
 These metrics only serve to choose the best weights. Use `vsodpipe test` and `vsodpipe eval` for
 results to publish.
 """
@@ -51,6 +54,7 @@ def prepare_vectors(job: Job, stage: Stage, splits: Sequence[Split], reporter: R
 
 
 def _open_split(job: Job, stage: Stage, split: Split) -> FileReader:
+    """Return a reader of a validation dataset, with flow vectors if the network takes them."""
     if not stored.needs_vectors(split, stage.data):
         return FileReader(job.source, split)
     if (reader := stored.open_vectors(job.source, split, stage.data)) is None:
@@ -70,14 +74,19 @@ def compute_metrics(
     UsageError if there are no masks.
     """
     readers = [_open_split(job, state.stage, split) for split in splits]
-    videos = [(reader, number) for reader in readers for number in range(len(reader.videos))]
+    videos = [
+        (reader, video_index) for reader in readers for video_index in range(len(reader.videos))
+    ]
     local_results = []
     with eval_mode(state.eval_network) as network:
         device = str(state.device)
-        stop = threading.Event()
-        predictor = FramePredictor(job.model, network, state.stage, device, 0, None, stop, say)
-        for reader, number in videos[job.ranks.rank :: job.ranks.world]:
-            local_results.append((reader.dataset, _evaluate_video(predictor, reader, number)))
+        stop = threading.Event()  # never set: a validation runs to its end
+        # batch=0 chooses the batch size by device
+        predictor = FramePredictor(
+            job.model, network, state.stage, device, batch=0, crf=None, stop=stop, say=say
+        )
+        for reader, video_index in videos[job.ranks.rank :: job.ranks.world]:
+            local_results.append((reader.dataset, _evaluate_video(predictor, reader, video_index)))
     by_dataset: dict[str, list[dict[str, float]]] = {}
     for rank_results in job.ranks.gather(local_results):
         for dataset, metrics in rank_results:
@@ -103,23 +112,29 @@ def is_better(stage: Stage, metrics: dict[str, float], best: float | None) -> bo
     return value < best if stage.validate.metric == "mae" else value > best
 
 
-def _evaluate_video(predictor: FramePredictor, reader: FileReader, video: int) -> dict[str, float]:
+def _evaluate_video(
+    predictor: FramePredictor, reader: FileReader, video_index: int
+) -> dict[str, float]:
     """Return the mean metrics over the annotated frames of a video; empty if there are none."""
-    annotated = reader.annotated(video)
-    frames: dict[int, FrameScores] = {}
+    has_mask = reader.annotated(video_index)
+    scores_by_frame: dict[int, FrameScores] = {}
 
     def evaluate_frame(frame: int, saliency: Saliency) -> None:
-        gt = reader.read(video, frame, "gt").view(bool)
-        prediction = predictor.finished(reader, video, frame, saliency)
-        frames[frame] = frame_scores(prediction, gt, frozenset(METRICS))
+        gt = reader.read(video_index, frame, "gt").view(bool)
+        # the final map: 8-bit, at the size of the mask
+        prediction = predictor.finished(reader, video_index, frame, saliency)
+        scores_by_frame[frame] = frame_scores(prediction, gt, frozenset(METRICS))
 
-    threads = choose_threads(THREAD_BYTES_PER_PIXEL * math.prod(reader.size(video)))
-    with run_behind(threads, max(MIN_QUEUED_MAPS, 2 * threads)) as run:
-        for frame, saliency in predictor.video(reader, video):
-            if annotated[frame]:
-                run(partial(evaluate_frame, frame, saliency))
+    threads = choose_threads(THREAD_BYTES_PER_PIXEL * math.prod(reader.size(video_index)))
+    with run_behind(threads, max(MIN_QUEUED_MAPS, 2 * threads)) as submit:
+        for frame, saliency in predictor.video(reader, video_index):
+            if has_mask[frame]:
+                submit(partial(evaluate_frame, frame, saliency))
     # The order of a sum changes its last bits, so it must not be that of the threads.
-    rows = [{name: getattr(frames[frame], name) for name in METRICS} for frame in sorted(frames)]
+    rows = [
+        {name: getattr(scores_by_frame[frame], name) for name in METRICS}
+        for frame in sorted(scores_by_frame)
+    ]
     return _average_rows(rows) if rows else {}
 
 
@@ -132,8 +147,12 @@ def choose_previews(run: StageRun) -> list[tuple[str, Sample]]:
     videos = clips.anchors[:, :2]  # (dataset, video) of each sample
     starts_video = (videos[1:] != videos[:-1]).any(axis=1)
     first_samples = [0, *(np.flatnonzero(starts_video) + 1).tolist()]
-    samples = [clips.batch([(0, 0, number)]) for number in first_samples[:PREVIEWS]]
-    return [("/".join(sample["key"][0][:2]), sample) for sample in samples]
+    previews = []
+    for sample_index in first_samples[:PREVIEWS]:
+        sample = clips.batch([(0, 0, sample_index)])  # (epoch, position in the epoch, sample)
+        dataset, video = sample["key"][0][:2]
+        previews.append((f"{dataset}/{video}", sample))
+    return previews
 
 
 def render_preview(model: str, state: TrainState, sample: Sample) -> NDArray[np.uint8]:
@@ -145,12 +164,14 @@ def render_preview(model: str, state: TrainState, sample: Sample) -> NDArray[np.
     batch = train_data.move_to_device(sample, state.device, model, data)
     with eval_mode(state.eval_network) as network, state.autocast:
         logits = network(*(batch[key] for key in data.inputs))
-    shape = batch["img"].shape[-2:]
-    frames = len(batch["img"].flatten(0, -4))
-    first = outputs.extract_logits(logits, frames, state.probabilities)[:1].sigmoid().cpu()
-    saliency = nn.functional.interpolate(first, shape, mode="bilinear")[0].expand(3, -1, -1)
+    size = batch["img"].shape[-2:]
+
+    # Each panel is (3, H, W) in 0..1.
+    frame_count = len(batch["img"].flatten(0, -4))
+    first_map = outputs.extract_logits(logits, frame_count, state.probabilities)[:1].sigmoid().cpu()
+    saliency = nn.functional.interpolate(first_map, size, mode="bilinear")[0].expand(3, -1, -1)
     mean, std = (torch.tensor(values).view(3, 1, 1) for values in (data.mean, data.std))
-    img = batch["img"].cpu().reshape(-1, 3, *shape)[0] * std + mean
-    masks = [batch["gt"].cpu().reshape(-1, 1, *shape)[0].expand(3, -1, -1)] if data.labels else []
-    row = torch.cat((img, *masks, saliency), 2).clamp(0, 1).permute(1, 2, 0)
-    return np.rint(row.numpy() * 255).astype(np.uint8)
+    img = batch["img"].cpu().reshape(-1, 3, *size)[0] * std + mean  # undo the normalisation
+    masks = [batch["gt"].cpu().reshape(-1, 1, *size)[0].expand(3, -1, -1)] if data.labels else []
+    side_by_side = torch.cat((img, *masks, saliency), 2).clamp(0, 1).permute(1, 2, 0)
+    return np.rint(side_by_side.numpy() * 255).astype(np.uint8)

@@ -77,8 +77,8 @@ def test_backbone_weights_are_fetched_only_for_new_networks(make_job, files, mon
     assert list_fetched(initial_weights.initialise_network, job, 0, None) == ["file"]
     assert list_fetched(initial_weights.initialise_network, with_init, 0, None) == [None]
     assert list_fetched(initial_weights.restore_network, job, 0, saved) == [None]
-    assert list_fetched(initial_weights.fetch_other_weights, job, 0, None) == []
-    assert list_fetched(initial_weights.fetch_other_weights, with_init, 0, None) == ["file"]
+    assert list_fetched(initial_weights.prefetch_later_weights, job, 0, None) == []
+    assert list_fetched(initial_weights.prefetch_later_weights, with_init, 0, None) == ["file"]
 
 
 def test_wrong_transfers_and_inputs_are_refused_at_the_start(make_job):

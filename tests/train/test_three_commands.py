@@ -63,14 +63,14 @@ def cached_weights(offline, tmp_path, monkeypatch):
 def test_raft_then_a_store_then_streaming(vsodpipe, cached_weights, monkeypatch, kind, stages):
     for seed, video in enumerate(["bear", "bus"]):
         write_video(Path("datasets/DAVIS_train", video), seed, 4)
-    run_stages = loop._run_stages
+    run_stages = loop._train_remaining_stages
 
     def run_without_files(*arguments):
         Path("datasets/DAVIS_train").rename("gone")  # so that no batch can come from them
         run_stages(*arguments)
         Path("gone").rename("datasets/DAVIS_train")
 
-    monkeypatch.setattr(loop, "_run_stages", run_without_files)
+    monkeypatch.setattr(loop, "_train_remaining_stages", run_without_files)
     printed = {}
     for words in COMMANDS:
         with fake_gpu.computing() if kind == "cuda" else nullcontext() as gpu:

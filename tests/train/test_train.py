@@ -475,6 +475,6 @@ def test_a_run_recognises_the_frames_of_its_store(packed):
     text = split.model_dump_json(exclude={"root", "store", "files"}, exclude_none=True)
     by_text = {"training_data_sha256": hashlib.sha256(text.encode()).hexdigest()}
     by_manifest = {"manifest_sha256": listed.sha256()}
-    for started in (data_hashes.record_hashes(source, stages()), by_text, by_manifest):
+    for started in (data_hashes.build_hash_entries(source, stages()), by_text, by_manifest):
         for data, is_same in ((source, True), (listed, True), (changed, False)):
             assert data_hashes.has_same_data(started, data, stages(), True) == is_same

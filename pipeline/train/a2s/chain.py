@@ -87,7 +87,7 @@ class Chain:
 
 
 def run(options: TrainOptions, reporter: Reporter) -> Outcome:
-    """Train both stages, or continue a run; the value has the run folder and all scores.
+    """Train both stages, or continue a run. `Outcome.value` has the run folder and all scores.
 
     Raises Interrupted if the run can be continued, and the errors of `run_parts`.
     """
@@ -107,7 +107,7 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
         raise UsageError(
             "a2s-v2 runs in one process. With torchrun, train a2s and then cornet or midnet."
         )
-    if options.resume and options.changes_run:
+    if options.resume and options.conflicts_with_resume:
         raise UsageError("--resume uses the saved options of the run. Remove the other options.")
     settings = read_options(options.resume) if options.resume else _parse_options(options)
     folder = options.choose_folder(f"{NAME}-{settings.task}")
@@ -115,7 +115,7 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
     source = options.manifest
     if isinstance(source, str):
         source = open_source(source, reporter)
-    if not (options.resume or options.names_stages):
+    if not (options.resume or options.has_explicit_stages):
         settings = _choose_default_stage(options, settings, folder, device, reporter)
     chain = Chain(
         settings, source, folder, device, options.workers, tuple(options.log), options.cluster
@@ -125,7 +125,7 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
     try:
         scores = run_parts(chain, reporter)
     except WeightsError as error:
-        raise options.add_offline_training(error) from error.__cause__
+        raise options.add_offline_hint(error) from error.__cause__
     except (KeyboardInterrupt, Interrupted):
         if not (folder / record_files.A2S_CHAIN).is_file():
             raise
@@ -138,6 +138,7 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
 
 
 def _parse_options(options: TrainOptions) -> ChainOptions:
+    """Extract the options of a new A2S-v2 run from those of `vsodpipe train`."""
     if len(options.stage) > 1:
         stages = ", ".join(options.stage)
         raise UsageError(f"--stage: a2s-v2 takes one of cpu, msra and debug, got {stages}.")
@@ -157,20 +158,23 @@ def _parse_options(options: TrainOptions) -> ChainOptions:
 def _choose_default_stage(
     options: TrainOptions, settings: ChainOptions, run: Path, device: str, reporter: Reporter
 ) -> ChainOptions:
-    """Return `settings` with `CPU_STAGE` on a CPU. A started run keeps its choice on any device."""
+    """Choose between the full recipe and the small `CPU_STAGE`, if the user has named no stage.
+
+    A new run takes `CPU_STAGE` on a CPU, unless an option changes the recipe. A started run keeps
+    its choice on any device. Returns `settings` with that choice.
+    """
     option = options.recipe_option
-    began_on_cpu = (
-        read_options(run).stage == CPU_STAGE if (run / record_files.A2S_CHAIN).is_file() else None
-    )
+    is_new = not (run / record_files.A2S_CHAIN).is_file()
+    began_on_cpu = None if is_new else read_options(run).stage == CPU_STAGE
     uses_cpu_stage = takes_cpu_stages(device, is_changed=bool(option), began_with=began_on_cpu)
     words = ("train", NAME, "--task", settings.task)
-    if began_on_cpu is None and uses_cpu_stage:
+    if is_new and uses_cpu_stage:
         command = options.format_command(*words, "--backbone-weights", MOCO)
         reporter.say(
             f"No GPU in use, so {NAME} trains its stage {CPU_STAGE}, behind a frozen DINOv2. The "
             f"full recipe is meant for a GPU: {command}"
         )
-    elif began_on_cpu is None and device == "cpu":
+    elif is_new and device == "cpu":
         command = options.format_command(*words, "--stage", CPU_STAGE, *options.list_changes())
         warn_of_full_recipe(option, NAME, command, reporter)
     return replace(settings, stage=CPU_STAGE) if uses_cpu_stage else settings
@@ -208,7 +212,7 @@ def run_parts(chain: Chain, reporter: Reporter) -> dict[str, Any]:
         )
     for letter in letters:
         _check_second_input(chain, letter)
-    is_new = _open_run(chain)
+    is_new = _create_or_check_run(chain)
     try:
         teacher = _train_stage(chain, "a2s", stage1, chain.source, chain.run / "stage1", reporter)
     except VsodpipeError:
@@ -229,15 +233,16 @@ def _run_task(
     training_sets = _list_training_sets(chain.options, letter)
     datasets = [name for name in training_sets if name in chain.source.names()]
     label_dir = chain.run / f"pseudo-{letter}"
-    anchors = _select_anchors(chain.source, datasets, stage.data.anchor_stride)
+    labelled_source = _subsample_frames(chain.source, datasets, stage.data.anchor_stride)
     options = pseudo_labels.LabelOptions(
         checkpoint=teacher.file,
-        manifest=anchors,
+        manifest=labelled_source,
         out=label_dir,
         dataset=datasets,
         device=chain.device,
     )
-    pseudo_source = read_manifest(Path(pseudo_labels.run(options, reporter).value["manifest"]))
+    outcome = pseudo_labels.run(options, reporter)
+    pseudo_source = read_manifest(Path(outcome.value["manifest"]))
 
     # Only every n-th frame was labelled, so the stride must not be applied again.
     data = replace(stage.data, datasets=tuple(pseudo_source.names()), anchor_stride={})
@@ -250,16 +255,19 @@ def _run_task(
     model = a2s_tasks.TASKS[letter].network
     run = chain.run / f"stage2-{letter}"
     student = _train_stage(chain, model, stage, pseudo_source, run, reporter)
-    return _evaluate_task(replace(chain, source=anchors), letter, student, label_dir, run, reporter)
+    return _evaluate_task(
+        replace(chain, source=labelled_source), letter, student, label_dir, run, reporter
+    )
 
 
-def _select_anchors(source: Source, datasets: list[str], strides: Mapping[str, int]) -> Source:
-    """Return `source` with only the frames of `datasets` that stage 2 trains on.
+def _subsample_frames(source: Source, datasets: list[str], strides: Mapping[str, int]) -> Source:
+    """Return `source` with only every n-th frame of `datasets`, as stage 2 trains on no others.
 
-    `strides` is its `data.anchor_stride`. Labelling the other frames would be wasted time.
+    `strides` maps the name of a pseudo-labelled dataset to its n; the default is 1.
     """
 
     def thin_videos(split: Split) -> dict[str, tuple[Video, ...]]:
+        """Return the fields of `split` to replace."""
         stride = strides.get(a2s_tasks.name_pseudo_dataset(split.dataset), 1)
         if stride == 1 or split.dataset not in datasets:
             return {}
@@ -273,7 +281,10 @@ def _select_anchors(source: Source, datasets: list[str], strides: Mapping[str, i
 
 
 def _select_tasks(chain: Chain) -> list[str]:
-    """Return the tasks with training data in the manifest."""
+    """Return the letters of the requested tasks that have training data in the manifest.
+
+    Raises DataError if there is none.
+    """
     tasks = a2s_tasks.parse_tasks(chain.options.task)
     requested_letters = [letter for letter, task in a2s_tasks.TASKS.items() if task in tasks]
     names = set(chain.source.names())
@@ -303,6 +314,10 @@ def _list_training_sets(options: ChainOptions, letter: str) -> tuple[str, ...]:
 
 
 def _choose_stage1(options: ChainOptions, letters: list[str]) -> recipe.Stage:
+    """Return the recipe of stage 1, which trains without labels on the data of all tasks.
+
+    The second input of each task (depth, flow or thermal) only goes to the loss.
+    """
     default_name = "cdot" if len(options.task) > 1 else options.task
     (stage,) = choose_stages("a2s", [options.stage or default_name], [], options.backbone_weights)
     sets = tuple(name for letter in letters for name in _list_training_sets(options, letter))
@@ -317,6 +332,7 @@ def _choose_stage1(options: ChainOptions, letters: list[str]) -> recipe.Stage:
 
 
 def _choose_stage2(options: ChainOptions, letter: str) -> recipe.Stage:
+    """Return the recipe of stage 2 for one task, whose network also takes the second input."""
     task = a2s_tasks.TASKS[letter]
     (stage,) = choose_stages(task.network, [options.stage or letter], [], options.backbone_weights)
     inputs = ("img", task.second) if task.second else ("img",)
@@ -347,26 +363,25 @@ def _check_second_input(chain: Chain, letter: str) -> None:
                     )
 
 
-def _describe_run(chain: Chain) -> derived.Record:
+def _make_run_record(chain: Chain) -> derived.Record:
     inputs = {"manifest": chain.source.sha256()}
     return derived.Record("vsodpipe train a2s-v2", asdict(chain.options), inputs)
 
 
 def _find_interrupted(chain: Chain) -> Path | None:
     """Return the latest unfinished run with the same options and manifest."""
-    record = _describe_run(chain).dump()
-    runs = (
-        run
-        for run in continuing.list_idle_runs(record_files.A2S_CHAIN)
-        if not (run / record_files.SCORES).exists()
-    )
-    return next((run for run in runs if read_bytes(run / record_files.A2S_CHAIN) == record), None)
+    record = _make_run_record(chain).dump()
+    for run in continuing.list_idle_runs(record_files.A2S_CHAIN):
+        is_finished = (run / record_files.SCORES).exists()
+        if not is_finished and read_bytes(run / record_files.A2S_CHAIN) == record:
+            return run
+    return None
 
 
-def _open_run(chain: Chain) -> bool:
+def _create_or_check_run(chain: Chain) -> bool:
     """Save the options of a new run, or check those of an old one; return whether it is new."""
     record_file = chain.run / record_files.A2S_CHAIN
-    record = _describe_run(chain)
+    record = _make_run_record(chain)
     if record_file.is_file():
         if read_bytes(record_file) != record.dump():
             raise UsageError(
@@ -383,7 +398,7 @@ def _open_run(chain: Chain) -> bool:
 def _train_stage(
     chain: Chain, model: str, stage: recipe.Stage, source: Source, run: Path, reporter: Reporter
 ) -> Checkpoint:
-    """Return the result of a stage; trains it if necessary."""
+    """Train a stage in the folder `run`, unless it is finished, and return its checkpoint."""
     options = TrainOptions(
         model=model,
         manifest=source,
@@ -407,11 +422,15 @@ def _pack_pseudo_dataset(
     store: Path,
     reporter: Reporter,
 ) -> None:
-    """Pack a training set with pseudo labels like the store of the original."""
+    """Pack the pseudo-labelled dataset `name` into `store`.
+
+    Frame size and compression are copied from the store of the dataset `original_name`.
+    """
     split = source.split(original_name)
     choice = open_dataset(source, split, Need(is_required=True))
     original_store = view.select_frames(remedies.require_store(choice, source, split), split)
-    sizes = set(map(original_store.stored_size, original_store.offsets[:-1].tolist()))
+    video_starts = original_store.offsets[:-1].tolist()
+    sizes = {original_store.stored_size(row) for row in video_starts}
     size = original_store.find_resized_size() if len(sizes) == 1 else None
     options = PackSettings(size, original_store.attributes["compression"])
     pack_job.pack(pseudo_source.split(name), pseudo_source.root, store, options, reporter)
@@ -420,7 +439,11 @@ def _pack_pseudo_dataset(
 def _evaluate_task(
     chain: Chain, letter: str, student: Checkpoint, labels: Path, run: Path, reporter: Reporter
 ) -> dict[str, Any]:
-    """Score the pseudo labels and stage 2 with protocol a2s, where masks exist."""
+    """Run stage 2 on the task's test sets, and score its maps and the pseudo labels.
+
+    Datasets without masks are skipped. The result, method -> dataset -> metrics, is saved in `run`
+    and reused while the weights stay the same.
+    """
     source = chain.source
     scores_file = run / record_files.A2S_SCORES
     digest = run_folder.hash_file(student.file)
@@ -447,11 +470,9 @@ def _evaluate_task(
             for maps in match_maps.find_folders([folder], [source])
             if any(frame.gt for video in maps.split.videos for frame in video.frames)
         ]
-        result = (
-            evaluate.evaluate(annotated_folders, evaluation, reporter)
-            if annotated_folders
-            else {"methods": {}}
-        )
+        if not annotated_folders:
+            continue
+        result = evaluate.evaluate(annotated_folders, evaluation, reporter)
         for row in result["methods"].values():
             scores[method] = {name: part["total"] for name, part in row["datasets"].items()}
     content = {"weights_sha256": digest, "scores": scores}

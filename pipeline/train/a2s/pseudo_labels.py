@@ -45,6 +45,7 @@ class LabelOptions:
     manifest: str | Source
     out: Path
     task: str | None = None
+    """Task letters, which select training sets: c (RGB), d (RGB-D), o (video), t (RGB-T)."""
     dataset: Sequence[str] = ()
     """Datasets of the manifest, instead of those of `task`."""
     crf: str = "a2s"
@@ -54,40 +55,43 @@ class LabelOptions:
 
 
 def run(options: LabelOptions, reporter: Reporter) -> Outcome:
-    """Label training data with a trained a2s network; the value has the manifest of the labels.
+    """Label training data with a trained a2s network, and write a manifest of the labels.
 
     Finished labels are kept, and unfinished ones are continued. Raises UsageError for data at a
     URL, and DataError if the folder has other files, or labels of other weights without `force`.
     """
     task = options.task
     source = options.manifest
-    if (task is None) == (not options.dataset):
+    has_task = task is not None
+    if has_task == bool(options.dataset):  # both or neither
         raise UsageError("choose what to label with either --task or --dataset.")
     teacher = checkpoint.read(options.checkpoint, "a2s")
     if not isinstance(source, Source):
         source = open_source(source, reporter)
     _check_local_files(source)
     names = _choose_datasets(options, source)
-    file = options.out / f"{NAME}.json"
+    manifest_file = options.out / f"{NAME}.json"
     with derived.build_result(
         options.out / record_files.PSEUDO_LABELS,
         describe_provenance(teacher, source, names, options.crf),
         partial(_hash_inputs, source, names),
         force=options.force,
         resume=True,
-        is_whole=lambda _: file.is_file(),
+        is_whole=lambda _: manifest_file.is_file(),
         say=reporter.say,
     ) as draft:
         if draft is None:
             reporter.say(f"{options.out} is finished.")
         else:
             _write_labels(options, teacher, source, names, draft, reporter)
-    frames = {split.dataset: split.frames for split in read_manifest(file).manifest.datasets}
-    network = a2s_tasks.TASKS[task].network if task in a2s_tasks.TASKS else "midnet"
+    frame_counts = {
+        split.dataset: split.frames for split in read_manifest(manifest_file).manifest.datasets
+    }
+    student_network = a2s_tasks.TASKS[task].network if task in a2s_tasks.TASKS else "midnet"
     return Outcome(
-        {"manifest": str(file), "frames": frames},
-        (f"manifest: {file}",),
-        shell("vsodpipe", "train", network, "--manifest", file),
+        {"manifest": str(manifest_file), "frames": frame_counts},
+        (f"manifest: {manifest_file}",),
+        shell("vsodpipe", "train", student_network, "--manifest", manifest_file),
     )
 
 
@@ -182,19 +186,27 @@ def _write_dataset(source: Source, split: Split, draft: Path) -> Split:
     )
 
 
-def _write_video(source: Source, video: Video, labels: Path, folder: Path, name: str) -> Video:
+def _write_video(
+    source: Source, video: Video, label_dir: Path, dataset_dir: Path, dataset_name: str
+) -> Video:
+    """Copy the labels of a video into `dataset_dir`, and link its input files there.
+
+    Returns the video's entry for the new manifest, whose paths start with `dataset_name`.
+    """
     frames = []
     for frame in video.frames:
         paths = {"gt": f"{video.name}/GT/{frame.name}.png"}
-        _create_parent(folder / paths["gt"]).write_bytes(
-            read_bytes(labels / video.name / f"{frame.name}.png")
+        _create_parent(dataset_dir / paths["gt"]).write_bytes(
+            read_bytes(label_dir / video.name / f"{frame.name}.png")
         )
-        for key, kind in FOLDERS.items():
-            if (relative := frame.get_file(key)) is not None:
+        for kind, subfolder in FOLDERS.items():
+            if (relative := frame.get_file(kind)) is not None:
                 file = Path(source.path(relative)).resolve()
-                paths[key] = f"{video.name}/{kind}/{frame.name}{file.suffix}"
-                link_or_copy(file, _create_parent(folder / paths[key]))
-        frames.append(Frame.from_files(frame.name, {k: f"{name}/{v}" for k, v in paths.items()}))
+                paths[kind] = f"{video.name}/{subfolder}/{frame.name}{file.suffix}"
+                link_or_copy(file, _create_parent(dataset_dir / paths[kind]))
+        frames.append(
+            Frame.from_files(frame.name, {k: f"{dataset_name}/{v}" for k, v in paths.items()})
+        )
     return video.model_copy(update={"frames": tuple(frames), "contents": None})
 
 

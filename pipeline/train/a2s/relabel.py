@@ -24,7 +24,11 @@ Label = tuple[tuple[int, int], NDArray[np.uint8]]
 
 
 class RefinedLabels:
-    """Refined labels by dataset/video/frame, used from epoch `start`."""
+    """The refined label of each frame, by "dataset/video/frame".
+
+    In a training step, `apply` puts the refined labels into the batch, `collect` derives new labels
+    from the predictions, and `commit` stores those. `start` is the first epoch that collects.
+    """
 
     def __init__(self, start: int) -> None:
         self.start = start
@@ -81,6 +85,7 @@ class RefinedLabels:
         self._pending = []
 
     def state_dict(self) -> dict[str, Any]:
+        """Return the labels for a checkpoint, with the bits of all masks in one tensor."""
         sizes = [size for size, _ in self._refined.values()]
         bits = [bits for _, bits in self._refined.values()]
         return {
@@ -90,10 +95,13 @@ class RefinedLabels:
         }
 
     def load_state_dict(self, state: dict[str, Any]) -> None:
-        sizes = [(int(height), int(width)) for height, width in state["sizes"]]
-        lengths = [-(-height * width // 8) for height, width in sizes]
-        parts = np.split(state["bits"].numpy(), np.cumsum(lengths)[:-1]) if lengths else []
-        self._refined = dict(zip(state["names"], zip(sizes, parts, strict=True), strict=True))
+        bits = state["bits"].numpy()
+        self._refined = {}
+        offset = 0
+        for name, (height, width) in zip(state["names"], state["sizes"].tolist(), strict=True):
+            byte_count = (height * width + 7) // 8
+            self._refined[name] = (height, width), bits[offset : offset + byte_count]
+            offset += byte_count
 
 
 def _name_frames(sample: dict[str, Any]) -> list[str]:

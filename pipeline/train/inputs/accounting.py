@@ -12,7 +12,11 @@ from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import loader
-from vsodpipe.train.inputs.splits import StageData, format_datasets_option, lacks_zero_flow
+from vsodpipe.train.inputs.splits import (
+    StageData,
+    format_datasets_option,
+    is_unusable_still_dataset,
+)
 
 
 class DatasetUsage(TypedDict):
@@ -50,18 +54,22 @@ def explain_omission(stage: Stage, data: StageData, split: Split) -> str:
     reasons = []
     options = []
     used_split_names = {data.source.split(name).split for name in data.datasets}
-    if stage.data.datasets or split.split not in used_split_names:
-        is_named = bool(stage.data.datasets)
-        reasons.append("the recipe does not name it" if is_named else "it is no train split")
+    has_dataset_list = bool(stage.data.datasets)
+    if has_dataset_list or split.split not in used_split_names:  # `split.split` is "train" or None
+        reasons.append(
+            "the recipe does not name it" if has_dataset_list else "it is no train split"
+        )
         options.append(format_datasets_option([*data.datasets, split.dataset]))
     flow_command = ""
-    if lacks_zero_flow(stage, split):
+    if is_unusable_still_dataset(stage, split):
         reasons.append("still images have no flow")
         options.append("--set data.without_flow=zero")
     elif split.flow is None and loader.needs_flow(stage, split):
         reasons.append("it has no flow")
         source = data.source.of(split)
-        remedy = flow_record.format_remedy(split.original_name, source.root, "", source.local_file)
+        remedy = flow_record.format_remedy(
+            split.original_name, source.root, manifest=source.local_file
+        )
         flow_command = f", after computing its flow. {remedy}"
     return f"{', and '.join(reasons)}. To include it: {' '.join(options)}{flow_command}"
 
@@ -70,15 +78,17 @@ def report_datasets(stage: Stage, data: StageData, clips: loader.Clips, reporter
     """Print the samples per dataset. An unused dataset is a warning, unless the recipe omits it."""
     usages = account_for_datasets(stage, data, clips)
     counts = {name: usage["samples"] for name, usage in usages.items() if usage["samples"]}
-    shares = ", ".join(f"{counted(count, 'sample')} of {name}" for name, count in counts.items())
-    steps = counted(clips.steps(), "step")
+    counts_text = ", ".join(
+        f"{counted(count, 'sample')} of {name}" for name, count in counts.items()
+    )
+    steps_text = counted(clips.steps(), "step")
     epoch_samples = clips.steps() * stage.batch
     subset_note = (
         f"; it takes {epoch_samples} of them at random"
         if epoch_samples < sum(counts.values())
         else ""
     )
-    reporter.say(f"stage {stage.name}: an epoch has {shares}{subset_note}, in {steps}")
+    reporter.say(f"stage {stage.name}: an epoch has {counts_text}{subset_note}, in {steps_text}")
     for name, usage in usages.items():
         if "left_out" in usage:
             is_intended = bool(stage.data.datasets) and name not in stage.data.datasets

@@ -1,9 +1,11 @@
 """Hash the data of a training run, so that the run is never resumed on other data.
 
-`record_hashes` returns the hashes for `run.json`, and `has_same_data` checks them on resuming. What
-is hashed is the manifest's entry of each dataset (a `Split`). For a store, which may have millions
-of frames, the *compact* encoding takes only the frame names, from which the paths follow. Runs of
-earlier versions hashed the full JSON text, so both encodings are supported.
+`build_hash_entries` returns the hashes for `run.json`, and `has_same_data` checks them on resuming.
+Both hash the manifest's entry of each dataset; only `hash_contents` looks at the files.
+
+For a store, which may have millions of frames, the *compact* encoding of an entry has the frame
+names instead of all paths. Runs of earlier versions hashed the full JSON text, so both encodings
+are supported.
 """
 
 import hashlib
@@ -34,21 +36,24 @@ def _encode_text(source: Source, split: Split) -> Iterator[bytes]:
 
 
 def _encode_compactly(source: Source, split: Split) -> Iterator[bytes]:
+    """Yield the entry without its frames, then each video's frame names and which files exist.
+
+    A dataset that is no store is encoded as its full JSON text.
+    """
     if source.of(split).store is None:
         yield from _encode_text(source, split)
         return
-    left_out: dict[str, Any] = dict.fromkeys(_UNHASHED_FIELDS, True) | {
-        "videos": {"__all__": {"frames"}}
-    }
+    left_out: dict[str, Any] = dict.fromkeys(_UNHASHED_FIELDS, True)
+    left_out["videos"] = {"__all__": {"frames"}}  # pydantic's syntax for a field of every item
     yield split.model_dump_json(exclude=left_out, exclude_none=True).encode()
     for video in split.videos:
         yield "/".join([*video.list_names(), ""]).encode()
         yield from (video.list_present(kind).tobytes() for kind in video.contents or _DEFAULT_KINDS)
 
 
-def record_hashes(source: Source, stages: Sequence[Stage]) -> dict[str, Any]:
+def build_hash_entries(source: Source, stages: Sequence[Stage]) -> dict[str, Any]:
     """Return the entries of `run.json` that identify the manifest and its datasets."""
-    hashes = hash_data(source, stages)
+    hashes = hash_manifest_entries(source, stages)
     if _is_built_from_stores(source):  # there is no manifest file to hash
         manifest_hash = hashlib.sha256("".join(hashes.values()).encode()).hexdigest()
     else:
@@ -56,12 +61,13 @@ def record_hashes(source: Source, stages: Sequence[Stage]) -> dict[str, Any]:
     return {"manifest_sha256": manifest_hash, **hashes, COMPACT: True}
 
 
-def hash_data(
+def hash_manifest_entries(
     source: Source, stages: Sequence[Stage], encode: Encoder = _encode_compactly
 ) -> dict[str, str]:
     """Return hashes of the datasets that `stages` may train on, and may validate on."""
 
     def hash_chosen(split_names: Container[str | None], names: Container[str]) -> str:
+        """Hash the datasets that have one of the splits (None: no split), or one of the names."""
         splits = [
             s for s in source.manifest.datasets if s.split in split_names or s.dataset in names
         ]
@@ -93,14 +99,18 @@ def has_same_data(
     if not is_finished:
         keys.append("validation_data_sha256")
     is_compact = bool(run_record.get(COMPACT))
+    # Shortcut: an identical manifest has identical entries.
     has_hash_of_text = not (is_compact and _is_built_from_stores(source))
     if has_hash_of_text and run_record.get("manifest_sha256") == source.sha256():
         return True
-    hashes = hash_data(source, stages, _encode_compactly if is_compact else _encode_text)
+    hashes = hash_manifest_entries(
+        source, stages, _encode_compactly if is_compact else _encode_text
+    )
     return all(run_record.get(key) == hashes[key] for key in keys)
 
 
 def _is_built_from_stores(source: Source) -> bool:
+    """Return whether the manifest exists only in memory, and lists at least one store."""
     return source.is_built and any(source.of(split).store for split in source.manifest.datasets)
 
 

@@ -36,12 +36,12 @@ def report_leaks(run: StageRun, *, may_defer: bool) -> bool:
     evaluation_splits = _list_evaluated(run)
     if not (run.job.ranks.is_main and evaluation_splits):
         return False
-    frames = sum(split.frames for split in (*training_splits, *evaluation_splits))
-    if may_defer and frames > MAX_FRAMES_AT_START:
+    frame_count = sum(split.frames for split in (*training_splits, *evaluation_splits))
+    if may_defer and frame_count > MAX_FRAMES_AT_START:
         return True
-    reason = "there are too many frames"
+    skip_reason = "there are too many frames"
     try:
-        if frames <= MAX_FRAMES:
+        if frame_count <= MAX_FRAMES:
             training_readers = [_open_frames(run, split) for split in training_splits]
             evaluation_readers = [_open_frames(run, split) for split in evaluation_splits]
             search = LeakSearch(training_readers, evaluation_readers)
@@ -49,18 +49,24 @@ def report_leaks(run: StageRun, *, may_defer: bool) -> bool:
             if may_defer and not is_quick:
                 return True
             if search.needs_network and not is_quick:
-                reason = "that would download all frames"
+                skip_reason = "that would download all frames"
             elif search.unread_frames <= MAX_UNREAD:
                 _warn_of_leaks(run, evaluation_splits, search.find_leaks(Reporter(quiet=True)))
                 return False
     except DataError as error:
-        reason = f"a frame cannot be read ({error})"
-    _warn_of_leaks(
-        run, evaluation_splits, list(find_named_leaks(training_splits, evaluation_splits))
-    )
+        skip_reason = f"a frame cannot be read ({error})"
+    _report_by_name(run, training_splits, evaluation_splits, skip_reason)
+    return False
+
+
+def _report_by_name(
+    run: StageRun, training_splits: list[Split], evaluation_splits: list[Split], reason: str
+) -> None:
+    """Fall back to comparing names, and print the `reason` why no frames were compared."""
+    leaks = list(find_named_leaks(training_splits, evaluation_splits))
+    _warn_of_leaks(run, evaluation_splits, leaks)
     check = shell("vsodpipe", "manifest", "--check", run.job.source.file)
     run.reporter.say(f"note: leaks between the splits were not searched, as {reason}. Run: {check}")
-    return False
 
 
 def _list_evaluated(run: StageRun) -> list[Split]:

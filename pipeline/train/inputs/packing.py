@@ -48,12 +48,13 @@ MAX_DISK_SHARE = 0.25
 
 @dataclass
 class StageStore:
-    """The store, existing or not, of the dataset `split` for a stage with the settings `data`."""
+    """Finds or packs the store of one dataset for one training stage."""
 
     job: Job
     source: Source
     split: Split
     data: Data
+    """The data settings of the stage's recipe, such as the input size."""
     reporter: Reporter
 
     @cached_property
@@ -80,26 +81,27 @@ class StageStore:
         return estimate_pack(open_listed_source(self.split, self.source.root, self._settings)).bytes
 
     def find(self, *, is_required: bool = False) -> Choice:
-        """Look for an existing store that fits the stage; with `is_required`, any size fits.
+        """Look for an existing store that fits the stage. `Choice.store` is None if there is none.
 
-        A damaged store that `train` can pack again counts as missing.
+        `is_required` says that only an existing store will do, so any frame size is accepted. A
+        damaged store that `train` can pack again counts as missing.
         """
         need = describe_need(self.split, self.data, is_required=is_required)
         choice = open_dataset(self.source, self.split, need, self.job.open_store)
         url = choice.store.url if choice.store else ""
         is_repairable = store_names.is_sized(url) and Path(url, journal.DAMAGED).exists()
-        return Choice(None, [], []) if is_repairable else choice
+        return Choice(store=None, accepted=[], refused=[]) if is_repairable else choice
 
     def provide(self, store: Store | None) -> Store:
-        """Return `store`, the result of `find`, or pack a store if that is None.
+        """Return a store that is ready for training, and claim it if other runs might repack it.
 
-        A store that other trainings might update is claimed until this run ends.
+        Args:
+            store: The store that `find` has found, or None to pack a store now.
         """
-        if store is not None and not store_names.is_sized(store.url):
-            if self.source.store or not (self.data.features or has_features(store.url)):
-                return store  # `train` updates a store of the user only to keep its features
+        if store is not None and not self._needs_claim(store):
+            return store
         store_ledger = ledger.Ledger(os.path.dirname(self.stem), self.split.original_name)
-        if "://" in self.stem or not store_ledger.is_writable:
+        if "://" in self.stem or not store_ledger.is_writable:  # no claim is possible
             return store or self._pack(self._choose_url())
         with store_ledger.hold(self.reporter.say):
             if store is None or _read_fingerprint(store.url) != store.fingerprint:
@@ -114,6 +116,15 @@ class StageStore:
             )
         return store
 
+    def _needs_claim(self, store: Store) -> bool:
+        """Return whether another training might update `store`, so that it needs a claim."""
+        if store_names.is_sized(store.url):  # NAME.SIZE.zarr, as `train` names its stores
+            return True
+        if self.source.store:  # the store is the dataset itself
+            return False
+        # `train` updates a store of the user only to keep its cached encoder features.
+        return bool(self.data.features) or has_features(store.url)
+
     def _choose_url(self) -> str:
         """Return where to pack: an existing store that may be updated, or the next free name."""
         existing_urls = store_names.list_sized_stores(self.stem, self.size)
@@ -124,7 +135,7 @@ class StageStore:
             if has_features(default_url):
                 existing_urls.insert(0, default_url)
         for url in existing_urls:
-            if self._may_update(url):
+            if self._is_safe_to_overwrite(url):
                 return url
 
         url = store_names.name_sized_store(self.stem, self.size)
@@ -134,13 +145,13 @@ class StageStore:
             url = store_names.name_sized_store(self.stem, self.size, number)
         return url
 
-    def _may_update(self, url: str) -> bool:
+    def _is_safe_to_overwrite(self, url: str) -> bool:
         """Return whether repacking would neither undo the user's settings nor disturb a run."""
         if self._has_other_settings(url) and not ledger.is_made_by_train(url):
             return False
         if _is_damaged(url):
-            return not ledger.is_read(url)
-        return not ledger.is_needed(url)
+            return not ledger.is_read(url)  # by a running training
+        return not ledger.is_needed(url)  # by a running or an interrupted training
 
     def _has_other_settings(self, url: str) -> bool:
         with suppress(DataError):  # there is no store, or packing says what is wrong with it
@@ -148,6 +159,7 @@ class StageStore:
         return False
 
     def _pack(self, url: str) -> Store:
+        """Create, update or replace the store at `url`, and open it."""
         force = self._has_other_settings(url)
         if force or _is_damaged(url):  # a mere update prints its own message
             size = "its native size" if self.size == "exact" else format_size(self.data.size)
@@ -162,7 +174,10 @@ class StageStore:
         return self.job.open_store(url)
 
     def format_command(self, **options: Any) -> str:
-        """Return the `pack` command for this store; empty if no command packs only this dataset."""
+        """Return the `vsodpipe pack` command for this store, with further `PackOptions`.
+
+        The result is empty if the dataset cannot be named apart from the rest of its manifest.
+        """
         name = str(self.source.file)
         folder = Path(self.source.root, self.split.dataset)
         if catalogue.is_dataset(folder) and not store_names.is_part(self.source, self.split):
@@ -171,7 +186,7 @@ class StageStore:
             return ""
         flow = "vectors" if for_stage.choose_options(self.data, self.split).has_vectors else None
         size = format_size(self.data.size)
-        if self.size == "exact":  # by names alone, as the files may be remote
+        if self.size == "exact":  # detect JPEG by extension, as the files may be remote
             size = "native"
             first = self.split.videos[0].frames[0]
             files = filter(None, (first.img, first.flow))

@@ -35,13 +35,13 @@ class StageData:
     """(dataset, video) of the training videos that serve for validation."""
 
 
-def lacks_zero_flow(stage: Stage, split: Split) -> bool:
+def is_unusable_still_dataset(stage: Stage, split: Split) -> bool:
     """Return whether a dataset of still images is unusable because `stage` needs flow.
 
     Still images are usable if the recipe substitutes zero flow, or if zero vectors were written.
     """
     data = stage.data
-    has_zero_vectors = data.needs_vectors and split.flow is not None  # of flow --tail zero
+    has_zero_vectors = data.needs_vectors and split.flow is not None  # from `flow --tail zero`
     needs_real_flow = data.takes_flow and data.without_flow != "zero"
     return needs_real_flow and not has_zero_vectors and split.is_still
 
@@ -64,7 +64,7 @@ def split_off_validation(
         return source, ()
     if choice == "val":
         return source, tuple(split for split in source.manifest.datasets if split.split == "val")
-    if choice != "train":
+    if choice != "train":  # the name of a dataset
         return source, (source.split(choice),)
     held_out = {name: _sample_held_out(source.split(name), stage) for name in datasets}
     training = tuple(

@@ -35,7 +35,7 @@ from vsodpipe.train.inputs import stores
 from vsodpipe.train.inputs.splits import (
     StageData,
     format_datasets_option,
-    lacks_zero_flow,
+    is_unusable_still_dataset,
     split_off_validation,
 )
 from vsodpipe.train.outputs.run_folder import Job
@@ -46,14 +46,21 @@ FEW_VIDEOS = 500
 
 
 def apply_training_inputs(model: str, stage: Stage) -> Stage:
-    """Return `stage` with the inputs that training reads: `TRAINS_ON` of the model, if any."""
+    """Return `stage` with the inputs that the network takes during training.
+
+    A network's module may override the recipe's inputs with `TRAINS_ON`: a tuple of input names, or
+    a function of the stage that returns them.
+    """
     trains_on = getattr(models.load(model), "TRAINS_ON", stage.data.inputs)
     inputs = trains_on(stage) if callable(trains_on) else trains_on
     return replace(stage, data=replace(stage.data, inputs=inputs))
 
 
 def add_ignored_pixels(model: str, stage: Stage, source: Source) -> Stage:
-    """Return `stage` with `ignore` for the default loss, if its training data has void labels."""
+    """Add the aux input `ignore`, the mask of void pixels, if any training dataset has it.
+
+    This only applies to networks with the default loss, which skips these pixels.
+    """
     data = stage.data
     is_read = "ignore" in (*data.inputs, *data.aux_inputs)
     if is_read or not getattr(models.load(model), "has_default_loss", False):
@@ -103,28 +110,35 @@ def _check_inputs(
     all_splits = [*splits, *validation]
     aux_inputs = stage.data.aux_inputs
     # Called only for the errors that they raise.
-    find_sparse_maps([FileReader(source, split) for split in splits], aux_inputs, aux_inputs)
+    find_sparse_maps(
+        [FileReader(source, split) for split in splits], aux_inputs, optional=aux_inputs
+    )
     find_sparse_maps([FileReader(source, split) for split in all_splits], stage.data.inputs)
-    aux_splits = {}
+    providers_by_key = {}
     for key in aux_inputs:
-        aux_splits[key] = [split for split in splits if FileReader(source, split).provides(key)]
-    if aux_splits and not any(aux_splits.values()):
+        providers_by_key[key] = [
+            split for split in splits if FileReader(source, split).provides(key)
+        ]
+    if providers_by_key and not any(providers_by_key.values()):
         raise DataError(
-            f"{source.file}: stage {stage.name} needs {', '.join(aux_splits)} for its loss, but "
-            f"{', '.join(datasets)} has none. To train without: --set data.aux_inputs=[]."
+            f"{source.file}: stage {stage.name} needs {', '.join(providers_by_key)} for its loss, "
+            f"but {', '.join(datasets)} has none. To train without: --set data.aux_inputs=[]."
         )
     for split in all_splits:
-        if loader.needs_flow(stage, split) or split in aux_splits.get("flow", ()):
+        if loader.needs_flow(stage, split) or split in providers_by_key.get("flow", ()):
             _require_flow(source.of(split), split)
 
 
 def _require_flow(source: Source, split: Split) -> None:
     """Raise DataError if a dataset has no flow files. The error names a store with flow, if any."""
+    # Any readable store with flow is worth naming, whatever its other differences.
     need = Need(["flow_picture"], accepts=frozenset(Kind) - {Kind.LACKS, Kind.UNREADABLE})
     flow_store = open_dataset(source, split, need).store if split.flow is None else None
     if flow_store is not None:
         store = shorten_location(flow_store.url)
-        remedy = flow_record.format_remedy(split.original_name, source.root, "", source.local_file)
+        remedy = flow_record.format_remedy(
+            split.original_name, source.root, manifest=source.local_file
+        )
         raise DataError(
             f"{split.dataset} has no flow files, but {store} has flow. Train on that store with "
             f"{shell('--manifest', store)}, name it in vsodpipe manifest, or compute the files. "
@@ -134,12 +148,15 @@ def _require_flow(source: Source, split: Split) -> None:
 
 
 def _find_train_splits(stage: Stage, source: Source) -> tuple[str, ...]:
-    """Return the default training data: the train splits, or else data without splits."""
+    """Return the names of the default training sets: the train splits, else those without a split.
+
+    Raises DataError if there are neither.
+    """
     splits = source.manifest.datasets
-    for kind in ("train", None):
-        candidates = [split for split in splits if split.split == kind]
+    for split_name in ("train", None):
+        candidates = [split for split in splits if split.split == split_name]
         # still images have no flow, so a stage that needs it takes the videos among them
-        with_flow = [s for s in candidates if not lacks_zero_flow(stage, s)]
+        with_flow = [s for s in candidates if not is_unusable_still_dataset(stage, s)]
         if candidates:
             return tuple(split.dataset for split in with_flow or candidates)
     raise DataError(
@@ -171,7 +188,7 @@ def check_current(source: Source, stages: Sequence[StageData]) -> None:
     current.check_up_to_date(source, local)
 
 
-def report_choice(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
+def report_missing_datasets(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
     """Say if built-in stages lack datasets of their recipe; warn if little data is left."""
     built_in = models.stages(job.model)
     recipe_datasets: dict[str, None] = {}  # an ordered set
@@ -180,7 +197,7 @@ def report_choice(job: Job, data: Sequence[StageData], reporter: Reporter) -> No
             default_datasets = built_in[stage.name].data.datasets
             if stage.data.datasets in ((), default_datasets):  # not chosen by the user
                 recipe_datasets |= dict.fromkeys(default_datasets)
-    used_datasets = dict.fromkeys(name for selection in data for name in selection.datasets)
+    used_datasets = dict.fromkeys(name for stage_data in data for name in stage_data.datasets)
     lacking = ", ".join(name for name in recipe_datasets if name not in used_datasets)
     if not lacking:
         return
@@ -189,15 +206,19 @@ def report_choice(job: Job, data: Sequence[StageData], reporter: Reporter) -> No
             f"note: the manifest has none of the recipe's datasets ({lacking}), so {job.model} "
             f"trains on {', '.join(used_datasets)}"
         )
-    videos = sum(len(job.source.split(name).videos) for name in used_datasets)
+    video_count = sum(len(job.source.split(name).videos) for name in used_datasets)
     cpu_stages = choose.name_cpu_stages(job.model)
-    if cpu_stages and videos < FEW_VIDEOS and job.stages[0].name in models.load(job.model).CHAIN:
+    if (
+        cpu_stages
+        and video_count < FEW_VIDEOS
+        and job.stages[0].name in models.load(job.model).CHAIN
+    ):
         epochs = counted(sum(stage.epochs for stage in job.stages), "epoch")
         flags = [word for name in cpu_stages for word in ("--stage", name)]
         command = shell("vsodpipe", "train", job.model, *flags, "--manifest", job.source.file)
         reporter.warn(
             f"the recipe of {job.model} is meant for more data: without {lacking}, it runs "
-            f"{epochs} on {counted(videos, 'video')}, and may overfit. For few videos, the "
+            f"{epochs} on {counted(video_count, 'video')}, and may overfit. For few videos, the "
             f"measured choice is its small variant, on a GPU too: {command}"
         )
 
@@ -265,10 +286,20 @@ def open_clips(
     from_files: Container[str] = (),
     has_lanes: bool = True,
 ) -> Clips:
-    """Return the training clips of this rank.
+    """Open the training data of a stage, and return the samples of this rank.
 
-    `stores.open_stores` and `Clips` explain the keyword arguments.
     For a GPU, images stay uint8 until they are on the device, which saves 3/4 of the copy.
+
+    Args:
+        stage: The stage of the recipe.
+        data: Its datasets, from `select_data`.
+        job: The settings of the run.
+        ranks: The rank of this process and the world size.
+        reporter: Receives progress and notes.
+        encoder: The frozen encoder; required if the recipe caches features.
+        from_files: Datasets that a resumed run must keep reading as image files.
+        has_lanes: Whether to shuffle as in `stream.sampling.lanes`. False keeps the sample order of
+            a run that an earlier version has started.
     """
     hooks = data_hooks.get_data_hooks(job.model, stage)
     if job.device != "cpu" and stage.data.without_flow != "zero":
@@ -283,6 +314,7 @@ def open_clips(
     )
     splits = [data.source.split(name) for name in data.datasets]
     readers: list[Reader] = []
+    # Whether to read stores or files is decided per data root.
     for _, group in groupby(splits, lambda split: data.source.of(split).root):
         root_splits = list(group)
         names = tuple(split.dataset for split in root_splits)
@@ -291,11 +323,7 @@ def open_clips(
                 readers.append(StoreReader(view.select_frames(store, split)))
         else:  # files are listed without the held-out videos; a store has them all
             readers += [FileReader(data.training, data.training.split(name)) for name in names]
-    for reader, split in zip(readers, splits, strict=True):
-        for key in filter(is_sparse_key, (*stage.data.inputs, *stage.data.aux_inputs)):
-            if FileReader(data.source, split).holds(key) and not reader.holds(key):
-                command = shell("vsodpipe", "pack", data.source.file)
-                raise DataError(f"the store of {split.dataset} has no {key} yet. Run: {command}")
+    _check_stored_maps(stage, data.source, splits, readers)
     weights = [data.training.split(name).weight or 1.0 for name in data.datasets]
     return Clips(
         readers,
@@ -310,11 +338,22 @@ def open_clips(
     )
 
 
+def _check_stored_maps(
+    stage: Stage, source: Source, splits: Sequence[Split], readers: Sequence[Reader]
+) -> None:
+    """Raise DataError if a map that the stage reads exists as files, but not in the store."""
+    for reader, split in zip(readers, splits, strict=True):
+        for key in filter(is_sparse_key, (*stage.data.inputs, *stage.data.aux_inputs)):
+            if FileReader(source, split).holds(key) and not reader.holds(key):
+                command = shell("vsodpipe", "pack", source.file)
+                raise DataError(f"the store of {split.dataset} has no {key} yet. Run: {command}")
+
+
 def move_to_device(batch: Sample, device: torch.device, model: str, data: Data) -> Sample:
     """Move the batch to `device`, with float images, as network `model` expects it.
 
-    `annotated` holds the numbers of the frames with a mask. They are counted here, on the host,
-    because counting them on a GPU would make the host wait. `flipped` stays on the host.
+    The added key `annotated` has the indices of the frames with a mask. They are found on the CPU,
+    because `nonzero` on a GPU would block. The key `flipped` stays on the CPU.
     """
     tensors = {
         k: copy_to_device(v, device)
@@ -323,6 +362,6 @@ def move_to_device(batch: Sample, device: torch.device, model: str, data: Data) 
     }
     tensors |= {key: value.float() for key, value in frozen.select_features(tensors).items()}
     inputs = layout.lay_out_inputs(model, transforms.to_float(tensors, data))
-    sample = loader.fed(model, {**batch, **inputs})
+    sample = loader.fed(model, {**batch, **inputs})  # (B, T, ...) -> (B*T, ...) if it takes frames
     annotated_indices = batch["valid"].flatten().nonzero()[:, 0]
     return {**sample, "annotated": copy_to_device(annotated_indices, device)}

@@ -58,6 +58,7 @@ def open_stores(
     if data.features:
         assert encoder is not None
         return [_open_with_features(stage_store, encoder) for stage_store in stage_stores]
+    # Soft masks have grey levels. `source.store` is set if the manifest's root is itself a store.
     reads_soft_masks = data.labels and data.masks == "soft"
     if data.takes_backward_flow:
         stores = list(map(_open_both_directions, stage_stores))
@@ -65,10 +66,11 @@ def open_stores(
         stores = list(map(_require_store, stage_stores))
     elif data.source == "files":
         if reads_soft_masks and source.store:
-            _warn_of_unread_soft_masks(job.open_store(source.store[0]), reporter)
+            store_url = source.store[0]
+            _warn_of_unread_soft_masks(job.open_store(store_url), reporter)
         return []
-    else:
-        return _provide_stores(job, stage, stage_stores, from_files, reporter)
+    else:  # "auto"
+        return _pack_or_fall_back(job, stage, stage_stores, from_files, reporter)
     for stage_store, store in zip(stage_stores, stores, strict=True):
         if reads_soft_masks and store.may_lack_soft_masks:
             _report_binary_masks(stage_store, store)
@@ -76,7 +78,7 @@ def open_stores(
     return stores
 
 
-def _provide_stores(
+def _pack_or_fall_back(
     job: Job,
     stage: Stage,
     stage_stores: list[StageStore],
@@ -86,16 +88,16 @@ def _provide_stores(
     """Find or pack all stores. If that is impossible, print the reason and return no store."""
     ranks = job.ranks
 
-    def read_files(reason: str) -> list[Store]:
+    def fall_back_to_files(reason: str) -> list[Store]:
         reporter.say(f"stage {stage.name}: reads image files, because {reason}")
         return []
 
     if any(stage_store.split.dataset in from_files for stage_store in stage_stores):
-        return read_files("the run began with them.")
+        return fall_back_to_files("the run began with them.")
     choices = [(stage_store, stage_store.find()) for stage_store in stage_stores]
     for stage_store, choice in choices:
         for candidate in choice.refused:
-            if candidate.store is None:
+            if candidate.store is None:  # it could not even be opened
                 damage = candidate.differences[0]
                 reporter.warn(f"a store of {stage_store.split.dataset} cannot be used: {damage}")
     missing_stores = [stage_store for stage_store, choice in choices if choice.store is None]
@@ -104,7 +106,7 @@ def _provide_stores(
     local_reason = ranks.run_on_each(lambda: explain_why_not_packable(missing_stores))
     reasons = [reason for reason in ranks.gather(local_reason) if reason]
     if reasons:
-        return read_files(reasons[0])
+        return fall_back_to_files(reasons[0])
 
     def provide_stores() -> list[Store]:
         return [stage_store.provide(choice.store) for stage_store, choice in choices]
@@ -115,7 +117,11 @@ def _provide_stores(
 
 
 def provide_vectors(job: Job, data: Data, split: Split, reporter: Reporter) -> None:
-    """Reserve a store with the flow vectors of a validation dataset; pack vector files first."""
+    """Prepare the store from which validation reads the flow vectors of `split`.
+
+    An existing store is protected from repacking; otherwise vector files are packed. Nothing
+    happens if there is neither.
+    """
     source = job.source.of(split)
     vector_store = store_choice.find_vectors(source, split, data)
     if vector_store is not None or has_vector_files(split, source.root):
@@ -123,7 +129,7 @@ def provide_vectors(job: Job, data: Data, split: Split, reporter: Reporter) -> N
 
 
 def _require_store(stage_store: StageStore) -> Store:
-    """Return the store that was packed for this stage, or else the dataset's, of any size."""
+    """Return an existing store of the dataset, of any frame size. Raises if there is none."""
     choice = stage_store.find(is_required=True)
     if stage_store.source.store and choice.refused:
         manifest_store = choice.refused[0].store
@@ -139,6 +145,7 @@ def _open_both_directions(stage_store: StageStore) -> Store:
     if stage_store.data.source == "files":
         raise UsageError("recipe key source: backward flow needs --set data.source=store.")
     if is_zero_flow("flow_backward", stage_store.split, stage_store.data):
+        # This dataset gets zeros as flow, so a store of its images is enough.
         image_store = replace(stage_store, data=replace(stage_store.data, inputs=("img",)))
         return image_store.provide(image_store.find().store)
     return store_choice.open_both_directions(
@@ -191,12 +198,13 @@ def _warn_of_small_frames(store: Store, data: Data, reporter: Reporter) -> None:
 def _open_with_features(stage_store: StageStore, encoder: nn.Module) -> Store:
     """Return the store with cached features; packs and computes what is missing."""
     job = stage_store.job
-    # On a disk, the other ranks wait at locks, which unlike a barrier have no time limit.
-    takes_turns = "://" in stage_store.stem
-    if takes_turns and not job.ranks.is_main:
+    # For a remote store, rank 0 goes first while the others wait at a barrier. On a disk, file
+    # locks order the ranks instead, which unlike a barrier have no time limit.
+    is_remote = "://" in stage_store.stem
+    if is_remote and not job.ranks.is_main:
         job.ranks.barrier()
     store = stage_store.provide(stage_store.find().store)
     add_features(store, encoder, stage_store.data, job.compute, stage_store.reporter)
-    if takes_turns and job.ranks.is_main:
+    if is_remote and job.ranks.is_main:
         job.ranks.barrier()
     return store

@@ -45,17 +45,24 @@ def _find_updating_layers(network: nn.Module) -> dict[str, nn.Module]:
 
 
 def _is_frozen(module: nn.Module) -> bool:
+    """Return whether `module` has parameters, none of which is trainable."""
     return {weight.requires_grad for weight in module.parameters()} == {False}
 
 
 def _find_frozen_parent(network: nn.Module, layer_name: str, options: Optim) -> str:
-    """Return the outermost module around a layer, within its group, whose batch norm is frozen."""
+    """Return the module to name in the note about a frozen layer.
+
+    For "encoder.layer1.bn", this is "encoder" if all its batch norm weights are frozen, else
+    "encoder.layer1", else the layer itself. The search does not go above the layer's group.
+    """
     group_module = find_group_module(layer_name, options)
     if find_group(layer_name, options).frozen:
         return group_module
     parts = layer_name.split(".")
-    for depth in range(1 + group_module.count("."), len(parts)):
+    group_depth = 1 + group_module.count(".")
+    for depth in range(group_depth, len(parts)):
         name = ".".join(parts[:depth])
-        if all(map(_is_frozen, _find_updating_layers(network.get_submodule(name)).values())):
+        layers = _find_updating_layers(network.get_submodule(name))
+        if all(_is_frozen(layer) for layer in layers.values()):
             return name
     return layer_name

@@ -14,7 +14,9 @@ from vsodpipe.train.outputs.run_folder import Job, Position
 
 
 def check_loss(job: Job, state: TrainState, batch: Sample, position: Position, loss: float) -> None:
-    """Raise VsodpipeError if the loss is NaN or infinite; saves the names of the samples."""
+    """If the loss is NaN or infinite, list the samples in bad_batch.json and raise
+    VsodpipeError.
+    """
     if math.isfinite(loss):
         return
     stage = state.stage

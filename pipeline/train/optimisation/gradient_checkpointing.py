@@ -16,7 +16,10 @@ from torch.utils.checkpoint import checkpoint
 
 
 class CheckpointedBlocks:
-    """The blocks that `network` names; false if it has none."""
+    """Switches gradient checkpointing on for a network, within `with blocks.enable():`.
+
+    The object is falsy if the network names no blocks.
+    """
 
     def __init__(self, network: nn.Module) -> None:
         methods = dict.fromkeys(_find_blocks(network))
@@ -27,7 +30,7 @@ class CheckpointedBlocks:
 
     @contextmanager
     def enable(self) -> Iterator[None]:
-        """Checkpoint the blocks in a forward and backward pass; afterwards they are as before."""
+        """Replace the blocks' methods with checkpointed versions, and restore them on exit."""
         instance_methods = [vars(block).get(name) for block, name, _ in self._wrappers]
         for block, name, wrapper in self._wrappers:
             setattr(block, name, wrapper)
@@ -35,7 +38,7 @@ class CheckpointedBlocks:
             yield
         finally:
             for (block, name, _), method in zip(self._wrappers, instance_methods, strict=True):
-                if method is None:
+                if method is None:  # the usual case: the method comes from the class
                     delattr(block, name)
                 else:
                     setattr(block, name, method)
@@ -52,6 +55,7 @@ def _find_blocks(network: nn.Module) -> Iterator[tuple[nn.Module, str]]:
 
 
 def _wrap_method(block: nn.Module, name: str) -> Callable[..., Any]:
+    """Return a version of the method `name` that recomputes its activations for the gradients."""
     method = getattr(block, name)
 
     @torch.compiler.disable  # which cannot trace the exchange of buffers
@@ -62,6 +66,7 @@ def _wrap_method(block: nn.Module, name: str) -> Callable[..., Any]:
             method,
             *args,
             use_reentrant=False,
+            # the contexts of the first forward pass and of the recomputation
             context_fn=lambda: (nullcontext(), _ProtectedBuffers(block)),
             **kwargs,
         )

@@ -24,7 +24,14 @@ class GradientWatch:
         self._steps = 0
 
     def check_step(self, is_last: bool) -> str | None:
-        """Look at the gradients of a step; return a warning once, if parameters have had none."""
+        """Note which parameters have a gradient. Call this after each training step.
+
+        Args:
+            is_last: Whether this is the last step of the stage, which ends the watch early.
+
+        Returns:
+            A warning, once, if some parameters had no gradient in `WATCHED_STEPS` steps; else None.
+        """
         self._steps += 1
         self._without_gradient = {
             name: weight for name, weight in self._without_gradient.items() if weight.grad is None

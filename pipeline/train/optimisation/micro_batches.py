@@ -26,9 +26,9 @@ _SINGLE_VALUE_ERROR = "more than 1 value per channel"
 """Part of the error of a batch norm that gets a single pooled sample."""
 
 
-def _compute_micro_batch_size(samples: int, accumulate: int) -> int:
-    """Return the size of a micro-batch if `samples` are split into `accumulate` parts."""
-    return math.ceil(samples / accumulate)
+def _compute_micro_batch_size(batch_size: int, accumulate: int) -> int:
+    """Return the size of a micro-batch if a batch is split into `accumulate` parts."""
+    return math.ceil(batch_size / accumulate)
 
 
 def split_batch(batch: Sample, count: int) -> list[Sample]:
@@ -42,21 +42,25 @@ def split_batch(batch: Sample, count: int) -> list[Sample]:
 
 
 def count_loss_terms(model: str, stage: Stage, batch: Sample) -> int:
-    """Return the number of terms in the mean loss of `batch`: annotated frames, or samples."""
+    """Return how many terms the loss of `batch` averages, by which micro-batches are weighted.
+
+    These are the annotated frames, or all samples if the network trains without labels or has its
+    own `objective`. The network's module may override this with its own `count_loss_terms`.
+    """
     module = models.load(model)
-    if count := getattr(module, "count_loss_terms", None):
-        return int(count(batch))
+    if custom_counter := getattr(module, "count_loss_terms", None):
+        return int(custom_counter(batch))
     if stage.data.labels and not hasattr(module, "objective"):
         return int(batch["valid"].sum())
     return len(batch["key"])
 
 
 def retry_until_it_fits(
-    state: TrainState, samples: int, attempt: Callable[[], T], undo: Callable[[], None]
+    state: TrainState, batch_size: int, attempt: Callable[[], T], undo: Callable[[], None]
 ) -> T:
     """Return `attempt()`. If memory runs out, make `state` use less memory, and try again.
 
-    `samples` is the batch size of this rank. `undo` is called after each failure. Raises
+    `batch_size` is the batch size of this rank. `undo` is called after each failure. Raises
     VsodpipeError if a single sample does not fit.
     """
     while True:
@@ -65,21 +69,23 @@ def retry_until_it_fits(
         except (RuntimeError, MemoryError) as error:
             if not devices.is_out_of_memory(error):
                 raise
-            if state.accumulate >= samples and not state.can_start_checkpointing:
+            if state.accumulate >= batch_size and not state.can_start_checkpointing:
                 reason = f"even with one sample at a time{devices.quote_ambiguous_error(error)}"
                 raise _explain_too_large(state, reason) from error
         except ValueError as error:
-            if state.accumulate == state.stage.accumulate or _SINGLE_VALUE_ERROR not in str(error):
+            # Batch norm refuses a single sample. Explain that only if our splitting has caused it.
+            has_split_further = state.accumulate != state.stage.accumulate
+            if not has_split_further or _SINGLE_VALUE_ERROR not in str(error):
                 raise
             reason = "with two samples at a time, and its batch norm cannot train on one"
             raise _explain_too_large(state, reason) from error
-        # only here are the activations free, which the error's traceback held
+        # Outside of `except`, because the error's traceback keeps the activations alive.
         undo()
         devices.free_cache(str(state.device))
         if state.can_start_checkpointing:
             state.is_checkpointing = True
         else:
-            state.accumulate = min(2 * state.accumulate, samples)
+            state.accumulate = min(2 * state.accumulate, batch_size)
 
 
 def _explain_too_large(state: TrainState, reason: str) -> VsodpipeError:
@@ -103,9 +109,9 @@ def describe_checkpointing(state: TrainState) -> str:
     )
 
 
-def describe_fallback(state: TrainState, samples: int) -> str:
+def describe_fallback(state: TrainState, batch_size: int) -> str:
     """Return a warning on how the steps of a stage run after it ran out of memory."""
-    size = _compute_micro_batch_size(samples, state.accumulate)
+    size = _compute_micro_batch_size(batch_size, state.accumulate)
     has_norm = any(
         isinstance(module, _BATCH_NORMS) and module.training for module in state.network.modules()
     )
@@ -123,16 +129,19 @@ def warn_of_narrow_batch_norm(run: StageRun, network: nn.Module) -> None:
     divide among themselves; see `stream.sampling.lanes`.
     """
     window = run.clips.shard_window
-    kinds = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d)
-    has_batch_norm = any(isinstance(layer, kinds) and layer.training for layer in network.modules())
+    unsynchronised_norms = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d)
+    has_batch_norm = any(
+        isinstance(layer, unsynchronised_norms) and layer.training for layer in network.modules()
+    )
     if window is None or not run.provenance.get("has_lanes") or not has_batch_norm:
         return
-    micro_batches = run.job.ranks.world * run.stage.accumulate
-    shards = max(2, 2 * window.size // micro_batches)
-    min_shards = min(REMOTE_WINDOW, run.stage.batch // micro_batches)
-    if micro_batches > 1 and shards < min_shards:
+    micro_batch_count = run.job.ranks.world * run.stage.accumulate
+    # A whole batch draws on twice as many shards as the window's size.
+    shard_count = max(2, 2 * window.size // micro_batch_count)
+    min_shards = min(REMOTE_WINDOW, run.stage.batch // micro_batch_count)
+    if micro_batch_count > 1 and shard_count < min_shards:
         run.reporter.warn(
             f"stage {run.stage.name}: batch norm sees few videos, as each micro-batch comes from "
-            f"{shards} shards. For {min_shards}, start a run with "
-            f"--set data.window={math.ceil(min_shards * micro_batches / 2)}."
+            f"{shard_count} shards. For {min_shards}, start a run with "
+            f"--set data.window={math.ceil(min_shards * micro_batch_count / 2)}."
         )

@@ -1,4 +1,7 @@
-"""Multi-scale training: choose the sizes of a step from the recipe's `scales`; resize the batch."""
+"""Multi-scale training: vary the image size from step to step, by the recipe's `scales`.
+
+A step calls `choose_sizes`, and then `scale_batch` for each size.
+"""
 
 from typing import Any
 
@@ -13,7 +16,10 @@ Sample = dict[str, Any]
 
 
 def choose_sizes(stage: Stage, epoch: int, step: int) -> list[tuple[int, int]]:
-    """Return the sizes (H, W) of a step; each gets its own optimiser step."""
+    """Return the sizes (H, W) of a step: all scales under the rule "each", else a random one.
+
+    Each size gets its own optimiser step.
+    """
     sizes = [scale_size(stage.data.size, scale) for scale in stage.scales]
     if stage.scale_rule == "each":
         return sizes
@@ -31,9 +37,10 @@ def scale_size(size: tuple[int, int], scale: float) -> tuple[int, int]:
 
 
 def scale_batch(sample: Sample, size: tuple[int, int], stage: Stage) -> Sample:
-    """Return the batch at a `size` of `choose_sizes`.
+    """Scale a batch by the ratio of `size`, from `choose_sizes`, to the recipe's size.
 
-    If a `sample_transform` has given the batch another size, as by a crop, that is scaled instead.
+    Usually the result has exactly `size`. If the user's transform has cropped the batch, the crop
+    is scaled by that ratio instead.
     """
     if size == stage.data.size:
         return sample
@@ -51,8 +58,8 @@ def resize_batch(sample: Sample, size: tuple[int, int], stage: Stage) -> Sample:
     for key in {*stage.data.inputs, *stage.data.aux_inputs, "gt"} & sample.keys():
         shape = sample[key].shape
         if shape[-2:] != size:
-            images = sample[key].flatten(0, -4)
-            if has_exact_values(images) or key == "ignore":
+            images = sample[key].flatten(0, -4)  # (N, C, H, W)
+            if has_exact_values(images) or key == "ignore":  # labels must not be blended
                 images = resize_exactly(images, size)
             else:
                 images = F.interpolate(images, size, mode=mode, align_corners=is_aligned)

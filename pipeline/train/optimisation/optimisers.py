@@ -1,4 +1,7 @@
-"""Optimiser, parameter groups and learning rate schedule of a recipe."""
+"""Build the optimiser of a recipe, and compute and set its learning rate at each step.
+
+A *group* is a submodule with its own settings, from the recipe key `optim.groups.MODULE`.
+"""
 
 import math
 
@@ -12,11 +15,18 @@ from vsodpipe.models.recipe import Optim, ParameterGroup
 def build_optimiser(
     network: nn.Module, options: Optim, *, scaled: bool = False
 ) -> torch.optim.Optimizer:
-    """Return the optimiser; its groups have `factor` and `from_epoch` for their learning rate.
+    """Freeze the frozen groups of `network`, and return an optimiser for the other parameters.
 
-    Biases and norm weights have no weight decay unless the recipe enables it. Parameters of frozen
-    groups get no gradient. `scaled` is for gradients from a GradScaler, which may overflow. Raises
-    UsageError for a group of an unknown module.
+    Biases and norm weights have no weight decay unless the recipe enables it. Each of the
+    `param_groups` gets the extra keys `factor` and `from_epoch`, for `set_learning_rate`.
+
+    Args:
+        network: The network to train.
+        options: The section `optim` of the recipe.
+        scaled: Whether a GradScaler is in use, so that gradients may overflow.
+
+    Raises:
+        UsageError: If a group names an unknown module, or all parameters are frozen.
     """
     names = [name for name, _ in network.named_parameters()]
     for module in options.groups:
@@ -42,10 +52,10 @@ def build_optimiser(
         return torch.optim.SGD(
             param_groups, lr=options.lr, momentum=options.momentum, nesterov=options.nesterov
         )
-    kind = torch.optim.Adam if options.kind == "adam" else torch.optim.AdamW
+    optimiser_class = torch.optim.Adam if options.kind == "adam" else torch.optim.AdamW
     # A fused optimiser skips an overflowing step on the GPU, so the host need not wait to check.
     # SGD is not fused: it would use uninitialised memory if the first step overflows.
-    return kind(param_groups, lr=options.lr, fused=scaled or None)
+    return optimiser_class(param_groups, lr=options.lr, fused=scaled or None)
 
 
 def find_group(name: str, options: Optim) -> ParameterGroup:
@@ -69,21 +79,22 @@ def set_learning_rate(optimiser: torch.optim.Optimizer, lr: float, epoch: int) -
         group["lr"] = lr * group["factor"] if epoch >= group["from_epoch"] else 0.0
 
 
-def compute_learning_rate(options: Optim, step: int, total: int, epoch: int) -> float:
-    """Return the learning rate at `step` of `total` in `epoch`, counted from 0.
+def compute_learning_rate(options: Optim, step: int, total_steps: int, epoch: int) -> float:
+    """Return the scheduled learning rate. `step` and `epoch` count from 0 within the stage.
 
-    Cosine and poly start at `lr` and end at `min_lr`. As in A2S-v2, linear decreases at once.
+    Cosine and poly go from `lr` at the first step to `min_lr` at the last. Linear is already below
+    `lr` at the first step, as in A2S-v2.
     """
-    warmup = min(1.0, (step + 1) / (options.warmup_steps + 1))
+    warmup_factor = min(1.0, (step + 1) / (options.warmup_steps + 1))
     if options.schedule == "constant":
-        return warmup * options.lr
+        return warmup_factor * options.lr
     if options.schedule == "step":
-        drops = sum(epoch >= drop for drop in options.step_epochs)
-        return warmup * options.lr * options.step_factor**drops
-    share = step / max(1, total - 1)
+        drop_count = sum(epoch >= drop for drop in options.step_epochs)
+        return warmup_factor * options.lr * options.step_factor**drop_count
+    progress = step / max(1, total_steps - 1)
     remaining = {
-        "cosine": (1 + math.cos(math.pi * share)) / 2,
-        "poly": (1 - share) ** options.power,
-        "linear": 1 - (step + 1) / total,
+        "cosine": (1 + math.cos(math.pi * progress)) / 2,
+        "poly": (1 - progress) ** options.power,
+        "linear": 1 - (step + 1) / total_steps,
     }[options.schedule]
-    return warmup * (options.min_lr + (options.lr - options.min_lr) * remaining)
+    return warmup_factor * (options.min_lr + (options.lr - options.min_lr) * remaining)

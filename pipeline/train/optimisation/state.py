@@ -36,9 +36,9 @@ class TrainState:
     """The network with the EMA of the weights, if the recipe uses one."""
     stage: Stage
     blocks: CheckpointedBlocks
-    """What gradient checkpointing computes twice."""
+    """The submodules to which gradient checkpointing applies."""
     labels: RefinedLabels | None = None
-    """Refined labels, if the recipe uses them."""
+    """Predictions that replace the ground truth, if the recipe has `relabel_from`."""
     best: float | None = None
     """Best validation metric so far."""
     ema_updates: int = 0
@@ -86,10 +86,10 @@ class TrainState:
         if self.average is not None:
             self.ema_updates += 1
             if self.stage.ema_from_start:
-                _update_ema(self.average, self.network, self.stage.ema, self.stage.ema)
-            else:  # forget the initial weights
+                _update_ema(self.average, self.network, self.stage.ema, buffer_decay=self.stage.ema)
+            else:  # warm up the decay, so that the EMA soon forgets the initial weights
                 decay = min(self.stage.ema, (1 + self.ema_updates) / (10 + self.ema_updates))
-                _update_ema(self.average, self.network, decay, 0)
+                _update_ema(self.average, self.network, decay, buffer_decay=0)
 
     def no_sync_unless_last(self, *, is_last: bool) -> AbstractContextManager[Any]:
         """Return a context in which DDP synchronises gradients only for the last micro-batch."""
@@ -102,6 +102,7 @@ class TrainState:
         return {
             "optimiser": self.optimiser.state_dict(),
             "scaler": self.scaler.state_dict(),
+            # With an EMA, that is saved as the model, so the trained weights are kept here.
             "raw": None if self.average is None else self.network.state_dict(),
             "labels": None if self.labels is None else self.labels.state_dict(),
             "best": self.best,
@@ -133,21 +134,21 @@ class TrainState:
 def create_state(
     network: nn.Module, stage: Stage, device: str, ranks: Distributed, *, compiled: bool = False
 ) -> TrainState:
-    """Return the initial training state of a stage.
+    """Move `network` to the device, prepare it for training, and create its optimiser and EMA.
 
-    Raises UsageError if the device does not support the precision or synchronised batch norm, or
-    the network gradient checkpointing.
+    Raises UsageError if the recipe asks for a precision, synchronised batch norm or gradient
+    checkpointing that the device or network does not support.
     """
-    target = torch.device(device)
-    autocast, scaler = _set_up_precision(stage, target)
+    torch_device = torch.device(device)
+    autocast, scaler = _set_up_precision(stage, torch_device)
     if stage.sync_bn and ranks.world > 1:
-        if target.type != "cuda":
+        if torch_device.type != "cuda":
             raise UsageError("recipe key sync_bn: needs CUDA. Use --set sync_bn=false.")
         network = nn.SyncBatchNorm.convert_sync_batchnorm(network)
-    network.to(target).train()
+    network.to(torch_device).train()
     frozen.freeze_encoder(network)
     batch_norm.freeze_statistics(network, stage.optim)
-    protect_layers(network)
+    protect_layers(network)  # works around a bug of torch in strided convolutions on CPUs
     blocks = CheckpointedBlocks(network)
     if stage.gradient_checkpointing and not blocks:
         raise UsageError(
@@ -161,7 +162,7 @@ def create_state(
     if ranks.world > 1:
         forward = DistributedDataParallel(
             forward,
-            device_ids=[target] if target.type == "cuda" else None,
+            device_ids=[torch_device] if torch_device.type == "cuda" else None,
             find_unused_parameters=stage.find_unused_parameters,
         )
     labels = None if stage.relabel_from is None else RefinedLabels(stage.relabel_from)
@@ -171,7 +172,7 @@ def create_state(
         optimiser=optimiser,
         scaler=scaler,
         autocast=autocast,
-        device=target,
+        device=torch_device,
         average=average,
         stage=stage,
         blocks=blocks,
@@ -199,20 +200,22 @@ def _set_up_precision(
     stage: Stage, device: torch.device
 ) -> tuple[AbstractContextManager[Any], torch.amp.GradScaler]:
     """Return the autocast context and the gradient scaler for the recipe key `precision`."""
-    kind = stage.precision
-    if kind == "auto":
-        kind = "fp32"
+    precision = stage.precision
+    if precision == "auto":
+        precision = "fp32"
         if device.type == "cuda":
             # older GPUs emulate bf16, slowly
-            kind = "bf16" if torch.cuda.is_bf16_supported(including_emulation=False) else "fp16"
-    if kind == "fp16" and device.type != "cuda":
+            precision = (
+                "bf16" if torch.cuda.is_bf16_supported(including_emulation=False) else "fp16"
+            )
+    if precision == "fp16" and device.type != "cuda":
         raise UsageError("precision fp16 needs CUDA. Use --set precision=bf16 or fp32.")
-    if kind == "tf32" and not has_tf32(device):
+    if precision == "tf32" and not has_tf32(device):
         raise UsageError(
             f"precision tf32 needs an NVIDIA GPU since Ampere, got {device}. "
             "Use --set precision=fp32."
         )
-    dtype = {"bf16": torch.bfloat16, "fp16": torch.float16}.get(kind)
+    dtype = {"bf16": torch.bfloat16, "fp16": torch.float16}.get(precision)
     # With its cache, torch 2.9 gives no gradient to a weight that was first used under no_grad.
     autocast = torch.autocast(device.type, dtype, cache_enabled=False) if dtype else nullcontext()
-    return autocast, torch.amp.GradScaler(device.type, enabled=kind == "fp16")
+    return autocast, torch.amp.GradScaler(device.type, enabled=precision == "fp16")

@@ -1,8 +1,11 @@
-"""One training step on a batch.
+"""One training step on a batch (`train_step`).
 
-for each scale:
-    for each micro-batch: to the device -> autocast -> forward -> loss -> backward
-    clip gradients -> optimiser step -> EMA
+    for each scale:
+        for each micro-batch: to the device -> autocast -> forward -> loss -> backward
+        clip gradients -> optimiser step -> EMA
+
+Before its first step in a stage, the loop calls `detect_probabilities` and
+`agree_on_micro_batches`.
 """
 
 from collections.abc import Callable
@@ -38,11 +41,12 @@ def train_step(job: Job, state: TrainState, batch: Sample, position: Position) -
     """
     _seed_step(job, state.stage, position)
     sizes = multiscale.choose_sizes(state.stage, position.epoch, position.step)
-    local_terms = micro_batches.count_loss_terms(job.model, state.stage, batch)
-    (terms,) = job.ranks.all_reduce_mean([local_terms])  # as DDP takes the mean of the gradients
+    local_term_count = micro_batches.count_loss_terms(job.model, state.stage, batch)
+    # The mean over the ranks, because DDP also averages their gradients.
+    (term_count,) = job.ranks.all_reduce_mean([local_term_count])
     losses = []
     for size in sizes:
-        attempt = partial(_compute_gradients, job, state, batch, size, position.epoch, terms)
+        attempt = partial(_compute_gradients, job, state, batch, size, position.epoch, term_count)
         if job.ranks.world == 1:
             undo = _prepare_undo(job, state, position)
             losses += micro_batches.retry_until_it_fits(state, len(batch["key"]), attempt, undo)
@@ -56,20 +60,22 @@ def train_step(job: Job, state: TrainState, batch: Sample, position: Position) -
 
 
 def _compute_gradients(
-    job: Job, state: TrainState, batch: Sample, size: tuple[int, int], epoch: int, terms: float
+    job: Job, state: TrainState, batch: Sample, size: tuple[int, int], epoch: int, term_count: float
 ) -> list[Tensor]:
-    """Accumulate the gradients of `batch` at `size`; return each micro-batch's weighted loss.
+    """Accumulate the gradients of `batch`, resized to `size`; return the micro-batches' losses.
 
-    The weight of a micro-batch is its share of `terms`; see `count_loss_terms`.
+    `term_count` is the number of terms that the loss of a rank's whole batch averages, usually its
+    annotated frames. Each micro-batch's loss is weighted by its share, so the sum is that mean.
     """
     parts = micro_batches.split_batch(batch, state.accumulate)
     state.optimiser.zero_grad(set_to_none=True)
     losses = []
     for number, micro_batch in enumerate(parts, 1):
-        share = micro_batches.count_loss_terms(job.model, state.stage, micro_batch) / (terms or 1)
+        part_term_count = micro_batches.count_loss_terms(job.model, state.stage, micro_batch)
+        share = part_term_count / (term_count or 1)
         sample = train_data.move_to_device(micro_batch, state.device, job.model, state.stage.data)
         sample = multiscale.scale_batch(sample, size, state.stage)
-        if state.labels is not None:
+        if state.labels is not None:  # earlier predictions replace the labels; see `a2s.relabel`
             sample = state.labels.apply(sample)
         with (
             state.no_sync_unless_last(is_last=number == len(parts)),
@@ -109,7 +115,11 @@ def _seed_step(job: Job, stage: Stage, position: Position) -> None:
 
 
 def _prepare_undo(job: Job, state: TrainState, position: Position) -> Callable[[], None]:
-    """Return a function that reverts what `_compute_gradients` does from now on."""
+    """Return a function that reverts an attempt at this step, so that it can be repeated.
+
+    The function resets gradients, collected labels and the seed; within `TRIAL_STEPS`, also the
+    batch norm statistics.
+    """
     is_trial = state.steps_since_start < TRIAL_STEPS
     buffers = [(buffer, buffer.clone()) for buffer in state.network.buffers()] if is_trial else []
 
@@ -140,7 +150,7 @@ def agree_on_micro_batches(job: Job, state: TrainState, batch: Sample, position:
         weights = [] if state.optimiser.state else list(state.network.parameters())
         reserved = [torch.empty_like(weight) for weight in 2 * weights if weight.requires_grad]
         attempt = partial(
-            _compute_gradients, job, local_state, batch, size, position.epoch, terms=1
+            _compute_gradients, job, local_state, batch, size, position.epoch, term_count=1
         )
         micro_batches.retry_until_it_fits(local_state, len(batch["key"]), attempt, undo)
         del reserved

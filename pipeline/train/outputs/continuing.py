@@ -41,18 +41,20 @@ def compare_recipes(
 def compare_initial_weights(job: Job, run: Path) -> str | None:
     """Return how `--init` differs from that of `run`; None if it does not."""
     recorded_weights: Any = read_json(run / record_files.RUN).get("initial_weights")
+    # --init is recorded as {"file", "sha256"} or a list of such; other values mean no --init.
     entries = recorded_weights if isinstance(recorded_weights, list) else [recorded_weights]
-    files = [entry for entry in entries if isinstance(entry, dict) and "file" in entry]
-    if not files or not job.init:
-        is_same = not files and not job.init
+    init_entries = [entry for entry in entries if isinstance(entry, dict) and "file" in entry]
+    if not init_entries or not job.init:
+        is_same = not init_entries and not job.init
     elif all(path.exists() for path in job.init):
         digests = [run_folder.hash_file(file) for file in run_folder.locate_initial_weights(job)]
-        is_same = digests == [entry.get("sha256") for entry in files]
+        is_same = digests == [entry.get("sha256") for entry in init_entries]
     else:  # a started run no longer needs the files, so they may be gone: compare the paths
-        is_same = all(_is_below_any(Path(entry["file"]), job.init) for entry in files)
+        is_same = all(_is_below_any(Path(entry["file"]), job.init) for entry in init_entries)
     if is_same:
         return None
-    return f"other initial weights: {few([entry['file'] for entry in files]) or 'no --init'}"
+    recorded_files = [entry["file"] for entry in init_entries]
+    return f"other initial weights: {few(recorded_files) or 'no --init'}"
 
 
 def _is_below_any(file: Path, paths: Sequence[Path]) -> bool:
@@ -64,7 +66,8 @@ def find_interrupted(job: Job) -> Path | None:
     for run in list_idle_runs(record_files.RUN):
         with suppress(VsodpipeError, OSError):  # a run of something else, or a damaged one
             if (run / "checkpoints" / f"{job.stages[-1].name}.pt").exists():
-                continue
+                continue  # finished
+            # This raises for a run of another network or on other data.
             stages = run_folder.read_saved_stages(run, job.model, job.source)
             if not (compare_recipes(stages, job.stages) or compare_initial_weights(job, run)):
                 return run
@@ -78,7 +81,7 @@ def list_idle_runs(file_name: str) -> Iterator[Path]:
         with suppress(OSError):
             runs_with_time.append((file.stat().st_mtime_ns, file.parent))
     for _, run in sorted(runs_with_time, reverse=True):
-        try:
+        try:  # a running training holds the lock
             with locks.hold_lock_or_raise(run, BlockingIOError):
                 pass
         except OSError:

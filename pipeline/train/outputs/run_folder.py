@@ -2,7 +2,7 @@
 
 `train.loop` uses this module to lock the folder, to record the *provenance* (what the run was
 trained on), and to check on resuming that data and recipe are unchanged. The arguments
-`selections` and `clips` have an item per stage: its datasets, and its training samples.
+`data_by_stage` and `clips` have an item per stage: its datasets, and its training samples.
 
 recipe.toml      the effective recipe of every stage
 run.json         model, stages, videos, samples, fingerprints of manifest, flow and initial weights
@@ -64,8 +64,10 @@ class Job:
     source: Source
     stages: tuple[recipe.Stage, ...]
     run: Path
+    """The run folder."""
     device: str
     workers: int
+    """The number of data loading threads."""
     init: tuple[Path, ...] = ()
     """Runs or checkpoints with the initial weights of the first stage."""
     ranks: Distributed = Distributed()
@@ -86,7 +88,7 @@ class Job:
 
     @property
     def result(self) -> Path:
-        """The checkpoint that a finished run has."""
+        """The checkpoint of the last stage, which exists once the run is finished."""
         return self.run / "checkpoints" / f"{self.stages[-1].name}.pt"
 
     @property
@@ -132,15 +134,17 @@ def _has_contents(run: Path) -> bool:
 
 
 def locate_initial_weights(job: Job) -> list[Path]:
-    """Return the checkpoints of `--init` for the first stage.
+    """Resolve the paths of `--init` to checkpoint files.
 
-    A stage with `init_from` needs a checkpoint per named stage, in order, or one of itself.
-    Raises UsageError for any other number, and WeightsError for a missing file.
+    Usually there is one. If the first stage merges several stages (`init_from`), the user gives a
+    path for each in order, one run folder with all of them, or one checkpoint of the stage itself.
+
+    Raises UsageError for any other number of paths, and WeightsError for a missing file.
     """
     init_stages = job.stages[0].init_from
     paths = job.init
     if len(paths) == 1 and paths[0].is_dir():
-        paths *= max(1, len(init_stages))
+        paths *= max(1, len(init_stages))  # the same run folder for each stage
     if len(paths) > 1 and len(paths) != len(init_stages):
         needs = f"needs {', '.join(init_stages)}" if init_stages else "takes one"
         raise UsageError(f"--init: got {len(paths)}, but stage {job.stages[0].name} {needs}.")
@@ -154,10 +158,10 @@ def locate_initial_weights(job: Job) -> list[Path]:
 
 
 def build_provenance(
-    job: Job, selections: Sequence[StageData], clips: Sequence[Clips]
+    job: Job, data_by_stage: Sequence[StageData], clips: Sequence[Clips]
 ) -> dict[str, Any]:
     """Return what `run.json` and every checkpoint record of the data and the initial weights."""
-    flow_entries = _describe_flow(job, selections, clips)
+    flow_entries = _describe_flow(job, data_by_stage, clips)
     initial_weights = _describe_initial_weights(job)
 
     # Each of these maps the name of a stage to facts about its datasets.
@@ -170,7 +174,7 @@ def build_provenance(
         init_files = locate_initial_weights(job)
         trained_on[trained.INITIAL_WEIGHTS] = trained.read_training_videos(init_files)
     stages_from_files = []
-    for stage, data, stage_clips in zip(job.stages, selections, clips, strict=True):
+    for stage, data, stage_clips in zip(job.stages, data_by_stage, clips, strict=True):
         training_splits = [data.training.split(name) for name in data.datasets]
         trained_on[stage.name] = _fingerprint_videos(job.source, training_splits)
         training_sets[stage.name] = accounting.account_for_datasets(stage, data, stage_clips)
@@ -179,19 +183,19 @@ def build_provenance(
         validation_videos[stage.name] = {
             split.dataset: [video.name for video in split.videos] for split in data.validation
         }
-        if not any(reader.packing for reader in stage_clips.readers):
+        if not any(reader.packing for reader in stage_clips.readers):  # only stores have `packing`
             stages_from_files.append(stage.name)
 
     network_code = models.code(job.model)  # empty for a built-in network
     return {
         **({"network": network_code} if network_code else {}),
         "manifest": redact(use_slashes(str(job.source.file))),
-        **data_hashes.record_hashes(job.source, job.stages),
+        **data_hashes.build_hash_entries(job.source, job.stages),
         **flow_entries,
         "initial_weights": initial_weights,
         "trained_on": trained_on,
         "training_sets": training_sets,
-        "frames_and_masks": _hash_frames_and_masks(job.source, selections),
+        "frames_and_masks": _hash_frames_and_masks(job.source, data_by_stage),
         "stores": describe_stores(clips),
         "has_lanes": True,  # the order of samples; see `stream.sampling.lanes`
         "stages_from_files": stages_from_files,
@@ -203,24 +207,24 @@ def build_provenance(
 
 
 def _describe_flow(
-    job: Job, selections: Sequence[StageData], clips: Sequence[Clips]
+    job: Job, data_by_stage: Sequence[StageData], clips: Sequence[Clips]
 ) -> dict[str, Any]:
     """Return the entries of the provenance about flow, without the zero flow of still images."""
-    names = dict.fromkeys(name for data in selections for name in data.datasets)
+    names = dict.fromkeys(name for data in data_by_stage for name in data.datasets)
     splits = {name: job.source.split(name) for name in names}
-    flows = {name: split.flow for name, split in splits.items() if not split.is_still}
+    records = {name: split.flow for name, split in splits.items() if not split.is_still}
     flows_at_cuts = []
     for stage, stage_clips in zip(job.stages, clips, strict=True):
         for reader in stage_clips.readers:
-            if reader.dataset in flows:
+            if reader.dataset in records:
                 flows_at_cuts.append(reader.read_flow_at_cuts())
                 # A manifest describes only flow images; the store describes the vectors.
                 if stage.data.needs_vectors and reader.packing:
-                    flows[reader.dataset] = reader.packing.flow_records[stage.data.flow]
+                    records[reader.dataset] = reader.packing.flow_records[stage.data.flow]
     return {
-        "flow": {name: record["fingerprint"] for name, record in flows.items() if record},
-        "flow_records": {name: record for name, record in flows.items() if record},
-        "frame_rates": {name: flow_settings.name_frame_rate(splits[name]) for name in flows},
+        "flow": {name: record["fingerprint"] for name, record in records.items() if record},
+        "flow_records": {name: record for name, record in records.items() if record},
+        "frame_rates": {name: flow_settings.name_frame_rate(splits[name]) for name in records},
         "flow_stops_at_cuts": bool(flows_at_cuts) and all(flow.stops for flow in flows_at_cuts),
         "flow_crosses_cuts": any(flow.crossed_videos for flow in flows_at_cuts),
     }
@@ -256,20 +260,20 @@ def _fingerprint_videos(
     return {split.dataset: current.fingerprint_frames(source, split) for split in splits}
 
 
-def identify_data(job: Job, selections: Sequence[StageData]) -> dict[str, Any]:
-    """Return the names and hashes of the data of a run, which do not depend on where it lies."""
-    names = {name for data in selections for name in data.datasets}
-    files = _hash_frames_and_masks(job.source, selections)
+def identify_data(job: Job, data_by_stage: Sequence[StageData]) -> dict[str, Any]:
+    """Return the names and hashes of a run's data, without paths, for comparison between nodes."""
+    names = {name for data in data_by_stage for name in data.datasets}
+    content_hashes = _hash_frames_and_masks(job.source, data_by_stage)
     return {
         "datasets": ", ".join(sorted(names)),
-        **data_hashes.hash_data(job.source, job.stages),
-        **{f"frames and masks of {name}": digest for name, digest in files.items()},
+        **data_hashes.hash_manifest_entries(job.source, job.stages),
+        **{f"frames and masks of {name}": digest for name, digest in content_hashes.items()},
     }
 
 
-def _hash_frames_and_masks(source: Source, selections: Sequence[StageData]) -> dict[str, str]:
+def _hash_frames_and_masks(source: Source, data_by_stage: Sequence[StageData]) -> dict[str, str]:
     """Return dataset -> hash of its frames and masks, for local files."""
-    names = dict.fromkeys(name for data in selections for name in data.datasets)
+    names = dict.fromkeys(name for data in data_by_stage for name in data.datasets)
     hashes = {name: data_hashes.hash_contents(source, source.split(name)) for name in names}
     return {name: digest for name, digest in hashes.items() if digest is not None}
 
@@ -281,19 +285,22 @@ def describe_stores(clips: Sequence[Clips]) -> dict[str, str]:
 
 
 def find_changed_data(
-    job: Job, selections: Sequence[StageData], provenance: Mapping[str, Any]
+    job: Job, data_by_stage: Sequence[StageData], provenance: Mapping[str, Any]
 ) -> list[str]:
     """Return the datasets whose frames or masks have changed since the run started."""
     old = provenance.get("frames_and_masks", {})
-    new = _hash_frames_and_masks(job.source, selections)
+    new = _hash_frames_and_masks(job.source, data_by_stage)
     return [name for name, digest in new.items() if old.get(name, digest) != digest]
 
 
 def check_unchanged(
-    job: Job, selections: Sequence[StageData], clips: Sequence[Clips], provenance: Mapping[str, Any]
+    job: Job,
+    data_by_stage: Sequence[StageData],
+    clips: Sequence[Clips],
+    provenance: Mapping[str, Any],
 ) -> None:
     """Raise DataError if frames, masks or stores have changed since the run started."""
-    if changed := find_changed_data(job, selections, provenance):
+    if changed := find_changed_data(job, data_by_stage, provenance):
         raise DataError(
             f"{job.run}: frames or masks of {few(changed)} have changed since the run started. "
             f"Start a new run; to keep the weights, add --init {shell(job.run)}."

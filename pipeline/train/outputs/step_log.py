@@ -25,19 +25,24 @@ class PendingStep:
     batch: Sample
     """Must stay alive while it is copied to the GPU."""
     read_loss: Callable[[], Tensor]
-    """Waits for this step, but not for the next one."""
+    """Returns the loss. It waits until the GPU has finished this step, but not the next one."""
     measurements: dict[str, float]
     """Learning rate, time and memory."""
 
 
 @dataclass
 class StepLog:
-    """Logs each step one step late, because reading a loss at once would stall the GPU."""
+    """Logs each step one step late, because reading a loss at once would stall the GPU.
+
+    After starting a step, the loop calls `log_pending` for the previous step, and then assigns the
+    new step to `pending`.
+    """
 
     run: StageRun
     state: TrainState
     events: IO[str]
     counter: Counter
+    """The progress bar."""
     throughput: Throughput
     pending: PendingStep | None = None
 

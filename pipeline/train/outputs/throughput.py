@@ -22,52 +22,60 @@ FORECAST_SECONDS = 15.0
 
 
 class Throughput:
-    """Measures the steps of one stage."""
+    """Measures the steps of one stage.
 
-    def __init__(self, batch: int, device: torch.device) -> None:
-        self._batch_size = batch
+    Iterate over `time_batches(loader)`, and call `measure_step` at the end of each step. `describe`
+    and `forecast` format the results.
+    """
+
+    def __init__(self, batch_size: int, device: torch.device) -> None:
+        self._batch_size = batch_size
         self._device = device
-        self._began = time.monotonic()
-        self._waited = 0.0
+        self._step_started_at = time.monotonic()
+        self._wait_seconds = 0.0
         self._step_mean = 0.0
         self._wait_mean = 0.0
-        self._first_steps: list[float] | None = []
+        self._early_durations: list[float] | None = []
         """Seconds of each step so far; None after the forecast."""
 
     def time_batches(self, batches: Iterable[T]) -> Iterator[T]:
         """Yield the batches, and measure the waiting time."""
-        self._began = time.monotonic()
+        self._step_started_at = time.monotonic()
         for batch in batches:
-            self._waited = time.monotonic() - self._began
+            self._wait_seconds = time.monotonic() - self._step_started_at
             yield batch
-            self._began = time.monotonic()
+            self._step_started_at = time.monotonic()
 
     def measure_step(self) -> dict[str, float]:
         """Return seconds and memory (GB) of the step that just ended."""
-        seconds = time.monotonic() - self._began
-        if self._first_steps is not None:
-            self._first_steps.append(seconds)
-        decay = MEAN_DECAY if self._step_mean else 0.0
+        seconds = time.monotonic() - self._step_started_at
+        if self._early_durations is not None:
+            self._early_durations.append(seconds)
+        decay = MEAN_DECAY if self._step_mean else 0.0  # the first step initialises the means
         self._step_mean = decay * self._step_mean + (1 - decay) * seconds
-        self._wait_mean = decay * self._wait_mean + (1 - decay) * self._waited
+        self._wait_mean = decay * self._wait_mean + (1 - decay) * self._wait_seconds
         return {
             "seconds": seconds,
-            "data_wait": self._waited,
+            "data_wait": self._wait_seconds,
             "memory_gb": self._measure_peak_memory(),
         }
 
     def forecast(self, steps: int, later_steps: int) -> str | None:
-        """Return a message with device, peak memory and remaining time, once per stage; else None.
+        """Return a message with device, peak memory and remaining time.
 
-        `steps` remain in this stage, and `later_steps` in the stages that follow.
+        The message comes once, as soon as enough steps are measured; all other calls return None.
+
+        Args:
+            steps: The number of steps that remain in this stage.
+            later_steps: The number of steps of all later stages.
         """
-        seconds = self._first_steps
-        if not seconds:
+        durations = self._early_durations
+        if not durations:
             return None
-        if steps and len(seconds) < FORECAST_STEPS and sum(seconds) < FORECAST_SECONDS:
+        if steps and len(durations) < FORECAST_STEPS and sum(durations) < FORECAST_SECONDS:
             return None
-        self._first_steps = None
-        step_seconds = statistics.median(seconds[1:] or seconds)
+        self._early_durations = None
+        step_seconds = statistics.median(durations[1:] or durations)
         memory = self._measure_peak_memory()
         text = f"runs on {self._name_device()}, needs about {memory:.1f} GB of memory"
         if steps:

@@ -3,6 +3,8 @@
     torchrun --nproc-per-node 2 -- $(which vsodpipe) train dbsnet --manifest manifests/davis.json
 
 Every rank trains on its share of each batch; only rank 0 reads and writes the run folder.
+Call `assign_device`, then enter `join_process_group`, which yields a `Distributed`. All ranks must
+call its methods together; in a single process, they need no communication.
 """
 
 import os
@@ -76,14 +78,18 @@ class Distributed:
         return result
 
     def _raise_first_failure(self, local_failure: tuple[int, str] | None) -> None:
-        """Raise the error of the lowest rank that has one, given as exit code and message."""
-        failure = next(filter(None, self.gather(local_failure)), None)
-        if failure is None:
+        """Exchange failures between all ranks, and raise that of the lowest rank, if any.
+
+        `local_failure` is (exit code, message), or None if this rank has succeeded.
+        """
+        failures = [failure for failure in self.gather(local_failure) if failure is not None]
+        if not failures:
             return
         if local_failure is not None and self.is_main:
             return  # the caller re-raises the original exception, which keeps its class
-        exit_code, message = failure
-        raise (UsageError if exit_code == UsageError.exit_code else VsodpipeError)(message)
+        exit_code, message = failures[0]
+        error_class = UsageError if exit_code == UsageError.exit_code else VsodpipeError
+        raise error_class(message)
 
     def run_on_main(self, function: Callable[[], T]) -> T:
         """Call `function` on rank 0 only; all ranks get its result, or its VsodpipeError."""
@@ -127,7 +133,10 @@ def is_communication_error(error: BaseException) -> bool:
 
 
 def explain_communication_error(error: BaseException, resuming: str = "") -> VsodpipeError:
-    """Return an error that quotes one of the backend; `resuming` says how to continue the run."""
+    """Turn an error of NCCL or Gloo into a VsodpipeError with the likely cause.
+
+    `resuming` is a sentence to append, on how to continue the run.
+    """
     quote = " ".join(str(error).split()).rstrip(".")
     if "nccl" in quote.lower():
         explanation = (

@@ -36,7 +36,7 @@ def share_saved_stages(
 def share_checkpoints(
     ranks: Distributed, read: Callable[[], Sequence[Checkpoint]]
 ) -> list[Checkpoint]:
-    """Return the checkpoints that `read` returns on rank 0."""
+    """Call `read` on rank 0 only, and return its checkpoints on every rank."""
     if ranks.world == 1:
         return list(read())
     payloads = ranks.run_on_main(
@@ -84,7 +84,7 @@ def check_same_position(job: Job, clips: Sequence[Clips], position: Position) ->
         return
     values: dict[str, Any] = {**asdict(position), **run_folder.describe_stores(clips)}
     for stage, stage_clips in zip(job.stages, clips, strict=True):
-        values[f"samples of stage {stage.name}"] = stage_clips.state(0, 0).order
+        values[f"samples of stage {stage.name}"] = stage_clips.state(epoch=0, step=0).order
     _check_agreement(job.ranks, "position in the data", values, _SAME_DATA)
 
 
@@ -94,6 +94,7 @@ _SAME_DATA = "Give every node the same manifest, files and stores, or name one s
 def _check_agreement(
     ranks: Distributed, subject: str, local_values: dict[str, Any], remedy: str
 ) -> None:
+    """Raise UsageError on all ranks if the `local_values` of any rank differ from rank 0's."""
     main_values, *other_values = ranks.gather(local_values)
     for rank, values in enumerate(other_values, 1):
         if changed_keys := derived.list_changed_keys(values, main_values):

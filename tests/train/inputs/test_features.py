@@ -266,7 +266,7 @@ def test_a_run_that_began_with_files_keeps_them(source, tmp_path, quiet, monkeyp
     expected = checkpoint.read(train_loop.train(whole, quiet), None).state_dict
     job = small_job.job(source, tmp_path / "run", "data.size=[32, 40]", "epochs=2")
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
-        patch.setattr(train_loop, "_run_stages", interrupt)
+        patch.setattr(train_loop, "_train_remaining_stages", interrupt)
         train_loop.train(job, quiet)
     pack_train(source, Path(source.root, "TINY_train.zarr"))
     resumed = checkpoint.read(train_loop.train(job, quiet, resume=True), None).state_dict
