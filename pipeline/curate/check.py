@@ -24,7 +24,10 @@ _UNREADABLE = ("missing", "damaged", "size")
 def check_sources(
     sources: Sequence[Source], reporter: Reporter, *, quick: bool = False, data: Path | None = None
 ) -> manifest_check.Verdict:
-    """Check manifests as `check_manifests` does. Unless `quick`, also compare their pixels."""
+    """Check the files of manifests, then the order and pairing of frames, then look for leaks.
+
+    With `quick`, only the first step runs, on image headers. `data` is the data root, for cards.
+    """
     verdict = manifest_check.check_manifests(sources, reporter, quick=quick, data=data)
     if quick:
         return verdict
@@ -42,6 +45,7 @@ def check_sources(
 
 
 def _find_leaks(sources: Sequence[Source], reporter: Reporter) -> Iterator[Fault]:
+    """Yield a fault for each stretch of evaluation frames that is also in the training data."""
     for group in _group_sources(sources):
         readers: dict[str, list[DatasetReader]] = {"train": [], "test": []}
         for source in group:
@@ -66,4 +70,5 @@ def _group_sources(sources: Sequence[Source]) -> list[list[Source]]:
 
 
 def _is_held_out(source: Source) -> bool:
+    """Return whether a manifest has validation data that was split off another dataset."""
     return any(split.origin and split.split == "val" for split in source.manifest.datasets)

@@ -33,7 +33,7 @@ from vsodpipe.runtime.progress import Reporter
 
 @dataclass(frozen=True, slots=True)
 class ExportedFiles:
-    """Number of exported files of one dataset."""
+    """Where one dataset was exported to, and its numbers of videos and frames."""
 
     folder: str
     videos: int
@@ -42,7 +42,7 @@ class ExportedFiles:
 
 @dataclass(frozen=True)
 class ExportSummary:
-    """Result of an export."""
+    """The result of an export: the datasets by name in `sets`, and numbers of files."""
 
     sets: dict[str, ExportedFiles]
     linked: int
@@ -75,24 +75,32 @@ class ExportPlan:
     sets: dict[str, ExportedFiles] = field(default_factory=dict)
     """By dataset."""
     records: dict[str, str] = field(default_factory=dict)
-    """The text of each `inheritance.FolderRecord`, by its path."""
+    """Path -> JSON of a folder's cuts and selections. An empty text deletes the file."""
 
 
 def run(
     names: Sequence[str], layout: str, out: Path, root: Path, reporter: Reporter
 ) -> ExportSummary:
-    """Link datasets into folder `out` in a published layout.
+    """Link datasets into a folder in a published layout. Files of an equal export are kept.
 
-    `names` are manifests, or datasets or groups of the data root `root`. Masks that the published
-    loaders would misread (palette, 0 and 1, not PNG) are converted to 0/255 PNG. Existing files are
-    kept. Raises UsageError for unknown names and unsupported datasets, and DataError for missing
-    files, conflicting names and if `out` has other files, before anything is written.
+    Masks that the published loader would misread (palette, 0 and 1, not PNG) are converted to 0/255
+    PNG.
+
+    Args:
+        names: Manifests, or datasets or groups of the data root.
+        layout: A key of `LAYOUTS`.
+        out: The output folder.
+        root: The data root.
+        reporter: Receives progress and warnings.
+
+    Raises UsageError for unknown names and unsupported datasets. Raises DataError for missing
+    files, conflicting names, and foreign files in `out`.
     """
     real_out = Path(os.path.realpath(out))
     if Path(os.path.realpath(root)) in (real_out, *real_out.parents):
         raise UsageError(f"{out} is inside the data root. Choose another folder.")
     plan = _plan_export(names, layout, root, reporter)
-    existing = _check_existing(out, plan)
+    existing = _list_reusable_files(out, plan)
     for path, text in plan.records.items():  # first, so that no frame is ever without its record
         if text:
             write_bytes(out / path, text.encode())
@@ -142,14 +150,14 @@ def _plan_export(names: Sequence[str], layout: str, root: Path, reporter: Report
     return plan
 
 
-def _check_existing(out: Path, plan: ExportPlan) -> set[str]:
+def _list_reusable_files(out: Path, plan: ExportPlan) -> set[str]:
     """Return the files in `out`. Raises DataError for one that `plan` would not write."""
     if out.exists() and not out.is_dir():
         raise DataError(f"{out}: is a file. Choose another folder with --out.")
     tree = file_tree.scan_folder(out) if out.exists() else {}
     existing = {folder + file for folder, files in tree.items() for file in files}
     for path in sorted(existing):
-        if path not in plan.files or not _is_same(out / path, *plan.files[path]):
+        if path not in plan.files or not _matches_planned_file(out / path, *plan.files[path]):
             raise DataError(
                 f"{out} has other files: {path}. Choose a new folder with --out, and export "
                 "all its datasets in one command."
@@ -193,7 +201,9 @@ def format_summary(summary: ExportSummary, out: Path) -> Iterator[str]:
     )
 
 
-def _is_same(target: Path, source: Path | str, encoding: mask_decoding.MaskEncoding | None) -> bool:
+def _matches_planned_file(
+    target: Path, source: Path | str, encoding: mask_decoding.MaskEncoding | None
+) -> bool:
     """Return whether a file of an earlier export is what this one would write."""
     if isinstance(source, Path) and not (target.exists() and source.exists()):
         return False
@@ -241,7 +251,7 @@ def _choose_scheme(layout: str, split: Split, cards: Mapping[str, Card]) -> Path
 def _name_folder(
     scheme: PathScheme, dataset: str, layout: Layout, cards: Mapping[str, Card]
 ) -> str:
-    """Return the name of the folder of `dataset` in `layout`."""
+    """Return the folder name of `dataset` in `layout`, which fills `{set}` in path patterns."""
     card_and_split = find_card_among(dataset, cards)
     name = dataset if card_and_split is None or scheme.full_names else card_and_split[0].name
     blanks = "".join(char for char in layout.forbidden_in_videos if char.isspace())
@@ -255,7 +265,7 @@ def _replace_characters(name: str, forbidden: str) -> str:
 
 @dataclass
 class _DatasetPlanner:
-    """Adds one dataset to a plan."""
+    """Adds the files of one dataset to an `ExportPlan`. The entry point is `add_all`."""
 
     layout: Layout
     scheme: PathScheme
@@ -275,19 +285,8 @@ class _DatasetPlanner:
         split = self.split
         frames_by_video = {}
         for video in split.videos:
-            frames = [frame for frame in video.frames if frame.gt or not scheme.every_mask]
-            if len(frames) < len(video.frames):
-                names = [f"{video.name}/{frame.name}" for frame in video.frames if not frame.gt]
-                self._note_change(
-                    "frames without a mask are skipped; the loader needs masks", *names
-                )
-            if frames:
-                name = video.name
-                if not scheme.stills:
-                    name = _replace_characters(name, self.layout.forbidden_in_videos)
-                if name != video.name:
-                    reason = f"videos are renamed, because {self.layout.why_forbidden}"
-                    self._note_change(reason, f"{video.name} is {name}")
+            if frames := self._select_frames(video):
+                name = self._name_video(video)
                 frames_by_video[name] = frames
                 self._add_video(video, name, frames)
         if not frames_by_video:
@@ -295,6 +294,7 @@ class _DatasetPlanner:
                 f"{split.dataset} has no masks, but {self.layout.title} needs them for all frames. "
                 "Choose another layout."
             )
+        # The summary shows the folder of images and masks, up to the first open placeholder.
         common = posixpath.commonpath([scheme.img, scheme.gt])
         folder = common.replace("{set}", self.folder).partition("/{")[0]
         frames_written = sum(map(len, frames_by_video.values()))
@@ -306,6 +306,24 @@ class _DatasetPlanner:
             self.plan.notes.append(f"{split.dataset}: {scheme.note}")
         for reason, names in self.changes.items():
             self.plan.notes.append(f"{split.dataset}: {len(names)} {reason} (first: {names[0]})")
+
+    def _select_frames(self, video: Video) -> list[Frame]:
+        """Return the frames to export: all, or the annotated frames if the loader needs masks."""
+        frames = [frame for frame in video.frames if frame.gt or not self.scheme.every_mask]
+        if len(frames) < len(video.frames):
+            names = [f"{video.name}/{frame.name}" for frame in video.frames if not frame.gt]
+            self._note_change("frames without a mask are skipped; the loader needs masks", *names)
+        return frames
+
+    def _name_video(self, video: Video) -> str:
+        """Return the exported name of a video, without characters that the loader forbids."""
+        if self.scheme.stills:
+            return video.name
+        name = _replace_characters(video.name, self.layout.forbidden_in_videos)
+        if name != video.name:
+            reason = f"videos are renamed, because {self.layout.why_forbidden}"
+            self._note_change(reason, f"{video.name} is {name}")
+        return name
 
     def _add_records(self) -> None:
         """Plan the files that keep cuts and selections, and note that the loader ignores them."""
@@ -341,6 +359,7 @@ class _DatasetPlanner:
         return stems if sorted(stems) == stems else padded_numbers
 
     def _add_video(self, video: Video, name: str, frames: Sequence[Frame]) -> None:
+        """Plan the files and txt rows of the `frames` of a video, under its exported `name`."""
         scheme = self.scheme
         placeholders = {"set": self.folder, "video": name}
         if "{class}" in scheme.img:
@@ -371,13 +390,20 @@ class _DatasetPlanner:
     def _add_file(
         self, kind: str, pattern: str, placeholders: Mapping[str, str], relative: str
     ) -> str:
-        """Add a file, and return its new path."""
+        """Plan one file, and return its path in the export. Raises DataError if that is taken.
+
+        Args:
+            kind: Such as img or gt.
+            pattern: The layout's path pattern. The ending `.*` keeps the file's extension.
+            placeholders: The values for the pattern, such as `{"video": "bear", ...}`.
+            relative: The path of the original file in the manifest.
+        """
         source = self.root / relative
         suffix = source.suffix.lower()
         suffix = ".jpg" if suffix in images.JPEG_SUFFIXES else suffix
         path = pattern.format_map(placeholders)
         if path.endswith(".*"):
-            path = path[:-2] + suffix
+            path = path.removesuffix(".*") + suffix
         elif kind != "gt" and not path.endswith(suffix):
             reason = "images have another extension; loaders detect the actual format"
             self._note_change(reason, f"{source.name} is {path.rpartition('/')[2]}")

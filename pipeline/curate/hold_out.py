@@ -1,17 +1,18 @@
 """`vsodpipe manifest --hold-out`: split datasets by video into training and validation data.
 
-The entry point is `split_source`. A side is train or val. A unit is a set of videos that must be on
-the same side: copies, which share frames, or pieces of one recording.
+A *side* is train or val. A *unit* is a set of videos that must be on the same side: *copies*, which
+share frames, or *pieces* that were cut from one longer recording.
 
-The side of a unit follows from a hash of the seed and a video name. So the side depends neither on
-unrelated videos nor on the form of the dataset, and the held-out share only approaches the
-fraction.
+`split_source` is the entry point. It finds the related videos, lets `choose_videos` pick the
+validation videos of each dataset, and builds the new manifest. The side of a unit follows from a
+hash of the seed and a video name, so it does not depend on unrelated videos. In return, the
+held-out share only approximates the fraction.
 """
 
 import hashlib
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import chain, pairwise
+from itertools import pairwise
 from typing import TypeVar
 
 from vsodpipe.errors import DataError, UsageError, counted, few
@@ -105,9 +106,76 @@ def split_source(
             parts = _split_dataset(split, held_out[split.dataset], hold_out, reporter)
         splits += parts
         roots |= {part.dataset: source.of(split).root for part in parts}
-    _warn_of_share(splitter, held_out, hold_out.fraction, format_command, reporter)
+    _warn_if_far_from_fraction(splitter, held_out, hold_out.fraction, format_command, reporter)
     manifest = source.manifest.model_copy(update={"datasets": tuple(splits)})
     return replace(source, manifest=manifest, roots=roots if source.roots else {})
+
+
+def choose_videos(
+    dataset: str,
+    has_masks: Mapping[str, bool],
+    hold_out: HoldOut,
+    groups: Iterable[Collection[str]],
+    reporter: Reporter,
+    *,
+    pieces: Iterable[Collection[str]] = (),
+    decided: Mapping[str, bool] | None = None,
+) -> set[str]:
+    """Return the videos to hold out.
+
+    Each side gets at least one video, with masks if the dataset has any, unless all are `decided`.
+    Raises DataError if the dataset has too few for that.
+
+    Args:
+        dataset: The original name of the dataset.
+        has_masks: Whether each video has ground truth.
+        hold_out: The fraction and the seed.
+        groups: Videos that share frames, and are never parted.
+        reporter: Is warned if a recording has to be parted.
+        pieces: Videos of one recording, besides those whose names say so.
+        decided: Whether a video is held out, if a related one in another dataset decides that.
+    """
+    groups = list(groups)
+    decided = decided or {}
+    is_usable = has_masks if any(has_masks.values()) else dict.fromkeys(has_masks, True)
+
+    def list_usable(units: Iterable[frozenset[str]]) -> list[frozenset[str]]:
+        """Return the units that have masks; all units if the dataset has no masks."""
+        return [unit for unit in units if any(is_usable[video] for video in unit)]
+
+    units = _merge_groups(has_masks, [*groups, *pieces, *_group_by_recording(dataset, has_masks)])
+    has_conflicting_sides = any(
+        len({decided[v] for v in unit if v in decided}) > 1 for unit in units
+    )
+    if has_conflicting_sides or (len(list_usable(units)) < 2 and not decided):
+        # Whole recordings allow no split, so only copies stay together.
+        units = _merge_groups(has_masks, groups)
+        if len(list_usable(units)) < 2 and not decided:
+            raise _make_too_few_error(dataset, has_masks, units)
+        reporter.warn(
+            f"{dataset}: by their names or frames, all videos are shots of one. They are split."
+        )
+    ranks = {unit: _rank_unit(dataset, unit, hold_out.seed) for unit in units}
+    earlier_sides = hold_out.earlier.get(dataset, {})
+    val_units = set()
+    for unit in units:
+        # Precedence: relatives in other datasets, then an earlier hold-out, then the hash.
+        sides = [decided[video] for video in unit if video in decided]
+        sides = sides or [earlier_sides[video] for video in unit if video in earlier_sides]
+        hash_value, _ = ranks[unit]
+        is_held_out = all(sides) if sides else hash_value < hold_out.fraction
+        if is_held_out:
+            val_units.add(unit)
+
+    # If a side has no usable unit, it gets the one whose hash is nearest.
+    usable_units = sorted(list_usable(units), key=ranks.__getitem__)
+    movable_units = [unit for unit in usable_units if unit.isdisjoint(decided)]
+    if len(usable_units) > 1 and movable_units:
+        if val_units.isdisjoint(usable_units):
+            val_units.add(movable_units[0])
+        elif val_units.issuperset(usable_units):
+            val_units.remove(movable_units[-1])
+    return {video for unit in val_units for video in unit}
 
 
 def _check_names_are_free(dataset: str, source: Source) -> None:
@@ -120,6 +188,7 @@ def _check_names_are_free(dataset: str, source: Source) -> None:
 
 
 def _report_related(related: RelatedVideos, reporter: Reporter, has_several_datasets: bool) -> None:
+    """Tell the user which videos stay on one side, and why."""
     for pairs, description in (
         (related.copies, "videos that share frames"),
         (related.pieces, "videos that continue each other"),
@@ -145,66 +214,73 @@ def _report_related(related: RelatedVideos, reporter: Reporter, has_several_data
 
 
 def _join_names(names: Sequence[str]) -> str:
+    """Return `a + b + 3 more`, with at most `MAX_NAMED_VIDEOS` names."""
     rest = [f"{len(names) - MAX_NAMED_VIDEOS} more"] if len(names) > MAX_NAMED_VIDEOS else []
     return " + ".join([*names[:MAX_NAMED_VIDEOS], *rest])
 
 
 class _Splitter:
-    """Chooses the videos to hold out. A unit keeps the side that it got in an earlier dataset."""
+    """Runs `choose_videos` on each dataset, and keeps units that span datasets on one side."""
 
     def __init__(self, splits: Sequence[Split], related: RelatedVideos) -> None:
         self.splits = splits
         keys = [(split.dataset, video.name) for split in splits for video in split.videos]
-        by_name: dict[VideoKey, list[VideoKey]] = {}
+        videos_by_recording: dict[VideoKey, list[VideoKey]] = {}
         for split in splits:
             for video in split.videos:
                 recording = name_recording(split.original_name, video.name)
-                # the pieces of a recording have its name in any dataset
+                # Videos named as pieces of a recording match across datasets (scope "").
+                # Other videos match only within their dataset.
                 scope = split.dataset if recording == video.name else ""
                 for key in {(scope, recording), (split.dataset, recording)}:
-                    by_name.setdefault(key, []).append((split.dataset, video.name))
-        pieces = [*related.copies, *related.pieces, *by_name.values()]
-        self._copies = [unit for unit in _merge_groups(keys, related.copies) if len(unit) > 1]
-        self._pieces = [unit for unit in _merge_groups(keys, pieces) if len(unit) > 1]
+                    videos_by_recording.setdefault(key, []).append((split.dataset, video.name))
+        all_relations = [*related.copies, *related.pieces, *videos_by_recording.values()]
+        self._copy_units = [unit for unit in _merge_groups(keys, related.copies) if len(unit) > 1]
+        self._recording_units = [
+            unit for unit in _merge_groups(keys, all_relations) if len(unit) > 1
+        ]
 
     def choose_all(self, hold_out: HoldOut, reporter: Reporter) -> dict[str, set[str]]:
         """Return the videos to hold out of each dataset. Raises as `choose_videos`."""
-        sides: dict[VideoKey, bool] = {}
+        is_held_out: dict[VideoKey, bool] = {}
         held_out = {}
         for split in self.splits:
             has_masks = {v.name: bool(v.list_present("gt").any()) for v in split.videos}
+            # Videos with relatives in an earlier dataset follow these, if those all agree.
             decided: dict[str, bool] = {}
-            for unit in (*self._pieces, *self._copies):
-                unit_sides = {sides[key] for key in unit if key in sides}
+            for unit in (*self._recording_units, *self._copy_units):
+                unit_sides = {is_held_out[key] for key in unit if key in is_held_out}
                 if len(unit_sides) == 1:
                     decided |= dict.fromkeys(_list_videos(unit, split), unit_sides.pop())
             val_videos = choose_videos(
                 split.original_name,
                 has_masks,
                 hold_out,
-                [_list_videos(unit, split) for unit in self._copies],
+                [_list_videos(unit, split) for unit in self._copy_units],
                 reporter,
-                pieces=[_list_videos(unit, split) for unit in self._pieces],
+                pieces=[_list_videos(unit, split) for unit in self._recording_units],
                 decided=decided,
             )
             held_out[split.dataset] = val_videos
-            sides |= {(split.dataset, video): video in val_videos for video in has_masks}
+            is_held_out |= {(split.dataset, video): video in val_videos for video in has_masks}
         return held_out
 
 
 def _list_videos(unit: Iterable[VideoKey], split: Split) -> list[str]:
+    """Return the names of the videos of `unit` that belong to the dataset `split`."""
     return [video for dataset, video in unit if dataset == split.dataset]
 
 
 def _split_dataset(
     split: Split, held_out: Collection[str], hold_out: HoldOut, reporter: Reporter
 ) -> list[Split]:
-    """Return the two parts of a dataset; one, if other datasets have decided all its videos."""
+    """Return NAME_train, and NAME_val with the videos `held_out`. An empty side is left out."""
     train_name, val_name = name_sides(split.dataset)
     option = f"--hold-out {hold_out.fraction:g} --seed {hold_out.seed}"
     train = subset.keep_videos(split, [v for v in split.videos if v.name not in held_out], option)
     val = subset.keep_videos(split, [v for v in split.videos if v.name in held_out], option)
-    # NAME_val is a part by its name, so it records the hold-out only after other selections.
+    # The name NAME_val already tells of the hold-out. So it is listed among the selections only
+    # if there are earlier ones.
     val_selections = val.selections if split.selections else split.selections
     val = val.model_copy(update={"weight": None, "selections": val_selections})
     reporter.say(
@@ -219,7 +295,7 @@ def _split_dataset(
     return parts
 
 
-def _warn_of_share(
+def _warn_if_far_from_fraction(
     splitter: _Splitter,
     held_out: Mapping[str, Collection[str]],
     fraction: float,
@@ -254,69 +330,6 @@ def _warn_of_share(
     )
 
 
-def choose_videos(
-    dataset: str,
-    has_masks: Mapping[str, bool],
-    hold_out: HoldOut,
-    groups: Iterable[Collection[str]],
-    reporter: Reporter,
-    *,
-    pieces: Iterable[Collection[str]] = (),
-    decided: Mapping[str, bool] | None = None,
-) -> set[str]:
-    """Return the videos to hold out.
-
-    Each side gets at least one video, with masks if the dataset has any, unless all are `decided`.
-    Raises DataError if the dataset has too few for that.
-
-    Args:
-        dataset: The original name of the dataset.
-        has_masks: Whether each video has ground truth.
-        hold_out: The fraction and the seed.
-        groups: Videos that share frames, and are never parted.
-        reporter: Is warned if a recording has to be parted.
-        pieces: Videos of one recording, besides those whose names say so.
-        decided: Whether a video is held out, if a related one in another dataset decides that.
-    """
-    groups = list(groups)
-    decided = decided or {}
-    is_usable = has_masks if any(has_masks.values()) else dict.fromkeys(has_masks, True)
-
-    def list_usable(units: Iterable[frozenset[str]]) -> list[frozenset[str]]:
-        return [unit for unit in units if any(is_usable[video] for video in unit)]
-
-    units = _merge_groups(has_masks, [*groups, *pieces, *_group_by_name(dataset, has_masks)])
-    has_two_sides = any(len({decided[v] for v in unit if v in decided}) > 1 for unit in units)
-    if has_two_sides or (len(list_usable(units)) < 2 and not decided):
-        # Whole recordings allow no split, so only copies stay together.
-        units = _merge_groups(has_masks, groups)
-        if len(list_usable(units)) < 2 and not decided:
-            raise _make_too_few_error(dataset, has_masks, units)
-        reporter.warn(
-            f"{dataset}: by their names or frames, all videos are shots of one. They are split."
-        )
-    ranks = {unit: _rank_unit(dataset, unit, hold_out.seed) for unit in units}
-    earlier_sides = hold_out.earlier.get(dataset, {})
-    val_units = set()
-    for unit in units:
-        sides = [decided[video] for video in unit if video in decided]
-        sides = sides or [earlier_sides[video] for video in unit if video in earlier_sides]
-        hash_value, _ = ranks[unit]
-        is_held_out = all(sides) if sides else hash_value < hold_out.fraction
-        if is_held_out:
-            val_units.add(unit)
-
-    # If a side has no usable unit, it gets the one whose hash is nearest.
-    usable_units = sorted(list_usable(units), key=ranks.__getitem__)
-    movable_units = [unit for unit in usable_units if unit.isdisjoint(decided)]
-    if len(usable_units) > 1 and movable_units:
-        if val_units.isdisjoint(usable_units):
-            val_units.add(movable_units[0])
-        elif val_units.issuperset(usable_units):
-            val_units.remove(movable_units[-1])
-    return {video for unit in val_units for video in unit}
-
-
 def _make_too_few_error(
     dataset: str, has_masks: Mapping[str, bool], units: Iterable[Collection[str]]
 ) -> DataError:
@@ -329,7 +342,8 @@ def _make_too_few_error(
     )
 
 
-def _group_by_name(dataset: str, videos: Iterable[str]) -> list[list[str]]:
+def _group_by_recording(dataset: str, videos: Iterable[str]) -> list[list[str]]:
+    """Group the videos whose names say that they are pieces of the same recording."""
     recordings: dict[str, list[str]] = {}
     for video in videos:
         recordings.setdefault(name_recording(dataset, video), []).append(video)
@@ -337,14 +351,19 @@ def _group_by_name(dataset: str, videos: Iterable[str]) -> list[list[str]]:
 
 
 def _merge_groups(videos: Iterable[T], groups: Iterable[Collection[T]]) -> list[frozenset[T]]:
-    """Return the sets of videos that `groups` connect; a video in none is a set of its own."""
-    numbers = {video: number for number, video in enumerate(videos)}
-    members = ([numbers[video] for video in group if video in numbers] for group in groups)
-    firsts = connect_items(len(numbers), chain.from_iterable(map(pairwise, members)))
-    units: dict[int, list[T]] = {}
-    for video, first in zip(numbers, firsts, strict=True):
-        units.setdefault(first, []).append(video)
-    return [frozenset(unit) for unit in units.values()]
+    """Merge overlapping groups into connected components.
+
+    The videos a, b, c, d with the groups (a, b) and (b, c) give {a, b, c} and {d}.
+    """
+    index_of = {video: index for index, video in enumerate(videos)}
+    edges: list[tuple[int, int]] = []
+    for group in groups:
+        edges += pairwise(index_of[video] for video in group if video in index_of)
+    component_ids = connect_items(len(index_of), edges)
+    components: dict[int, list[T]] = {}
+    for video, component_id in zip(index_of, component_ids, strict=True):
+        components.setdefault(component_id, []).append(video)
+    return [frozenset(component) for component in components.values()]
 
 
 def _rank_unit(dataset: str, unit: Collection[str], seed: int) -> tuple[float, str]:

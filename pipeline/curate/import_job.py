@@ -33,7 +33,7 @@ class ImportOptions(ImportSettings):
     name: str
     """A card, such as davis; with `own`, a new name."""
     source: Sequence[str] = ()
-    """The official download, or anything that `discover_videos` takes; none to `remove`."""
+    """Paths of the official download, or of the user's videos. Empty if videos are only removed."""
     data: Path | None = None
     """The data root (default: `catalogue.data_root`)."""
     own: bool = False
@@ -56,6 +56,7 @@ def run(options: ImportOptions, reporter: Reporter) -> Outcome:
 
 
 def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter) -> Outcome:
+    """Import and verify the datasets; return their counts, a summary and the next command."""
     name = options.name
     card = None
     is_first_import = not any(map(is_imported, folders.list_entries(root)))
@@ -69,13 +70,13 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
         card = load_cards(root)[name]
     lines = []
     for split in imported:
-        read_back.check_dataset(split)
-        if split.videos:
+        read_back.verify_or_roll_back(split)
+        if split.videos:  # the number of videos, which is 0 for still images
             _warn_of_pixels(split.folder, reporter)
-        count = counted(split.frames, "frame" if split.videos else "image")
+        count_text = counted(split.frames, "frame" if split.videos else "image")
         if split.videos:
-            count = f"{counted(split.videos, 'video')}, {count}"
-        lines += [f"{split.folder}: {count}", *(f"  note: {note}" for note in split.notes)]
+            count_text = f"{counted(split.videos, 'video')}, {count_text}"
+        lines += [f"{split.folder}: {count_text}", *(f"  note: {note}" for note in split.notes)]
     if card is not None:
         terms = f" ({card.terms})" if card.terms else ""
         cite = f"Please cite: {card.citation}" if card.citation else f"How to cite: {card.home}"
@@ -91,8 +92,9 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
 
 def _warn_of_pixels(folder: Path, reporter: Reporter) -> None:
     """Warn if a sample of an imported dataset has frames that seem wrongly ordered or paired."""
-    folder = folder.parent.resolve() / folder.name  # as in a manifest, which reuses the result
-    layout = catalogue.LAYOUTS[0]
+    # Spell the paths as `vsodpipe manifest` does, so that it can reuse the cached result.
+    folder = folder.parent.resolve() / folder.name
+    layout = catalogue.LAYOUTS[0]  # the layout that imports write
     names = catalogue.video_names(folder, layout)
 
     def open_video(number: int) -> pixel_check.CheckedVideo:
@@ -108,7 +110,10 @@ def _warn_of_pixels(folder: Path, reporter: Reporter) -> None:
 
 
 def _check_removal(options: ImportOptions, root: Path) -> None:
-    """Raise UsageError unless `options`, which have no source, only remove videos of a dataset."""
+    """Validate a call without SOURCE, which must be `--own NAME --remove ...`.
+
+    Raises UsageError.
+    """
     if not options.remove:
         raise UsageError(
             f"import {options.name}: missing argument SOURCE. Name the downloaded folder or "
@@ -119,7 +124,8 @@ def _check_removal(options: ImportOptions, root: Path) -> None:
             "--remove is only for your own videos. Add --own, or select videos of a benchmark with "
             "vsodpipe manifest --video."
         )
-    if ImportCall.from_settings((), options) != ImportCall():
+    has_other_options = ImportCall.from_settings((), options) != ImportCall()
+    if has_other_options:
         raise UsageError(
             f"import {options.name}: without videos to import, --remove only removes some. Name "
             "the videos, or leave out the other options."
@@ -129,7 +135,7 @@ def _check_removal(options: ImportOptions, root: Path) -> None:
 
 
 def _check_official(options: ImportOptions) -> None:
-    """Raise UsageError for several sources, and for options of own videos."""
+    """Raise UsageError unless a benchmark's import has one source, and no option of `--own`."""
     if len(options.source) != 1 or not options.source[0]:
         count = len(options.source) if len(options.source) != 1 else "an empty name"
         raise UsageError(

@@ -1,7 +1,7 @@
 """Verify an import: read the dataset as `vsodpipe manifest` will, and remove new videos that fail.
 
 So the importers need not repeat the rules of manifests. Flow is ignored, because it is computed
-later. The entry point is `check_dataset`.
+later. The entry point is `verify_or_roll_back`.
 """
 
 from collections.abc import Collection, Sequence
@@ -17,32 +17,40 @@ from vsodpipe.manifest import build, schema
 from vsodpipe.runtime.progress import Reporter
 
 
-def check_dataset(imported: ImportedDataset) -> None:
+def verify_or_roll_back(imported: ImportedDataset) -> None:
     """Raise DataError if no manifest can list the dataset. Faulty new videos are removed first."""
+    faults = _collect_faults(imported)
+    if not faults:
+        return
+    faulty_new_videos = [name for name in imported.added if name in faults]
+    if not faulty_new_videos:  # videos of earlier imports are never removed
+        raise DataError(next(iter(faults.values())))
+    update.undo_videos(imported.folder, faulty_new_videos)
+    cause = faults[faulty_new_videos[0]]
+    rest = " The other videos are." if imported.folder.exists() else ""
+    raise DataError(
+        f"{few(faulty_new_videos)}: not imported, as no manifest could list it: {cause}{rest}"
+    )
+
+
+def _collect_faults(imported: ImportedDataset) -> dict[str, str]:
+    """Return video name -> error message, for videos that are unreadable, not found or invalid."""
     folder = imported.folder
     faults: dict[str, str] = {}
     try:
-        dataset = catalogue.find(folder.name, folder.parent, faults=faults)
+        dataset = catalogue.find(folder.name, folder.parent, faults=faults)  # fills `faults`
         video_names = {*faults, *(video.name for video in dataset.videos)}
-        keys = set(map(make_name_key, video_names))
+        normalised_names = set(map(make_name_key, video_names))
         for name in imported.added:
-            if make_name_key(name) not in keys:
+            if make_name_key(name) not in normalised_names:
                 faults[name] = f"{folder / name} is not read as a video. Give it another name."
-        faults |= _find_faults(dataset, imported.written)
+        return faults | _isolate_invalid_videos(dataset, imported.written)
     except DataError as error:
-        faults = dict.fromkeys(imported.added or ("",), str(error))
-    if not faults:
-        return
-    removed = [name for name in imported.added if name in faults]
-    if not removed:
-        raise DataError(next(iter(faults.values())))
-    update.undo_videos(folder, removed)
-    cause = faults[removed[0]]
-    rest = " The other videos are." if folder.exists() else ""
-    raise DataError(f"{few(removed)}: not imported, as no manifest could list it: {cause}{rest}")
+        # The dataset fails as a whole: blame all new videos, or no video ("") if none is new.
+        return dict.fromkeys(imported.added or ("",), str(error))
 
 
-def _find_faults(dataset: Dataset, written: Collection[str]) -> dict[str, str]:
+def _isolate_invalid_videos(dataset: Dataset, written: Collection[str]) -> dict[str, str]:
     """Return video -> error message, for the videos named in `written`.
 
     If `written` is empty, as for still images, all videos are checked. Raises DataError if the
@@ -52,7 +60,7 @@ def _find_faults(dataset: Dataset, written: Collection[str]) -> dict[str, str]:
     videos = [video for video in dataset.videos if video.name in names or not names]
     try:
         _validate_videos(dataset, videos)
-    except DataError:
+    except DataError:  # try the videos one by one to find the cause
         faults = {}
         for video in videos:
             try:
@@ -74,4 +82,6 @@ def _validate_videos(dataset: Dataset, videos: Sequence[catalogue.VideoFiles]) -
     for video_files in files.videos.values():
         video_files.pop("flow", None)
     with schema.valid(str(dataset.root), "Rename the files."):
-        build.build_split(files, root, catalogue.load_cards(root), Reporter(quiet=True), None)
+        build.build_split(
+            files, root, catalogue.load_cards(root), Reporter(quiet=True), masks_as=None
+        )

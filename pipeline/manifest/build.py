@@ -1,12 +1,14 @@
-"""Build manifests: the img, gt and flow files of every video, as JSON and as txt rows.
+"""Build manifests from dataset folders (`build_manifests`), and save them (`write_manifest`).
 
     davis.json         every split of DAVIS, sizes, provenance; what the other commands read
     davis_train.txt    one row `img gt flow` per frame, for other data loaders (`-`: no file)
 
-Paths are relative to the manifest's root and cannot leave it. A group is the datasets that share
-a manifest, such as DAVIS_train and DAVIS_test. `build_manifests` describes folders of the data
-root, and `write_manifest` saves the result. Every input form first becomes `DatasetFiles`, from
-which `build_split` makes the dataset's entry in the manifest.
+A group is the datasets that share a manifest, such as DAVIS_train and DAVIS_test. The steps are:
+
+1. `select_datasets` turns the user's names into groups of datasets.
+2. `split_of` collects the paths of one dataset as `DatasetFiles`, and checks its flow.
+3. `build_split` checks the image sizes, and makes the dataset's entry in the manifest. The readers
+of txt lists and of published layouts call this step, too.
 """
 
 import os
@@ -100,7 +102,7 @@ def build_manifests(
 def describe_folders(
     name: str, datasets: Sequence[str], root: Path, reporter: Reporter, masks_as: str | None
 ) -> schema.Manifest:
-    """Return the manifest `name` of these folders of the data root; its root is absolute."""
+    """Build one manifest called `name` from `datasets` in the data root, with an absolute root."""
     splits = tuple(
         split_of(catalogue.find(dataset, root), root, reporter, masks_as) for dataset in datasets
     )
@@ -111,16 +113,25 @@ def describe_folders(
 def select_datasets(
     names: Sequence[str], root: Path, reporter: Reporter, stores: Collection[str] = ()
 ) -> dict[str, list[str]]:
-    """Return the requested datasets by group, in order and without duplicates.
+    """Resolve the names of datasets and groups. Raises UsageError if no dataset is found.
 
-    `stores` are the names of the datasets in the data root that are not folders.
+    Args:
+        names: Datasets or groups of the data root; empty for all.
+        root: The data root.
+        reporter: Is told of skipped folders.
+        stores: Names of the datasets that exist as stores instead of folders.
+
+    Returns:
+        The datasets by group, such as `{"davis": ["DAVIS_train", "DAVIS_test"]}`.
     """
     cards = catalogue.load_cards(root)
     cards_by_name = {card.name.lower(): card for card in cards.values()}
     group_and_split = {name: group_in(cards, name) for name in (*catalogue.present(root), *stores)}
     groups: dict[str, set[str]] = {}
     for dataset, (group, _) in group_and_split.items():
-        if dataset.lower() not in cards_by_name or dataset in stores:
+        # A folder named like a benchmark but without a split, as DAVIS, is not imported yet.
+        lacks_split = dataset.lower() in cards_by_name and dataset not in stores
+        if not lacks_split:
             groups.setdefault(make_name_key(group), set()).add(dataset)
         elif not names:
             key = cards_by_name[dataset.lower()].key
@@ -139,7 +150,8 @@ def select_datasets(
         if dataset not in group_and_split or not catalogue.is_bare(name):
             catalogue.find(name, root)  # raises a more specific error for an unknown name
             raise _outside_root_error(name, root)
-        selected.setdefault(make_name_key(group_and_split[dataset][0]), set()).add(dataset)
+        group, _ = group_and_split[dataset]
+        selected.setdefault(make_name_key(group), set()).add(dataset)
     if not selected:
         raise UsageError(
             f"no dataset in {root}. Add one with: vsodpipe import davis FOLDER. "
@@ -177,11 +189,16 @@ def _outside_root_error(name: str | Path, root: Path) -> UsageError:
 def write_manifest(
     manifest: schema.Manifest, out: Path, root: Path | str, data: bytes | None = None
 ) -> list[Path]:
-    """Write a txt per split and `NAME.json` to folder `out`; return the paths, JSON first.
+    """Save a manifest as `NAME.json`, plus a txt list for each dataset that is not a store.
 
-    The paths in the txt files start with `root`, the folder or URL of the files of `manifest`.
-    A store has no files that other loaders could open, and so gets no txt. `data` is the JSON,
-    if it is encoded already.
+    Args:
+        manifest: The manifest to save.
+        out: The output folder, which is created, and locked while writing.
+        root: The folder or URL that is put before the paths in the txt lists.
+        data: The manifest as JSON, if the caller has serialised it already.
+
+    Returns:
+        The written files, the JSON file first.
     """
     try:
         make_folders(out)
@@ -198,25 +215,25 @@ def write_files(
     file = out / f"{manifest.name}.json"
     data = data or schema.dump(manifest)
     if len(data) > schema.MAX_BYTES:
-        frames = sum(split.frames for split in manifest.datasets)
+        frame_count = sum(split.frames for split in manifest.datasets)
         raise UsageError(
-            f"{file}: {frames} frames are too many for a manifest, which holds "
+            f"{file}: {frame_count} frames are too many for a manifest, which holds "
             f"{schema.MAX_BYTES // 2**20} MB. Select fewer, or pack those that are files, and "
             "name their stores."
         )
-    files = row_files(manifest, out)
+    txt_files = locate_txt_lists(manifest, out)
     for split in manifest.datasets:
-        if split.dataset not in files:
+        if split.dataset not in txt_files:
             continue
         split_root = schema.resolve_root(split.root, file) if split.root else root
         rows = _format_rows(split, split_root)
-        with replace_atomically(files[split.dataset]) as partial, open(partial, "wb") as opened:
+        with replace_atomically(txt_files[split.dataset]) as partial, open(partial, "wb") as opened:
             opened.writelines(row.encode(errors="surrogateescape") for row in rows)
     write_bytes(file, data)
-    return [file, *files.values()]
+    return [file, *txt_files.values()]
 
 
-def row_files(manifest: schema.Outline, out: Path) -> dict[str, Path]:
+def locate_txt_lists(manifest: schema.Outline, out: Path) -> dict[str, Path]:
     """Return the path of the txt list in `out` for each dataset that is not a store.
 
     The lists of selections and mixtures start with the manifest's name (`mix.davis_train.txt`).
@@ -234,6 +251,7 @@ def row_files(manifest: schema.Outline, out: Path) -> dict[str, Path]:
 
 
 def _format_rows(split: schema.Split, root: Path | str) -> Iterator[str]:
+    """Yield a line `img gt flow` per frame; separated by tabs if any path has a space."""
     prefix = use_slashes(os.path.join(root, ""))
     rows = [(f.img, f.gt, f.flow) for video in split.videos for f in video.frames]
     has_blanks = " " in prefix or any(" " in path for row in rows for path in row if path)
@@ -270,7 +288,7 @@ def relocate(source: schema.Source, out: Path) -> schema.Manifest:
 def split_of(
     dataset: catalogue.Dataset, root: Path, reporter: Reporter, masks_as: str | None = None
 ) -> schema.Split:
-    """Return the manifest entry of a `dataset` in the data root `root`; see `build_split`.
+    """Build the manifest entry of a dataset folder in the data root `root`, with flow and cuts.
 
     Raises UsageError for video files and folders outside the data root, and DataError for files
     that do not match, such as flow of other frames.
@@ -285,21 +303,9 @@ def split_of(
         flow_metadata = {**flow_metadata, "tail": "repeat"}
         _report_repeated_flow(dataset.name, flow.repeated, reporter)
     files = replace(list_files(flow.dataset, root), flow=flow_metadata)
-    for video in flow.dataset.videos:
-        # with --tail none the last frame has no flow
-        end = -1 if flow_metadata and flow_metadata.get("tail") == "none" else None
-        missing = [frame.name for frame in video.frames[:end] if frame.flow is None]
-        if flow_metadata and missing:
-            raise DataError(
-                f"{dataset.name}/{video.name}: frame {missing[0]} has no flow. "
-                f"{flow_record.format_remedy(dataset.name, root)}"
-            )
-    frame_folder = dataset.videos[0].frames[0].img.parent
-    if not files.paths("gt") and (unused := NearbyMasks().list_sources(frame_folder)):
-        command = shell("vsodpipe", "import", "--own", "NAME", dataset.root)
-        reporter.warn(f"{dataset.name} has no masks; {unused[0]} is not used. To use it: {command}")
-    import_args = ("import", "--own", "NAME", dataset.root)
-    user_maps.note_unused_folders(frame_folder, dataset.root, (), import_args, reporter)
+    if flow_metadata:
+        _check_flow_is_complete(flow.dataset, flow_metadata, root)
+    _report_unused_folders(dataset, reporter, has_masks=bool(files.paths("gt")))
     cuts = {make_name_key(v.name): flow_record.read_cuts(v) or () for v in dataset.videos}
     names_hash = current.hash_file_names(dataset)
     dataset_dir = str(dataset.root)
@@ -311,6 +317,32 @@ def split_of(
     if fault := current.find_flow_fault(split, root):
         raise DataError(fault)
     return split
+
+
+def _check_flow_is_complete(
+    dataset: catalogue.Dataset, flow_metadata: Mapping[str, Any], root: Path
+) -> None:
+    """Raise DataError for a frame without flow. After `--tail none`, last frames need none."""
+    for video in dataset.videos:
+        frames = video.frames[:-1] if flow_metadata.get("tail") == "none" else video.frames
+        for frame in frames:
+            if frame.flow is None:
+                raise DataError(
+                    f"{dataset.name}/{video.name}: frame {frame.name} has no flow. "
+                    f"{flow_record.format_remedy(dataset.name, root)}"
+                )
+
+
+def _report_unused_folders(
+    dataset: catalogue.Dataset, reporter: Reporter, *, has_masks: bool
+) -> None:
+    """Tell the user of masks and maps beside the frames that only an import would pick up."""
+    frame_folder = dataset.videos[0].frames[0].img.parent
+    import_args = ("import", "--own", "NAME", dataset.root)
+    if not has_masks and (unused := NearbyMasks().list_sources(frame_folder)):
+        command = shell("vsodpipe", *import_args)
+        reporter.warn(f"{dataset.name} has no masks; {unused[0]} is not used. To use it: {command}")
+    user_maps.note_unused_folders(frame_folder, dataset.root, (), import_args, reporter)
 
 
 def list_files(dataset: catalogue.Dataset, root: Path) -> DatasetFiles:
@@ -341,36 +373,41 @@ def _report_repeated_flow(dataset: str, video_count: int, reporter: Reporter) ->
 def attach_published_flow(
     dataset: DatasetFiles, root: Path, default_metadata: Mapping[str, Any], reporter: Reporter
 ) -> DatasetFiles:
-    """Return `dataset` with a flow image for every frame, and with the flow metadata.
+    """Return `dataset` with its existing flow images paired with frames, and with their metadata.
 
-    The metadata is the flow.json beside the files below `root`, also through links, or else
-    `default_metadata`. With N - 1 flows for N frames, one frame reuses the nearest flow. Raises
-    DataError if flow is missing, unless the dataset comes from a txt list.
+    Args:
+        dataset: The files of a txt list or a published layout. If a video has N - 1 flows for N
+            frames, one frame reuses the nearest flow.
+        root: The folder that the paths are relative to.
+        default_metadata: Used where no flow.json lies beside the images or their link targets.
+        reporter: Receives notes.
+
+    Raises DataError if some frames lack flow, unless the dataset comes from a txt list.
     """
     flow_by_folder = {posixpath.dirname(path): path for path in dataset.paths("flow")}
     if not flow_by_folder:
         return dataset
-    aligned = _adapt_foreign_flow(dataset, root, reporter)
+    adapted_flows = _adapt_foreign_flow(dataset, root, reporter)
     videos = {}
     filled_videos = {}
     filled_count = 0
     for video, files in dataset.videos.items():
-        flow = aligned.get(video, files.get("flow", {}))
-        filled = flow_others.fill_end_frame([*files["img"]], flow)
-        missing = [path for frame, path in files["img"].items() if frame not in filled]
+        flow = adapted_flows.get(video, files.get("flow", {}))
+        filled_flow = flow_others.fill_end_frame([*files["img"]], flow)
+        missing = [path for frame, path in files["img"].items() if frame not in filled_flow]
         if missing and not dataset.listed:
             raise DataError(
                 f"{root}: {dataset.name}/{video}: {len(missing)} frames have no flow (first: "
                 f"{missing[0]}). Add it, or remove all flow."
             )
-        filled_count += len(filled) > len(flow)
+        filled_count += len(filled_flow) > len(flow)
         videos[video] = {**files, "flow": flow} if flow else files
-        filled_videos[video] = {**files, "flow": filled}
-    published = dict(default_metadata)
+        filled_videos[video] = {**files, "flow": filled_flow}
+    fallback_metadata = dict(default_metadata)
     if filled_count:
-        published["tail"] = "repeat"
+        fallback_metadata["tail"] = "repeat"
     metadata_by_folder = {
-        folder: flow_record.read_beside(root / path) or published
+        folder: flow_record.read_beside(root / path) or fallback_metadata
         for folder, path in flow_by_folder.items()
     }
     metadata = flow_record.get_common_metadata(dataset.name, metadata_by_folder, root)
@@ -420,14 +457,20 @@ def build_split(
     reporter: Reporter,
     masks_as: str | None,
 ) -> schema.Split:
-    """Return the manifest entry of a dataset with files below `root`.
+    """Check the image sizes of a dataset, and return its manifest entry.
 
-    The headers of all images are read; for a txt list, only the first header of each video. Raises
-    DataError for a video with files of different sizes; such still images are left out. `cards` are
-    the dataset cards by key, and `masks_as` says how to read ambiguous masks.
+    All image headers are read; for a txt list, only the first of each video. Files of different
+    sizes raise DataError in a video, while such still images are left out.
+
+    Args:
+        dataset: The paths of all files.
+        root: The folder that the paths are relative to.
+        cards: The dataset cards by key.
+        reporter: Receives progress and notes.
+        masks_as: How to read ambiguous masks, a value of `--masks-as`.
     """
     videos = []
-    skipped = 0
+    skipped_count = 0
     with reporter.task(f"check {dataset.name}", len(dataset.paths("img")), "frame") as counter:
         for name, files in dataset.videos.items():
             paths = [path for by_frame in files.values() for path in by_frame.values()]
@@ -440,14 +483,15 @@ def build_split(
                 like = f"like the first frame of {name}"
                 images.check_size(file, sizes[mismatched[0]], size, like, "Resize the file.")
             if mismatched:
-                skipped += 1
+                skipped_count += 1
             else:
                 frames = tuple(_build_frame(frame, files) for frame in files["img"])
                 videos.append(schema.Video(name=name, size=size, frames=frames))
             counter.advance(len(files["img"]))
-    if skipped:
+    if skipped_count:
         reporter.say(
-            f"note: {dataset.name}: {skipped} images are skipped: their masks have another size"
+            f"note: {dataset.name}: {skipped_count} images are skipped: their masks have "
+            "another size"
         )
     card_and_split = dataset_card.find_card_among(dataset.name, cards)
     card = card_and_split[0] if card_and_split else None

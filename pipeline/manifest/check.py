@@ -31,6 +31,7 @@ MAX_LISTED_FAULTS = 5
 _FRAMES_PER_TASK = 16
 """Frames per thread task."""
 _OPPOSITE_ROLE = {"train": "test", "test": "train", "": ""}
+"""A dataset's role is "train", "test", or "" if it takes no part in the search for leaks."""
 
 
 @dataclass
@@ -40,18 +41,20 @@ class Verdict:
     quick: bool
     manifests: list[str] = field(default_factory=list)
     frames: dict[str, int] = field(default_factory=dict)
-    """Frames of each dataset."""
+    """Number of checked frames by dataset."""
     problems: collections.Counter[str] = field(default_factory=collections.Counter)
+    """Number of errors by kind, such as "missing"."""
     warnings: collections.Counter[str] = field(default_factory=collections.Counter)
     first: list[Fault] = field(default_factory=list)
+    """The first `MAX_LISTED_FAULTS` errors or warnings of each kind."""
 
     @property
     def ok(self) -> bool:
-        """Whether there are no faults, only warnings."""
+        """Whether no error was found. Warnings do not count."""
         return not self.problems
 
     def add(self, fault: Fault) -> None:
-        """Add a fault."""
+        """Count a fault, and keep its details if it is among the first of its kind."""
         counts = self.problems if fault.kind in PROBLEMS else self.warnings
         if counts[fault.kind] < MAX_LISTED_FAULTS:
             self.first.append(fault)
@@ -85,9 +88,14 @@ def check_manifests(
     threads: int = 0,
     data: Path | None = None,
 ) -> Verdict:
-    """Check the manifests in `sources` with `threads` threads (0: default).
+    """Check the names and files of all datasets in some manifests.
 
-    Private cards come from each manifest's root, else from the data root `data`.
+    Args:
+        sources: The manifests.
+        reporter: Shows progress.
+        quick: Read only image headers.
+        threads: Number of reading threads; 0 chooses it automatically.
+        data: The data root in which a dataset's card is looked up if the manifest's root has none.
     """
     verdict = Verdict(quick)
     seen: _ImagesByRole = {"train": {}, "test": {}, "": {}}
@@ -141,14 +149,17 @@ _ImagesByRole = dict[str, dict[str | int, _SeenImage]]
 
 
 def _check_files(
-    dataset: DatasetCheck, threads: int, seen: _ImagesByRole, counter: Counter
+    checker: DatasetCheck, threads: int, seen: _ImagesByRole, counter: Counter
 ) -> Iterator[Fault]:
-    """Yield the faults of the files of a dataset, and images that were `seen` before."""
+    """Read the files of a dataset in threads, and yield their faults, including repeated images.
+
+    `seen` collects the images of all datasets, and is updated.
+    """
     encoding = WHITE_ON_BLACK
-    split = dataset.split
+    split = checker.split
     try:
-        if not dataset.quick:
-            encoding = mask_reading.get_mask_reading(split, dataset.source.root)
+        if not checker.quick:
+            encoding = mask_reading.get_mask_reading(split, checker.source.root)
     except UnclearMasksError as error:
         yield Fault("mask", split.dataset, str(error).rstrip("."))
     except DataError:  # missing or corrupt files are reported below
@@ -157,9 +168,10 @@ def _check_files(
     def check_frames(
         task: tuple[Video, Sequence[Frame]],
     ) -> tuple[list[_SeenImage], list[Fault], list[int]]:
+        """Return (images, faults, image hashes) for some frames of a video."""
         video, frames = task
-        images = [_SeenImage(dataset, video, frame) for frame in frames]
-        return images, *dataset.check_files(video, frames, encoding)
+        images = [_SeenImage(checker, video, frame) for frame in frames]
+        return images, *checker.check_files(video, frames, encoding)
 
     tasks = (
         (video, video.frames[start : start + _FRAMES_PER_TASK])
@@ -184,28 +196,31 @@ def _find_repeats(
     `keys` has the hash or the path of each image. The images are added to `seen`.
     """
     dataset = images[0].dataset
+    # A full check leaves leaks to `curate.check`, so its images get no role.
     role = classify_split(dataset.split.split) if dataset.quick else ""
     same_role = seen[role]
     opposite_role = seen[_OPPOSITE_ROLE[role]]
     for image, key in zip(images, keys, strict=True):
         if key == NO_DIGEST:
             continue
-        if (
-            key not in same_role or same_role[key].video is not image.video
-        ):  # repeats count within a video
+        # Repeats count only within a video, so an image of another video is replaced.
+        if key not in same_role or same_role[key].video is not image.video:
             same_role[key] = image
-        first = same_role[key]
+        earlier_image = same_role[key]
         kind = "repeat"
         if role and key in opposite_role:
-            first = opposite_role[key]
+            earlier_image = opposite_role[key]
             kind = "leak"
-        elif first.file == image.file:
+        elif earlier_image.file == image.file:
             continue  # the same path is reported as a duplicate
-        yield Fault(kind, image.location, f"the same image as {first.location}", image.file)
+        yield Fault(kind, image.location, f"the same image as {earlier_image.location}", image.file)
 
 
 def classify_split(name: str | None) -> str:
-    """Return `train` or `test`; empty for splits that may contain both, as `all` of MSRA-B."""
+    """Return the role of a split: "train", or "test" for any evaluation data, including val.
+
+    Returns "" for a split that is unnamed or may contain both, such as `all` of MSRA-B.
+    """
     if not name or name == "all":
         return ""
     return "train" if name.startswith("train") else "test"

@@ -7,7 +7,7 @@ hashes are cached, so both steps read only the files that have changed.
 
 import hashlib
 import os
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from vsodpipe import arrays
@@ -32,10 +32,19 @@ _MAX_MASK_DIFFERENCE = 0.01
 def fingerprint_videos(
     source: Source, split: Split, keys: Sequence[str] | None = None
 ) -> dict[str, dict[str, str]]:
-    """Return fingerprints of the files of each video of `split`, by kind such as `img` and `gt`.
+    """Compute one hash for each video and kind of file.
 
-    `keys` are the wanted kinds; by default all. Kinds without files are left out. For files at a
-    URL, the fingerprints come from the manifest, or are based on file names if it has none.
+    Data in a store or at a URL is not read. Its hashes are those that the manifest has saved in
+    `Video.contents`, or else hashes of the file names.
+
+    Args:
+        source: The manifest.
+        split: The dataset to hash.
+        keys: The kinds of files, such as ("img", "gt"); by default all.
+
+    Returns:
+        For example `{"bear": {"img": "3fa2...", "gt": "91c0..."}}`. Kinds that a video lacks are
+        left out.
     """
     source = source.of(split)
     video_kinds: list[tuple[Video, str]] = []
@@ -43,45 +52,62 @@ def fingerprint_videos(
         kinds = video.list_kinds() if keys is None else keys
         video_kinds += [(video, kind) for kind in kinds if video.list_present(kind).any()]
 
-    def list_paths(video: Video, kind: str, resolve: Callable[[str], str]) -> dict[str, str]:
-        paths = enumerate(frame.get_file(kind) for frame in video.frames)
-        return {str(number): resolve(path) for number, path in paths if path}
-
-    def hash_paths(video: Video, kind: str) -> str:
-        paths = list_paths(video, kind, str)
-        return _hash_rows(f"{number} {path}" for number, path in paths.items())
-
-    if "://" in source.root:
-        hashes = [
-            (video.contents or {}).get(kind) or hash_paths(video, kind)
-            for video, kind in video_kinds
-        ]
+    if "://" in source.root:  # a store or a URL
+        hashes = [_hash_without_reading(video, kind) for video, kind in video_kinds]
     else:
         hashes = compute_fingerprints(
-            list_paths(video, kind, source.path) for video, kind in video_kinds
+            {position: source.path(path) for position, path in _enumerate_paths(video, kind)}
+            for video, kind in video_kinds
         )
+
     fingerprints: dict[str, dict[str, str]] = {video.name: {} for video in split.videos}
     for (video, kind), digest in zip(video_kinds, hashes, strict=True):
         fingerprints[video.name][kind] = digest
     return fingerprints
 
 
+def _enumerate_paths(video: Video, kind: str) -> Iterator[tuple[str, str]]:
+    """Yield (frame position as text, relative path) for each file of `kind` in a video."""
+    for position, frame in enumerate(video.frames):
+        if path := frame.get_file(kind):
+            yield str(position), path
+
+
+def _hash_without_reading(video: Video, kind: str) -> str:
+    """Return the hash of a video's files that the manifest has saved, else hash their paths."""
+    saved_hashes = video.contents or {}
+    if saved_hashes.get(kind):
+        return saved_hashes[kind]
+    return _hash_rows(f"{position} {path}" for position, path in _enumerate_paths(video, kind))
+
+
 def fingerprint_frames(source: Source, split: Split) -> dict[str, str | None]:
-    """Return video -> fingerprint of the images, to recognise copies; None where unknown."""
+    """Return video name -> one hash of all its images, by which copies of a video are recognised.
+
+    If the files were deleted after packing, the hashes that the manifest has saved are returned, or
+    None where it has none.
+    """
     if not has_local_files(source, split):  # only a store exists
         return {video.name: (video.contents or {}).get("img") for video in split.videos}
-    contents = fingerprint_videos(source, split, ("img",))
-    return {name: digests["img"] for name, digests in contents.items()}
+    fingerprints = fingerprint_videos(source, split, ("img",))
+    return {name: digests["img"] for name, digests in fingerprints.items()}
 
 
 def has_local_files(source: Source, split: Split) -> bool:
-    """Return whether the files of `split` exist locally; a store can be used without them."""
+    """Return False if the local files of a dataset are gone, as when deleted after packing.
+
+    Only the first image is looked for. Data in a store or at a URL is assumed to exist.
+    """
     source = source.of(split)
     return "://" in source.root or Path(source.path(split.videos[0].frames[0].img)).is_file()
 
 
 def hash_frames(source: Source, split: Split) -> dict[str, dict[str, str]]:
-    """Return video -> frame -> digest of its image (for files at a URL, their paths)."""
+    """Return video name -> frame name -> a string that identifies the frame's image.
+
+    The string is the hash of a local file, the URL of a remote file, or `VIDEO_HASH/FRAME_NAME` for
+    a frame in a store.
+    """
     source = source.of(split)
     if source.store is not None:  # the paths in a store change whenever a video is added
         fingerprints = fingerprint_videos(source, split, ("img",))
@@ -102,7 +128,7 @@ def hash_frames(source: Source, split: Split) -> dict[str, dict[str, str]]:
 
 
 def add_fingerprints(source: Source) -> Manifest:
-    """Return the manifest with the fingerprints of its local files."""
+    """Return the manifest with the hashes of its local files saved in each `Video.contents`."""
 
     def update_videos(split: Split) -> dict[str, tuple[Video, ...]]:
         if "://" in source.of(split).root:
@@ -115,48 +141,46 @@ def add_fingerprints(source: Source) -> Manifest:
 
 
 def check_up_to_date(source: Source, datasets: Sequence[str] | None = None) -> None:
-    """Raise DataError if the manifest is outdated."""
+    """Raise DataError if the manifest is outdated for `datasets` (default: all)."""
     if reason := describe_outdated(source, datasets):
         raise DataError(reason)
 
 
 def check_files_are_listed(source: Source, reporter: Reporter) -> None:
-    """Check a manifest before its files are exported or selected.
+    """Warn if a manifest is outdated but usable, and raise DataError if it is unusable.
 
-    Raises DataError if the manifest is outdated, and a listed image is missing or the flow does not
-    match. Other changes, such as added videos, only cause a warning.
+    An outdated manifest is unusable if a listed image is missing or its flow is stale. It stays
+    usable after other changes, such as added videos.
     """
-    if source.is_built:
+    if source.is_built:  # just built in memory from the files, so it cannot be outdated
         return
     reason = describe_outdated(source)
     if not reason:
         return
     for split in source.manifest.datasets:
         split_source = source.of(split)
-        if "://" not in split_source.root:
-            files = (
-                split_source.path(frame.img) for video in split.videos for frame in video.frames
-            )
-            if not all(map(os.path.isfile, files)) or find_flow_fault(split, split_source.root):
-                raise DataError(reason)
+        if "://" in split_source.root:
+            continue
+        frames = (frame for video in split.videos for frame in video.frames)
+        has_all_images = all(os.path.isfile(split_source.path(frame.img)) for frame in frames)
+        if not has_all_images or find_flow_fault(split, split_source.root):
+            raise DataError(reason)
     reporter.warn(reason)
 
 
 def describe_outdated(source: Source, datasets: Sequence[str] | None = None) -> str | None:
-    """Describe how the manifest is outdated for `datasets` (default: all), with a remedy.
+    """Return a message that says why a manifest is outdated and how to update it, or None.
 
-    Frames and masks may change their content, but not their number, size or encoding. Flow must
-    match the manifest and the current frames. Returns None if all is fine, and for files at a URL,
-    which are not checked.
+    `datasets` limits the check to the datasets of these names.
     """
     for split in source.manifest.datasets:
         source = source.of(split)
         if "://" not in source.root and (datasets is None or split.dataset in datasets):
-            if changed := _find_file_changes(source, split):
+            if file_change := _find_file_changes(source, split):
                 remedy = format_remedy(source, split)
-                return f"{source.file}: {changed} since it was written. {remedy}"
-            if encoding := _find_encoding_change(source, split):
-                return f"{source.file}: {encoding}. {format_remedy(source, split)}"
+                return f"{source.file}: {file_change} since it was written. {remedy}"
+            if encoding_change := _find_encoding_change(source, split):
+                return f"{source.file}: {encoding_change}. {format_remedy(source, split)}"
             if fault := find_flow_fault(split, source.root, source):
                 return fault
     return None
@@ -170,6 +194,7 @@ def _find_encoding_change(source: Source, split: Split) -> str | None:
     if split.masks is None:
         return None
     fingerprints = fingerprint_videos(source, split, ("gt",))
+    # `video.contents` has the hashes from when the manifest was written.
     changed_videos = [
         video
         for video in split.videos
@@ -186,6 +211,7 @@ def _find_encoding_change(source: Source, split: Split) -> str | None:
         return None  # ambiguous masks: the user has chosen the encoding
     if detected_encoding == recorded_encoding:
         return None
+    # Two encodings may still give the same masks, so compare the results on a sample.
     for file in images.sample_evenly(files, _COMPARED_MASKS):
         old_mask = mask_decoding.read_mask(file, recorded_encoding)
         new_mask = mask_decoding.read_mask(file, detected_encoding)
@@ -202,6 +228,9 @@ def hash_file_names(dataset: catalogue.Dataset) -> str:
 
 
 def _list_name_rows(dataset: catalogue.Dataset) -> Iterator[str]:
+    """Yield a line of file names per frame, as `bear/00000 00000.jpg 00000.png ...` (-: no
+    file).
+    """
     for video in dataset.videos:
         for frame in video.frames:
             files = [frame.img, frame.gt, *map(frame.maps.get, arrays.USUAL_MAPS)]
@@ -225,14 +254,16 @@ def find_flow_fault(split: Split, root: Path | str, source: Source | None = None
         first_flow = next((frame.flow for frame in video.frames if frame.flow), None)
         metadata = flow_record.read_beside(Path(root, first_flow)) if first_flow else None
         if metadata is None:
-            continue  # unknown flow
+            continue  # without a flow.json, there is nothing to compare
         video_label = f"{split.dataset}/{video.name}"
         if metadata["fingerprint"] != split.flow["fingerprint"]:
             actual = flow_record.describe_metadata(metadata)
             expected = flow_record.describe_metadata(split.flow)
             remedy = format_remedy(source, split) if source else "Run vsodpipe manifest."
             return f"{video_label}: its flow is {actual}, the manifest says {expected}. {remedy}"
-        source_digests = {} if "made_from" in metadata else metadata["source"]
+        if "made_from" in metadata:  # converted from other flow files, not computed from frames
+            continue
+        source_digests = metadata["source"]  # frame name -> image hash when the flow was computed
         if not source_digests:
             continue
         for frame in video.frames:
@@ -247,20 +278,25 @@ def find_flow_fault(split: Split, root: Path | str, source: Source | None = None
 
 
 def _find_file_changes(source: Source, split: Split) -> str | None:
-    """Describe added, removed or resized files of `split`."""
+    """Return a message if files of `split` were added, removed, renamed or resized, else None."""
     folder = _locate_dataset(source, split)
-    if split.files is not None and folder.is_dir():
-        if hash_file_names(catalogue.find(split.original_name, folder.parent)) != split.files:
+    saved_names_hash = split.files
+    if saved_names_hash is not None and folder.is_dir():
+        dataset = catalogue.find(split.original_name, folder.parent)
+        if hash_file_names(dataset) != saved_names_hash:
             return f"frames or masks of {split.dataset} were added, removed or renamed"
     for video in split.videos:
-        first = Path(source.path(video.frames[0].img))
-        if first.is_file() and images.image_size(first) != video.size:
+        first_image = Path(source.path(video.frames[0].img))
+        if first_image.is_file() and images.image_size(first_image) != video.size:
             return f"the frames of {split.dataset}/{video.name} have changed their size"
     return None
 
 
 def _locate_dataset(source: Source, split: Split) -> Path:
-    """Return the folder of the dataset, which can be below the root in a mixture."""
+    """Return the dataset's folder, found by its name in the path of the first image.
+
+    In a manifest that joins several data roots, the folder is not directly below the root.
+    """
     parts = split.videos[0].frames[0].img.split("/")
     name = split.original_name
     for depth, part in enumerate(parts, 1):
@@ -271,11 +307,13 @@ def _locate_dataset(source: Source, split: Split) -> Path:
 
 def format_remedy(source: Source, split: Split) -> str:
     """Return the advice to write the manifest of `source` again, with the options that it had."""
-    if source.manifest.made_by is not None:
+    if source.manifest.made_by is not None:  # the manifest has recorded its command
         rewrite = manifest_commands.format_rewrite(Path(source.file))
         return f"Run: {rewrite or source.manifest.made_by}"
     folder = _locate_dataset(source, split)
-    if split.files is None and not catalogue.is_dataset(folder):  # of a list, or a published layout
+    has_names_hash = split.files is not None
+    if not has_names_hash and not catalogue.is_dataset(folder):
+        # Made from a txt list or a published layout, by a command that is unknown here.
         return REWRITE
     data_option = catalogue.data_option(folder.parent)
     file = Path(source.file)
@@ -284,6 +322,7 @@ def format_remedy(source: Source, split: Split) -> str:
 
 
 def _hash_rows(rows: Iterable[str]) -> str:
+    """Return a hash of 16 hex digits of lines of text."""
     digest = hashlib.sha256()
     separator = b""
     for row in rows:

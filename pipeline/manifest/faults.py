@@ -82,21 +82,21 @@ class DatasetCheck:
         return f"{location}/{frame.name}" if frame else location
 
     def check_names(self) -> Iterator[Fault]:
-        """Yield faults in the manifest itself, and flow.json files that do not match it."""
-        paths: set[str] = set()
+        """Yield the faults that show without opening images: in names, duplicates and flow.json."""
+        seen_paths: set[str] = set()
         first_flow_by_folder: dict[tuple[str, str], tuple[str, str]] = {}
         for video in self.split.videos:
             yield from self.check_video(video)
-            for number, frame in enumerate(video.frames):
+            for position, frame in enumerate(video.frames):
                 location = self.format_location(video, frame)
                 # with N - 1 flows, the first or last two frames share one
-                at_end = number in (1, len(video.frames) - 1)
-                shared_flow = video.frames[number - 1].flow if at_end else None
+                at_end = position in (1, len(video.frames) - 1)
+                shared_flow = video.frames[position - 1].flow if at_end else None
                 for path in frame.files().values():
                     normalised = posixpath.normpath(path) if "./" in path or "//" in path else path
-                    if normalised in paths and path != shared_flow:
+                    if normalised in seen_paths and path != shared_flow:
                         yield Fault("duplicate", location, f"{path} is listed twice")
-                    paths.add(normalised)
+                    seen_paths.add(normalised)
                 if frame.flow is not None:
                     flow_file = self.source.path(frame.flow)
                     folder = video.name, posixpath.dirname(flow_file)  # videos may share one
@@ -112,11 +112,17 @@ class DatasetCheck:
         if not is_still:
             yield from self._check_numbering(video)
         flow_metadata = self.split.flow
-        end = -1 if flow_metadata and flow_metadata.get("tail") == "none" else None
-        text = "no flow, but others do" if flow_metadata else "flow, but the manifest has no record"
-        for frame in video.frames[:end]:
-            if (frame.flow is None) != (flow_metadata is None):
-                yield Fault("flow", self.format_location(video, frame), f"has {text}")
+        # After `vsodpipe flow --tail none`, the last frame rightly has no flow.
+        skips_last = flow_metadata and flow_metadata.get("tail") == "none"
+        frames = video.frames[:-1] if skips_last else video.frames
+        for frame in frames:
+            if frame.flow is None and flow_metadata is not None:
+                yield Fault(
+                    "flow", self.format_location(video, frame), "has no flow, but others do"
+                )
+            elif frame.flow is not None and flow_metadata is None:
+                text = "has flow, but the manifest has no record"
+                yield Fault("flow", self.format_location(video, frame), text)
 
     def _check_alignment(self, video: Video, is_still: bool) -> Iterator[Fault]:
         """Yield a fault for each file that belongs to another frame or video."""
@@ -130,6 +136,7 @@ class DatasetCheck:
                     if paths.get(names[end]) == paths.get(names[neighbour]):
                         paths.pop(names[end], None)
             stems = {frame: PurePosixPath(path).stem for frame, path in paths.items()}
+            # In a video, a file may also match its frame by number, as mask_7 matches 00007.
             match_exactly = is_still or all(frame == stem for frame, stem in stems.items())
             frame_by_stem = (
                 {} if match_exactly else frame_names.match_names(names, stems.values()).frames
@@ -150,7 +157,7 @@ class DatasetCheck:
         """Yield a fault if the frame numbers are out of order, have gaps or an unusual step."""
         names = [frame.name for frame in video.frames]
         numbers = frame_names.parse_frame_numbers(names)
-        if len(numbers) < len(names):
+        if len(numbers) < len(names):  # some names have no number
             return
         for first, second in pairwise(names):
             if numbers[second] <= numbers[first]:
@@ -160,30 +167,32 @@ class DatasetCheck:
                 return
         if self.split.is_filtered:  # --where leaves gaps on purpose
             return
-        step = self.card.step if self.card else 1
-        usual_step, gaps = frame_names.find_step_and_gaps(names, step)
+        expected_step = self.card.step if self.card else 1
+        usual_step, gaps = frame_names.find_step_and_gaps(names, expected_step)
         if gaps:
             first, second = gaps[0]
             text = f"frame {second} comes after {first}, {len(gaps)} gaps in all"
+            # In a selection, gaps may be intended: "step" is a warning, "gap" an error.
             is_selection = self.source.manifest.made_by is not None
             yield Fault("step" if is_selection else "gap", self.format_location(video), text)
-        elif usual_step != step and not frame_names.are_times(names):
-            text = f"its frames are {usual_step} apart, expected {step}"
+        elif usual_step != expected_step and not frame_names.are_times(names):
+            text = f"its frames are {usual_step} apart, expected {expected_step}"
             yield Fault("step", self.format_location(video), text)
 
     def check_files(
         self, video: Video, frames: Sequence[Frame], encoding: MaskEncoding
     ) -> tuple[list[Fault], list[int]]:
-        """Return the faults in the files of `frames`, and a hash of each img unless `quick`.
+        """Open all files of some `frames` of a video. Masks are read with `encoding`.
 
-        Masks are read as `encoding`.
+        Returns:
+            The faults, and the hash of each frame's image (no hashes if `quick`).
         """
         faults = []
         digests = []
         for frame in frames:
             for kind, path in frame.files().items():
                 file = self.source.path(path)
-                data, fault = self._check_file(file, kind, video.size, encoding)
+                data, fault = self._read_and_validate(file, kind, video.size, encoding)
                 if fault:
                     fault_kind, text = fault
                     location = self.format_location(video, frame)
@@ -193,10 +202,15 @@ class DatasetCheck:
                     digests.append(int.from_bytes(digest, "big") if data else NO_DIGEST)
         return faults, digests
 
-    def _check_file(
+    def _read_and_validate(
         self, file: str, kind: str, size: tuple[int, int], encoding: MaskEncoding
     ) -> tuple[bytes, tuple[str, str] | None]:
-        """Return the bytes of a file (empty if `quick`), and the kind and text of its fault."""
+        """Check that one file exists, can be decoded, and has the `size` (height, width).
+
+        Returns:
+            The file's bytes (empty if `quick` or unreadable), and its fault as (fault kind,
+            message) or None.
+        """
         if "://" not in file:
             try:
                 status = os.stat(file)
@@ -221,6 +235,7 @@ class DatasetCheck:
                 )
                 shape = levels.shape[0], levels.shape[1]
             elif (array := arrays.get_file_array(kind)).channels == 1 or array.is_own:
+                # a single-channel map, or a map that the user has defined
                 shape = array_files.decode_array(array, file, data).shape[:2]
             else:
                 height, width, _ = images.decode_image(file, data, luma=True).shape
@@ -235,18 +250,21 @@ class DatasetCheck:
         self, values: NDArray[np.uint8], encoding: MaskEncoding
     ) -> tuple[str, str] | None:
         """Return (kind, text) of the fault if a mask is too dark or has grey pixels, else None."""
-        counts = cv2.calcHist([values], [0], None, [256], [0, 256]).reshape(-1)
-        maximum = int(np.flatnonzero(counts).max(initial=0))
+        histogram = cv2.calcHist([values], [0], None, [256], [0, 256]).reshape(-1)
+        maximum = int(np.flatnonzero(histogram).max(initial=0))
         if 0 < maximum <= mask_decoding.THRESHOLD:
             description = mask_survey.describe_encoding(encoding)
             return (
                 "mask",
                 f"read as {description}, its maximum is {maximum} of 255, so all is background",
             )
-        grey_pixels = int(counts[GREY_TOLERANCE + 1 : max(0, maximum - GREY_TOLERANCE)].sum())
+        grey_pixels = int(histogram[GREY_TOLERANCE + 1 : max(0, maximum - GREY_TOLERANCE)].sum())
         if grey_pixels:
-            soft = self.card is not None and any(raw.mask == "soft" for raw in self.card.layouts)
-            return "grey" if soft else "mask", f"{grey_pixels} of {values.size} pixels are grey"
+            expects_grey = self.card is not None and any(
+                raw.mask == "soft" for raw in self.card.layouts
+            )
+            fault_kind = "grey" if expects_grey else "mask"  # a warning, or an error
+            return fault_kind, f"{grey_pixels} of {values.size} pixels are grey"
         return None
 
 

@@ -4,8 +4,12 @@
 - cuts: the frames that begin a new shot.
 - ends: the first and last annotated frame of the whole video, which some protocols do not score.
 
-A store keeps a `StoredPart` among its attributes. `unpack` and `export` write a `FolderRecord`
-beside the frames, where `apply_records` finds it in every layout and through every list.
+There are three kinds of copies:
+
+- A store keeps a `StoredPart` among its attributes: see `describe_part` and `read_part`.
+- A folder from `unpack` or `export` has a `FolderRecord` beside its frames. `describe_folder` makes
+  the record, and `apply_records` restores the metadata when a manifest of the folder is built.
+- A txt list gets the metadata from its manifest: see `copy_inherited_metadata`.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -30,9 +34,10 @@ class StoredPart(BaseModel):
     model_config = ConfigDict(frozen=True)
 
     origin: Name | None = None
+    """The name of the whole dataset, if the part has another name."""
     selections: tuple[Selection, ...] | None = None
     ends: dict[Name, tuple[Name, ...]] = {}
-    """By video."""
+    """Video name -> names of its ends."""
 
     def as_attribute(self) -> dict[str, Any] | None:
         """Return the attribute of the store; None if it holds a whole dataset."""
@@ -52,7 +57,10 @@ def read_part(attributes: Mapping[str, Any], url: str) -> StoredPart:
 
 
 def is_only_rate(steps: Sequence[Selection]) -> bool:
-    """Return whether `steps` at most lower the frame rate, so the dataset counts as whole."""
+    """Return whether all selection steps only lower the frame rate (`--stride`, `--fps`).
+
+    Such a dataset still counts as whole. True if there are no steps.
+    """
     return all(str(step.option).startswith(_RATE_OPTIONS) for step in steps)
 
 
@@ -123,16 +131,17 @@ def apply_records(split: Split, root: Path) -> Split:
 
 
 def _apply_record(video: Video, record: FolderRecord) -> Video:
+    """Return `video` with the cuts and ends of `record`, translated from stems to frame names."""
     if not record.cuts and record.ends is None:
         return video
-    names = {PurePosixPath(frame.img).stem: frame.name for frame in video.frames}
+    name_by_stem = {PurePosixPath(frame.img).stem: frame.name for frame in video.frames}
     if record.ends is not None:
-        ends = tuple(names[stem] for stem in record.ends if stem in names)
+        ends = tuple(name_by_stem[stem] for stem in record.ends if stem in name_by_stem)
         video = video.model_copy(update={"ends": ends})
-    return add_cuts(video, [names[stem] for stem in record.cuts if stem in names])
+    return add_cuts(video, [name_by_stem[stem] for stem in record.cuts if stem in name_by_stem])
 
 
-def copy_marks(split: Split, copy: Split) -> Split:
+def copy_inherited_metadata(split: Split, copy: Split) -> Split:
     """Return `copy` with the cuts, ends and selections of `split`.
 
     Both datasets have the same frames in the same order, perhaps under different names.
@@ -142,16 +151,19 @@ def copy_marks(split: Split, copy: Split) -> Split:
         new_names = {
             old.name: new.name for old, new in zip(video.frames, copied_video.frames, strict=True)
         }
-        ends = video.ends and tuple(new_names[name] for name in video.ends if name in new_names)
+        ends = None
+        if video.ends is not None:
+            ends = tuple(new_names[name] for name in video.ends if name in new_names)
         videos.append(copied_video.model_copy(update={"cuts": video.cuts, "ends": ends}))
     return copy.model_copy(update={"videos": tuple(videos), "selections": split.selections})
 
 
-def add_cuts(video: Video, frames: Sequence[str]) -> Video:
-    """Return `video` with further cuts at the named `frames`; unknown names are ignored."""
-    if not frames:
+def add_cuts(video: Video, frame_names: Sequence[str]) -> Video:
+    """Return `video` with further cuts at the named `frame_names`; unknown names are ignored."""
+    if not frame_names:
         return video
-    names = set(frames)
-    positions = {n for n, frame in enumerate(video.frames) if n and frame.name in names}
+    names = set(frame_names)
+    positions = {index for index, frame in enumerate(video.frames) if frame.name in names}
+    positions.discard(0)  # the start of a video is not a cut
     cuts = tuple(sorted(positions.union(video.cuts or ())))
     return video.model_copy(update={"cuts": cuts}) if positions else video

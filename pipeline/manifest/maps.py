@@ -27,13 +27,23 @@ def list_maps(split: Split, encoding: MaskEncoding) -> dict[str, Array]:
 
 def find_source(frame: Frame, array: Array) -> str | None:
     """Return the file to read a frame's map from: the map file, else the mask, else None."""
-    return frame.get_file(array.kind) or (frame.gt if array.origin == "objects" else None)
+    if map_file := frame.get_file(array.kind):
+        return map_file
+    is_derived_from_mask = array.origin == "objects"
+    return frame.gt if is_derived_from_mask else None
 
 
 def read_map(frame: Frame, array: Array, root: str, encoding: MaskEncoding) -> NDArray[Any] | None:
-    """Return a map of a frame below `root`, (H, W) or (H, W, 3); None if the frame has none.
+    """Read one map of a frame. Raises DataError for a missing or invalid file.
 
-    Raises DataError for a file that is missing, or does not fit the role.
+    Args:
+        frame: The frame's entry in the manifest.
+        array: The description of the map, as from `list_maps`.
+        root: The folder or URL that the frame's paths are relative to.
+        encoding: How the mask is read, if the map is derived from it.
+
+    Returns:
+        An array (H, W) or (H, W, 3), or None if the frame has no such map.
     """
     if map_file := frame.get_file(array.kind):
         if array.channels == 3 and array.role.dtype == "uint8":  # depth images may be in colour
@@ -45,7 +55,7 @@ def read_map(frame: Frame, array: Array, root: str, encoding: MaskEncoding) -> N
 
 
 def propose_map(key: str) -> str:
-    """Return a sentence on how a dataset gets the map `key`."""
+    """Return advice for an error message: how to add the missing map `key` to a dataset."""
     return f"{_propose_map_files(key)} For a store of write_store, pass it as a key of the videos."
 
 

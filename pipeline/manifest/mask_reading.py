@@ -1,7 +1,9 @@
 """Decide and report the mask encoding of a dataset in a manifest.
 
 The encoding says which pixel values are foreground, such as `grey background=0 foreground=255`.
-`choose_encoding` detects it when a manifest is built, and `get_mask_reading` returns it later.
+`choose_encoding` detects it when a manifest is built, and `get_mask_reading` returns it later
+("reading" means encoding). `override_encoding` applies `--masks-as` to an existing manifest, and
+`report_masks` shows the user the result.
 """
 
 from collections.abc import Sequence
@@ -54,6 +56,7 @@ def choose_encoding(
         official=card is not None,
         image_files=frames,
     )
+    # A cut-out is a mask that shows the object's pixels on a plain background.
     if cut_outs.is_lossy(survey.reading):
         iou = cut_outs.measure_threshold_iou(masks, frames, survey.reading)
         if iou < cut_outs.MIN_IOU:
@@ -66,7 +69,7 @@ def choose_encoding(
 
 
 def override_encoding(source: Source, choice: str | None) -> Source:
-    """Return the manifest with masks read as `choice`; unchanged if that is None."""
+    """Return `source` with the encoding that `--masks-as CHOICE` gives; unchanged for None."""
     if choice is None:
         return source
     manifest = source.manifest.updated(
@@ -97,7 +100,9 @@ def is_encoding_known(source: Source, split: Split) -> bool:
     split_source = source.of(split)
     if split_source.store is not None:
         return True
-    if not source.is_built and not str(source.file).lower().endswith(LIST_SUFFIXES):
+    is_txt_list = str(source.file).lower().endswith(LIST_SUFFIXES)
+    is_saved_manifest = not source.is_built and not is_txt_list
+    if is_saved_manifest:
         return split.masks is not None
     is_as_imported = split.masks == str(WHITE_ON_BLACK)
     return is_as_imported and is_imported(Path(split_source.root, split.original_name))
@@ -116,18 +121,27 @@ def report_masks(
             the encoding are reported too.
         is_known: Whether the user has seen the report before. Then only warnings are printed.
     """
-    annotated = [video.list_present("gt") for video in split.videos]
-    starts = np.cumsum([0, *map(np.count_nonzero, annotated)])
-    total = int(starts[-1])
-    masks = []
-    for index in images.sample_evenly(
-        range(total), mask_survey.SAMPLE_SIZE
-    ):  # a store has millions
-        video_index = int(np.searchsorted(starts, index, "right")) - 1
-        position = int(np.flatnonzero(annotated[video_index])[index - starts[video_index]])
-        masks.append(full_path(root, str(split.videos[video_index].frames[position].gt)))
+    masks, mask_count = _sample_masks(split, root)
     if masks:
         encoding = get_mask_reading(split, root)
         survey = mask_survey.measure_masks(masks, encoding, is_settled=is_settled)
-        survey = replace(survey, exact=len(masks) == total)
+        survey = replace(survey, exact=len(masks) == mask_count)
         mask_survey.report_surveys(split.dataset, [survey], reporter, is_known=is_known)
+
+
+def _sample_masks(split: Split, root: str) -> tuple[list[str], int]:
+    """Return the paths of some evenly spaced masks, and the number of all masks.
+
+    The masks are counted instead of listed, because a store can have millions.
+    """
+    has_mask = [video.list_present("gt") for video in split.videos]
+    masks_before_video = np.cumsum([0, *map(np.count_nonzero, has_mask)])
+    mask_count = int(masks_before_video[-1])
+    paths = []
+    for mask_index in images.sample_evenly(range(mask_count), mask_survey.SAMPLE_SIZE):
+        video_index = int(np.searchsorted(masks_before_video, mask_index, "right")) - 1
+        annotated_positions = np.flatnonzero(has_mask[video_index])
+        position = int(annotated_positions[mask_index - masks_before_video[video_index]])
+        frame = split.videos[video_index].frames[position]
+        paths.append(full_path(root, str(frame.gt)))
+    return paths, mask_count

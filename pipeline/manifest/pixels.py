@@ -18,7 +18,7 @@ from vsodpipe.runtime.progress import Reporter
 def warn_of_files(split: Split, root: str, reporter: Reporter) -> None:
     """Warn if a sample of a local dataset has frames that seem wrongly ordered or paired."""
     if "://" not in root and not split.is_filtered:
-        open_video = partial(_open_video, split, root)
+        open_video = partial(_describe_video, split, root)
         pixel_check.warn_of_dataset(split.dataset, len(split.videos), open_video, reporter)
 
 
@@ -27,19 +27,23 @@ def find_faults(source: Source, split: Split) -> Iterator[Fault]:
     if split.is_filtered:  # after --where, consecutive frames may be far apart in time
         return
     source = source.of(split)
-    open_video = partial(_open_video, split, source.root)
+    open_video = partial(_describe_video, split, source.root)
     for finding in pixel_check.judge_each_video(len(split.videos), open_video):
+        # For frames in a store, show the store's path instead of the internal URL.
         text = finding.text.replace(source.path(""), source.format_path("")).rstrip(".")
         yield Fault("pixels", f"{split.dataset}/{finding.videos[0]}", text)
 
 
-def _open_video(split: Split, root: str, number: int) -> pixel_check.CheckedVideo:
-    video = split.videos[number]
+def _describe_video(split: Split, root: str, video_index: int) -> pixel_check.CheckedVideo:
+    """Return the image and mask paths of the video at `video_index`, as `pixel_check` takes
+    them.
+    """
+    video = split.videos[video_index]
     frames = list(video.frames)
     return pixel_check.CheckedVideo(
         video.name,
         video.size,
         [full_path(root, frame.img) for frame in frames],
-        [frame.gt and full_path(root, frame.gt) for frame in frames],
+        [full_path(root, frame.gt) if frame.gt else None for frame in frames],
         mask_reading.get_mask_reading(split, root),
     )

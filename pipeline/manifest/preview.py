@@ -54,7 +54,14 @@ def make_row(
     mask: NDArray[np.bool_] | None,
     extra_cells: Mapping[str, contact_sheet.Cell],
 ) -> Row:
-    """Return the row of a frame; `extra_cells` are more images, by title."""
+    """Build the row of one frame.
+
+    Args:
+        names: The lines of the row's label, such as dataset, video and frame.
+        image: The frame, (H, W, 3).
+        mask: Its mask (H, W), if any.
+        extra_cells: Further images by column title, such as "flow".
+    """
     overlay = None if mask is None else overlay_mask(image, mask)
     cells = {"frame": image, "mask": mask, "mask on the frame": overlay, **extra_cells}
     label = "\n".join(contact_sheet.shortened(name, MAX_LABEL_LENGTH) for name in names)
@@ -88,6 +95,7 @@ def _read_row(
     encoding: mask_decoding.MaskEncoding,
     map_arrays: Iterable[Array],
 ) -> Row:
+    """Read the image, mask, flow and maps of a frame, and return them as a row of the sheet."""
     image = images.read_image(full_path(root, frame.img))
     mask = None
     if frame.gt:
@@ -107,7 +115,10 @@ def _read_row(
 def overlay_mask(
     image: NDArray[np.uint8], mask: NDArray[np.bool_], shown_height: int = CELL_HEIGHT
 ) -> NDArray[np.uint8]:
-    """Return the frame with the mask tinted and outlined, one pixel wide at `shown_height`."""
+    """Return a copy of `image` with the mask tinted red and outlined in white.
+
+    The outline is one pixel wide once the image is scaled to `shown_height`.
+    """
     canvas = image.copy()
     canvas[mask] = ((1 - TINT_OPACITY) * canvas[mask] + TINT_OPACITY * np.array(TINT)).astype(
         np.uint8

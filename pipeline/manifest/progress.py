@@ -21,8 +21,9 @@ def propose_after(source: Source, network: Sequence[str] = (), command: str = ""
 
     Args:
         source: The manifest.
-        network: The network and its training options, if the user has chosen one.
-        command: The command that wrote the manifest, if it had options that the file lacks.
+        network: Command-line words for the network and its training options, if already chosen.
+        command: The command that rewrites the manifest. Needed only if it has options that the
+            manifest does not record, such as `--masks-as`.
     """
     datasets = [describe_dataset(source, split) for split in source.manifest.datasets]
     manifest = describe_manifest(source)
@@ -42,10 +43,12 @@ def describe_dataset(source: Source, split: Split) -> DatasetProgress:
         flow="images" if has_all_flow else "partial",
         store=shorten_location(source.location) if source.store else None,
     )
-    # lists and published layouts have no `files`
-    if split.files is not None and Path(source.root, split.original_name).is_dir():
+    # Only datasets of a data root have a hash of their file names, unlike txt lists, for example.
+    is_from_data_root = split.files is not None
+    if is_from_data_root and Path(source.root, split.original_name).is_dir():
         progress = replace(progress, root=shorten_path(Path(source.root)))
-        if progress.split != "train" or split.flow is None:  # commands need the folder's name
+        # `--hold-out` may have renamed the dataset, but commands such as `flow` need its folder.
+        if progress.split != "train" or split.flow is None:
             progress = replace(progress, name=split.original_name)
     if split.flow is not None:
         return progress
@@ -61,9 +64,9 @@ def describe_manifest(source: Source) -> ManifestProgress:
     """Return the manifest's name on a command line, and the command that rewrites its file."""
     file = Path(source.file)
     if source.is_built or "://" in source.root or file.suffix != ".json":
-        return ManifestProgress(str(source.file))
-    if rewrite := manifest_commands.format_rewrite(file):
-        return ManifestProgress(str(source.file), rewrite, is_selection=True)
-    out = manifest_commands.list_out_option(file.parent)
-    command = shell("vsodpipe", "manifest", *out, *catalogue.data_option(source.root))
+        return ManifestProgress(str(source.file))  # not a saved JSON manifest of local files
+    if recorded_command := manifest_commands.format_rewrite(file):
+        return ManifestProgress(str(source.file), recorded_command, is_selection=True)
+    out_option = manifest_commands.list_out_option(file.parent)
+    command = shell("vsodpipe", "manifest", *out_option, *catalogue.data_option(source.root))
     return ManifestProgress(str(source.file), command)

@@ -12,45 +12,48 @@ PATTERN = f"^({_RANGE}( {_RANGE})*)?$"
 
 
 def format_positions(positions: Sequence[int]) -> str:
-    """Return the text of ascending `positions`."""
-    runs: list[list[int]] = []
+    """Format ascending positions as ranges: [0, 1, 2, 5] becomes `0-2 5`."""
+    spans: list[list[int]] = []  # [first, last] of each range
     for position in positions:
-        if runs and runs[-1][1] == position - 1:
-            runs[-1][1] = position
+        if spans and spans[-1][1] == position - 1:
+            spans[-1][1] = position
         else:
-            runs.append([position, position])
-    return " ".join(_format_run(*run) for run in runs)
+            spans.append([position, position])
+    return " ".join(_format_range(*span) for span in spans)
 
 
 def format_all(count: int) -> str:
     """Return the text of all positions in a video of `count` frames."""
-    return _format_run(0, count - 1)
+    return _format_range(0, count - 1)
 
 
-def _format_run(first: int, last: int) -> str:
+def _format_range(first: int, last: int) -> str:
     return str(first) if first == last else f"{first}-{last}"
 
 
 def parse_positions(text: str, count: int, lowest: int = 0) -> list[int]:
-    """Return the positions in `text`. Raises ValueError unless they ascend below `count`."""
+    """Expand ranges into positions: `0-2 5` becomes [0, 1, 2, 5].
+
+    Raises ValueError unless the positions ascend, and lie from `lowest` to `count - 1`.
+    """
     positions: list[int] = []
-    for run in _split_runs(text):
+    for span in _parse_ranges(text):
         min_start = positions[-1] + 1 if positions else lowest
-        if not min_start <= run.start < run.stop <= count:
+        if not min_start <= span.start < span.stop <= count:
             raise ValueError(
                 f"expected ascending positions from {lowest} to {count - 1}, got "
-                f"{_format_run(run.start, run.stop - 1)}"
+                f"{_format_range(span.start, span.stop - 1)}"
             )
-        positions += run
+        positions += span
     return positions
 
 
 def count_positions(text: str) -> int:
     """Return the number of positions in `text`."""
-    return sum(map(len, _split_runs(text)))
+    return sum(map(len, _parse_ranges(text)))
 
 
-def _split_runs(text: str) -> Iterator[range]:
+def _parse_ranges(text: str) -> Iterator[range]:
     for word in text.split():
         first, _, last = word.partition("-")
         yield range(int(first), int(last or first) + 1)

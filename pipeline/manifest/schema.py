@@ -5,7 +5,8 @@ A `Manifest` has a `Split` for each dataset, such as DAVIS_train. A split has `V
 root: a folder, a URL or a store. A `CompactManifest` names ranges of frames in stores instead.
 
 `read_manifest` returns a `Source`: the manifest with its absolute roots. Manifests may come from
-strangers, so their sizes, names and paths are validated.
+strangers, so their sizes, names and paths are validated (see `validation.py`). The classes come
+first below, from `Frame` up to `Source`, followed by the functions that read and write them.
 """
 
 import hashlib
@@ -14,7 +15,6 @@ import os
 import posixpath
 import re
 from abc import abstractmethod
-from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -41,13 +41,20 @@ from pydantic.dataclasses import dataclass as pydantic_dataclass
 
 from vsodpipe import arrays
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
-from vsodpipe.errors import DataError, has_drive, unknown, use_slashes
+from vsodpipe.errors import DataError, unknown, use_slashes
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.remote import STORE_SCHEME
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key, read_text, shown
 from vsodpipe.manifest import ranges
+from vsodpipe.manifest.validation import (
+    check_inside_root,
+    check_plain_text,
+    check_single_name,
+    parse_json,
+    require_unique,
+)
 
 _FIELDS = ("img", "gt", "flow", "depth", "thermal")
 """The files that are fields of a frame in the format; all others are among its `maps`."""
@@ -55,79 +62,9 @@ MANIFEST_SUFFIXES = (".json", *LIST_SUFFIXES)
 """Endings of the files that list frames."""
 MAX_BYTES = 2**29
 """Maximum size of a manifest in bytes, about 2.5 million rows."""
-MAX_KEYS = 1000
-"""Maximum keys per object; flow metadata has about twenty."""
-MAX_NAME = 255
-"""Maximum length of a name, as in file systems."""
-MAX_PATH = 4096
-"""Maximum length of a path or any other text."""
 
 REWRITE = "Write the manifest again, with the command that made it."
 """The remedy if the command is unknown. A plain `vsodpipe manifest` rewrites no selection."""
-
-_MIN_CHARS_PER_VALUE = 6
-"""Minimum characters per JSON value: `[[],[],...` would take forty times its size in memory."""
-_MAX_UNCHECKED_CHARS = 2**20
-"""Texts up to this length are exempt from that minimum."""
-
-
-def parse(text: str) -> Any:
-    """Parse the JSON in `text`.
-
-    Raises ValueError (or RecursionError) for invalid JSON, duplicate keys, NaN and infinity, and
-    input that would take too much memory.
-    """
-    if not text or text.isspace():
-        raise ValueError("it is empty")
-    value_count = sum(text.count(mark) for mark in ",[{")
-    if len(text) > _MAX_UNCHECKED_CHARS and value_count * _MIN_CHARS_PER_VALUE > len(text):
-        raise ValueError(f"{value_count} values in {len(text)} characters are not a list of files")
-    return json.loads(text, object_pairs_hook=_parse_object, parse_constant=_reject_constant)
-
-
-def _parse_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    if len(pairs) > MAX_KEYS:
-        raise ValueError(f"an object of {len(pairs)} keys")
-    values = dict(pairs)
-    if len(values) < len(pairs):
-        repeated_key = next(key for i, (key, _) in enumerate(pairs) if key in dict(pairs[:i]))
-        raise ValueError(f"key {shown(repeated_key)} appears twice in one object")
-    return values
-
-
-def _reject_constant(text: str) -> Any:
-    raise ValueError(f"{text} is not a valid number")
-
-
-def plain(text: str) -> str:
-    """Return `text` if it is a short line of valid UTF-8, else raise ValueError."""
-    if len(text) > MAX_PATH:
-        raise ValueError(f"{shown(text)} has {len(text)} characters, the limit is {MAX_PATH}")
-    if not text.isprintable():
-        # file names in other encodings have surrogates, which JSON does not allow
-        if re.search("[\0\ud800-\udfff]", text):
-            raise ValueError(f"{shown(text)} is not UTF-8 text")
-        if re.search("[\x01-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]", text):
-            raise ValueError(f"{shown(text)} has control characters")
-    return text
-
-
-def _check_inside_root(path: str) -> str:
-    """Return `path` if it stays inside its root, else raise ValueError."""
-    parts = path.split("/")
-    is_absolute_or_empty = not parts[0] or not path.strip("./")
-    if is_absolute_or_empty or ".." in parts or ":" in parts[0] or "\\" in path:
-        raise ValueError(f"path {shown(path)} leaves the manifest's root")
-    return path
-
-
-def check_single_name(name: str) -> str:
-    """Return `name` if it has no path separators, else raise ValueError."""
-    if name in ("", ".", "..") or "/" in name or "\\" in name or has_drive(name):
-        raise ValueError(f"name {shown(name)} is not one part of a path")
-    if len(name) > MAX_NAME:
-        raise ValueError(f"name {shown(name)} has {len(name)} characters, the limit is {MAX_NAME}")
-    return name
 
 
 def _check_map_kind(kind: str) -> str:
@@ -136,20 +73,8 @@ def _check_map_kind(kind: str) -> str:
     return kind
 
 
-def _require_unique(key: str) -> AfterValidator:
-    """Return a validator that refuses tuples with two items of the same `key`."""
-
-    def check(items: tuple[Any, ...]) -> tuple[Any, ...]:
-        ((name, count),) = Counter(getattr(item, key) for item in items).most_common(1)
-        if count > 1:
-            raise ValueError(f"{key} {shown(name)} appears {count} times")
-        return items
-
-    return AfterValidator(check)
-
-
-Text = Annotated[str, AfterValidator(plain)]
-InsidePath = Annotated[Text, AfterValidator(_check_inside_root)]
+Text = Annotated[str, AfterValidator(check_plain_text)]
+InsidePath = Annotated[Text, AfterValidator(check_inside_root)]
 Name = Annotated[Text, AfterValidator(check_single_name), AfterValidator(make_name_key)]
 MapKind = Annotated[str, AfterValidator(_check_map_kind)]
 Pixels = Annotated[int, Field(gt=0, le=images.MAX_PIXELS)]
@@ -197,7 +122,10 @@ class Frame:
 
 
 def arrange_fields(name: str, files: Mapping[str, str]) -> dict[str, Any]:
-    """Return the fields of a frame that are not None, given its `files` by kind."""
+    """Return the keyword arguments of `Frame` for a frame's `name` and its paths by kind.
+
+    Kinds that are not fields of `Frame` are nested under "maps".
+    """
     row: dict[str, Any] = {"name": name}
     for kind, path in files.items():
         if kind in _FIELDS:
@@ -208,7 +136,7 @@ def arrange_fields(name: str, files: Mapping[str, str]) -> dict[str, Any]:
 
 
 class FrameColumns(Sequence[Frame]):
-    """The frames of a video as arrays, which become objects only when they are asked for."""
+    """A lazy sequence of frames, for stores with millions: a `Frame` is created on access."""
 
     __slots__ = ()
 
@@ -236,7 +164,7 @@ class FrameColumns(Sequence[Frame]):
 if TYPE_CHECKING:  # `model_copy` may put in `FrameColumns`
     Frames = Sequence[Frame]
 else:
-    Frames = Annotated[tuple[Frame, ...], FailFast(), Field(min_length=1), _require_unique("name")]
+    Frames = Annotated[tuple[Frame, ...], FailFast(), Field(min_length=1), require_unique("name")]
 
 
 class Video(_StrictModel):
@@ -249,7 +177,7 @@ class Video(_StrictModel):
     cuts: tuple[Annotated[int, Field(gt=0)], ...] | None = None
     """Positions of the frames that begin a new shot; absent if they were not searched for."""
     ends: tuple[Name, ...] | None = None
-    """In a selection, those frames that are the first or last annotated one of the whole video."""
+    """In a selection: names of the original video's first and last annotated frame, if kept."""
     frames: Frames
 
     def list_names(self) -> list[str]:
@@ -281,7 +209,10 @@ class Video(_StrictModel):
         return frames.list_rows() if isinstance(frames, FrameColumns) else dump(frames)
 
     def list_ends(self) -> tuple[str, ...]:
-        """Return the names of the whole video's first and last annotated frame, if selected."""
+        """Return the names of the first and last annotated frame, which some protocols skip.
+
+        In a selection, these are the ends of the original video, as far as they were selected.
+        """
         if self.ends is not None:
             return self.ends
         annotated = list(compress(self.list_names(), self.list_present("gt")))
@@ -303,7 +234,7 @@ class VideoReference:
     name: Name
     ranges: Annotated[Positions, Field(min_length=1)]
     cuts: Positions | None = None
-    """As in `Video`, among the frames of `ranges`."""
+    """Positions of the frames that begin a new shot, counted among the referenced frames."""
     ends: tuple[Name, ...] | None = None
 
 
@@ -320,9 +251,11 @@ class Selection(_StrictModel):
     """Number of frames before this step."""
 
 
+# The fields that `Split` and `CompactSplit` share.
 class _SplitHead(_StrictModel):
     dataset: Name
     split: Text | None = None
+    """Such as train, val or test."""
     origin: Name | None = None
     """The dataset that the videos came from, if its name differs, as after `--hold-out`."""
     root: Text | None = None
@@ -333,7 +266,7 @@ class _SplitHead(_StrictModel):
     masks: MaskReading | None = None
     """How masks are read, such as `grey background=0 foreground=255`; if absent, it is detected."""
     files: Text | None = None
-    """Fingerprint of the names of all frames and masks."""
+    """A hash of the file names in the dataset's folder; absent for lists, layouts and stores."""
     weight: Annotated[float, Field(gt=0, allow_inf_nan=False)] | None = None
     """Sampling weight: average number of times a sample is used per epoch (default: 1)."""
     selections: tuple[Selection, ...] | None = None
@@ -359,7 +292,7 @@ class _SplitHead(_StrictModel):
 class Split(_SplitHead):
     """One dataset of the manifest, such as DAVIS_train, with the metadata of its flow."""
 
-    videos: Annotated[tuple[Video, ...], FailFast(), Field(min_length=1), _require_unique("name")]
+    videos: Annotated[tuple[Video, ...], FailFast(), Field(min_length=1), require_unique("name")]
 
     @property
     def frames(self) -> int:
@@ -390,7 +323,7 @@ class CompactSplit(_SplitHead):
     """A dataset that may refer to the videos of its store, instead of listing their frames."""
 
     videos: Annotated[
-        tuple[VideoReference | Video, ...], FailFast(), Field(min_length=1), _require_unique("name")
+        tuple[VideoReference | Video, ...], FailFast(), Field(min_length=1), require_unique("name")
     ]
 
     @property
@@ -402,6 +335,7 @@ class CompactSplit(_SplitHead):
         )
 
 
+# The fields that `Manifest` and `CompactManifest` share.
 class _ManifestHead(_StrictModel):
     version: int
     name: Name
@@ -419,7 +353,7 @@ class Manifest(_ManifestHead):
 
     version: Literal[1] = 1
     datasets: Annotated[
-        tuple[Split, ...], FailFast(), Field(min_length=1), _require_unique("dataset")
+        tuple[Split, ...], FailFast(), Field(min_length=1), require_unique("dataset")
     ]
 
     def updated(self, values: Callable[[Split], dict[str, Any]]) -> Self:
@@ -433,7 +367,7 @@ class CompactManifest(_ManifestHead):
 
     version: Literal[2]
     datasets: Annotated[
-        tuple[CompactSplit, ...], FailFast(), Field(min_length=1), _require_unique("dataset")
+        tuple[CompactSplit, ...], FailFast(), Field(min_length=1), require_unique("dataset")
     ]
 
 
@@ -451,7 +385,7 @@ class Source:
     root: str
     """The absolute root of the manifest. A dataset may have another root: see `of`."""
     roots: Mapping[str, str] = field(default_factory=dict)
-    """The root of every dataset, if they differ."""
+    """Dataset name -> its absolute root. Empty if all datasets share `root`."""
     is_built: bool = False
     """Whether the manifest exists only in memory, so that `file` names the data instead."""
 
@@ -479,7 +413,9 @@ class Source:
         return full_path(self.root, relative)
 
     def format_path(self, relative: str) -> str:
-        """Return `path` for a message, where a frame of a store is below the path of the store."""
+        """Return the path of a file for messages: like `path`, but without a store's internal
+        URL.
+        """
         return full_path(self.location, relative)
 
     def sha256(self) -> str:
@@ -507,9 +443,9 @@ def full_path(root: str, relative: str) -> str:
 
 
 def require_flow(split: Split, root: str | Path, manifest: Path | None = None) -> None:
-    """Raise DataError unless every frame of `split` below `root` has flow.
+    """Raise DataError unless every frame of `split` has flow.
 
-    The remedy writes `manifest` again, the file that lists `split`.
+    The data root `root` and the file `manifest` only serve the commands that the error proposes.
     """
     if split.flow is None:
         flow_options = " --tail zero" if split.is_still else ""  # a still image has no second frame
@@ -545,7 +481,7 @@ def read_outline(file: Path | str) -> Outline:
     """
     try:
         # no variable keeps the bytes: with a million rows each copy takes 200 MB
-        values = parse(read_text(file, limit=MAX_BYTES))
+        values = parse_json(read_text(file, limit=MAX_BYTES))
     except (ValueError, RecursionError) as error:
         cause = " ".join(str(error).split())
         raise DataError(f"{file}: not a JSON file ({cause}). Run vsodpipe manifest.") from error
@@ -556,7 +492,7 @@ def read_outline(file: Path | str) -> Outline:
 
 
 def attach_roots(manifest: Manifest, file: Path | str) -> Source:
-    """Return `manifest` with the absolute roots that it has when it is saved as `file`."""
+    """Wrap `manifest` in a `Source`, resolving its relative roots against its location `file`."""
 
     def locate(root: str, store: str | None) -> str:
         location = resolve_root(root, file)
@@ -576,7 +512,7 @@ def attach_roots(manifest: Manifest, file: Path | str) -> Source:
 
 
 def name_store_root(url: str, fingerprint: str) -> str:
-    """Return the root below which the frames of a store are files; see `store.filesystem`."""
+    """Return the internal URL under which `store.filesystem` serves a store's frames as files."""
     return f"{STORE_SCHEME}://{fingerprint}@{quote(url, safe='')}"
 
 
@@ -621,6 +557,7 @@ def valid(subject: str, remedy: str) -> Iterator[None]:
 
 
 def _format_location(step: int | str) -> str:
+    """Format one key or index in the location of a pydantic error; unusual keys are quoted."""
     is_plain = isinstance(step, int) or re.fullmatch(r"\w{1,40}", step)
     return str(step) if is_plain else shown(str(step), 40)
 

@@ -20,7 +20,7 @@ from vsodpipe.errors import DataError, UsageError, few, shell, unknown, use_slas
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import remove
 from vsodpipe.io.text import make_name_key
-from vsodpipe.manifest.build import group_in, row_files
+from vsodpipe.manifest.build import group_in, locate_txt_lists
 from vsodpipe.manifest.schema import (
     Frame,
     Manifest,
@@ -75,7 +75,11 @@ def select_videos(manifest: Manifest, patterns: Sequence[str]) -> Manifest:
 
 
 def keep_videos(split: Split, videos: Sequence[Video], option: str) -> Split:
-    """Return `split` with only `videos`. If any are dropped, `option` joins its `selections`."""
+    """Return `split` reduced to `videos`.
+
+    If any video is dropped, `option` is recorded as the cause in `Split.selections`. It is the text
+    of a command-line option, such as `--sample 2 --seed 0`.
+    """
     if len(videos) == len(split.videos):
         return split
     selections = (*(split.selections or ()), Selection(option=option, of_frames=split.frames))
@@ -95,11 +99,11 @@ def sample_videos(manifest: Manifest, count: int, seed: int) -> Manifest:
                 f"--sample {count}: expected 1 to {len(split.videos)}, the number of videos of "
                 f"{split.dataset}."
             )
-        digests = {
+        name_by_hash = {
             hashlib.sha256(f"{seed}/{split.dataset}/{video.name}".encode()).hexdigest(): video.name
             for video in split.videos
         }
-        names = {digests[digest] for digest in sorted(digests)[:count]}
+        names = {name_by_hash[digest] for digest in sorted(name_by_hash)[:count]}
         videos = [video for video in split.videos if video.name in names]
         return keep_videos(split, videos, f"--sample {count} --seed {seed}")
 
@@ -136,11 +140,11 @@ def parse_weights(texts: Sequence[str]) -> dict[str, float]:
 
 
 def join_sources(parts: Sequence[Source], name: str) -> Source:
-    """Combine the datasets of all `parts` into one manifest; call `build.relocate` to save it.
+    """Combine several manifests into one called `name`. Before saving it, call `build.relocate`.
 
-    Files share their common parent folder or URL as root, and each store is a separate root.
-    Stores with the same dataset name are renamed after their files. Raises UsageError for a
-    dataset in two parts, and for files without a common parent.
+    The new root is the common parent folder or URL of all files; each store remains a separate
+    root. Stores with the same dataset name are renamed after their files. Raises UsageError if a
+    dataset occurs twice, or the files have no common parent.
     """
     members = _collect_datasets(parts)
     file_roots = [part.root for part, _ in members if part.store is None]
@@ -152,8 +156,12 @@ def join_sources(parts: Sequence[Source], name: str) -> Source:
     roots = {}
     splits = []
     for part, split in members:
-        prefix = "" if part.store else use_slashes(part.root)[len(shared_root) :].strip("/")
-        roots[split.dataset] = part.root if part.store else shared_root
+        if part.store:
+            prefix = ""
+            roots[split.dataset] = part.root
+        else:  # if the root changes from /data/a to /data, the paths get the prefix `a`
+            prefix = use_slashes(part.root)[len(shared_root) :].strip("/")
+            roots[split.dataset] = shared_root
         splits.append(_prefix_split(split, prefix).model_copy(update={"root": None, "store": None}))
     with valid(f"manifest {name}", "Choose another name."):
         manifest = Manifest(name=name, root=shared_root, datasets=tuple(splits))
@@ -184,12 +192,16 @@ def _collect_datasets(parts: Sequence[Source]) -> list[tuple[Source, Split]]:
 
 
 def _name_after_store(split: Split, location: str) -> Split:
-    """Return `split` under the name of its store's file, as a data root would call it."""
+    """Rename a dataset after its store at `location`: to `cars` for `data/cars.zarr`.
+
+    A store that is only a copy for a selection or a training stage, such as `NAME.small.zarr` or
+    `NAME.352x352.zarr`, leaves the name unchanged.
+    """
     name = posixpath.basename(use_slashes(location).partition("?")[0])
     suffix = next((suffix for suffix in folders.STORE_SUFFIXES if name.endswith(suffix)), "")
     name = make_name_key(name.removesuffix(suffix))
-    # the store of a selection or a stage, NAME.small.zarr, is only a copy
-    is_derived = split.selections or split.origin or re.search(r"\.\d+x\d+", name)
+    has_size_in_name = re.search(r"\.\d+x\d+", name)
+    is_derived = split.selections or split.origin or has_size_in_name
     is_copy = is_derived and name.startswith(f"{split.dataset}.")
     if is_copy or name in ("", split.dataset, split.original_name):
         return split
@@ -197,6 +209,7 @@ def _name_after_store(split: Split, location: str) -> Split:
 
 
 def _find_common_root(roots: Sequence[str]) -> str:
+    """Return the deepest folder or URL that contains all `roots`. Raises UsageError for none."""
     # commonpath would merge the slashes of a URL
     url_parts = [
         root.partition("://") if "://" in root else ("", "", use_slashes(root)) for root in roots
@@ -267,12 +280,14 @@ def remove_stale_lists(manifest: Manifest, out: Path) -> None:
     """Remove txt files of an earlier selection or mixture that are no longer needed."""
     with suppress(DataError):  # no readable manifest yet
         old = read_outline(out / f"{manifest.name}.json")
-        for file in {*row_files(old, out).values()} - {*row_files(manifest, out).values()}:
+        old_lists = set(locate_txt_lists(old, out).values())
+        new_lists = set(locate_txt_lists(manifest, out).values())
+        for file in old_lists - new_lists:
             remove(file)
 
 
 def check_name_is_not_reserved(manifest: Manifest, root: Path) -> None:
-    """Raise UsageError if the manifest has the name of a group of datasets."""
+    """Raise UsageError if a selection takes the name of its complete manifest, such as davis."""
     cards = catalogue.load_cards(root)
     for split in manifest.datasets:
         if group_in(cards, split.dataset)[0] == manifest.name:

@@ -36,10 +36,16 @@ UNKNOWN_METADATA = {"engine": {"engine": "unknown"}, "fingerprint": "published-t
 def read_txt_manifest(
     file: Path, root: Path | None, data: Path | None, masks_as: str | None, reporter: Reporter
 ) -> Manifest:
-    """Return a manifest of the dataset in a list; its root is the common folder of all files.
+    """Build the manifest of a txt list. Its root is the common folder of all listed files.
 
-    Relative paths start from `root`, and `data` is the data root; see `read_list`. Raises DataError
-    for invalid rows and missing files.
+    Args:
+        file: The list.
+        root: The folder that relative paths in the list start from (`--root`), if given.
+        data: The data root.
+        masks_as: How to read ambiguous masks, a value of `--masks-as`.
+        reporter: Receives progress, notes and warnings.
+
+    Raises DataError for invalid rows and missing files.
     """
     frame_list = read_list(file, data, reporter, root)
     flow_metadata = None
@@ -80,6 +86,7 @@ def _add_flow(
 
     Raises DataError if the flow is incomplete, has mixed settings, or was made from other frames.
     """
+    # A list may leave out frames, whereas flow belongs to the whole videos.
     whole_dataset = attach_computed_flow(frame_list.describe_whole())
     existing_flow = flow_others.find_existing_flow(whole_dataset, reporter)
     flow_metadata = flow_record.get_common_metadata(frame_list.name, existing_flow.records, file)
@@ -87,7 +94,8 @@ def _add_flow(
         return frame_list, None, {}
     videos = []
     cuts = {}
-    # the records of converted and of linked flow have other files as their sources
+    # Only flow that `vsodpipe flow` has computed here records the hashes of these frames, under
+    # "source". Converted or linked flow records other files, and cannot be compared.
     computed_videos = {
         video.name for video in whole_dataset.videos if any(f.flow for f in video.frames)
     }
@@ -100,10 +108,11 @@ def _add_flow(
             video.name in computed_videos and recorded_digests and recorded_digests != digests
         )
         flows = {frame.name: frame.flow.as_posix() for frame in video.frames if frame.flow}
-        frames_without_flow = (
+        # With `--tail none`, the last `--gap` frames of a video rightly have no flow.
+        allowed_missing_count = (
             flow_metadata.get("gap", 1) if flow_metadata.get("tail") == "none" else 0
         )
-        if is_outdated or len(flows) + frames_without_flow < len(video.frames):
+        if is_outdated or len(flows) + allowed_missing_count < len(video.frames):
             remedy = flow_record.format_remedy(frame_list.name, file)
             raise DataError(f"the flow of {video.name} is incomplete, or of other frames. {remedy}")
         rows = {
@@ -116,8 +125,9 @@ def _add_flow(
     reporter.say(
         f"note: {file}: using the flow of its frames, as in {whole_dataset.videos[0].flow_folder}"
     )
-    tail = {"tail": "repeat"} if existing_flow.repeated else {}
-    return FrameList(frame_list.name, root, videos), flow_metadata | tail, cuts
+    if existing_flow.repeated:  # N - 1 flows for N frames: one frame reuses its neighbour's flow
+        flow_metadata = flow_metadata | {"tail": "repeat"}
+    return FrameList(frame_list.name, root, videos), flow_metadata, cuts
 
 
 def _list_cuts(whole_video: VideoFiles, listed_video: VideoRows) -> list[str]:
@@ -134,9 +144,9 @@ def _list_cuts(whole_video: VideoFiles, listed_video: VideoRows) -> list[str]:
 
 
 def index_files(file: Path, video: VideoRows, base: str) -> Files:
-    """Return the files of a video of the list `file`, relative to the folder `base`.
+    """Rearrange the rows of a video as kind -> frame name -> path relative to the folder `base`.
 
-    Raises DataError for flow vectors.
+    Raises DataError, which names the list `file`, if a row has flow vectors instead of an image.
     """
     for row in video.rows.values():
         if row.flow.lower().endswith(tuple(vector_files.VECTOR_FORMATS)):
@@ -144,9 +154,9 @@ def index_files(file: Path, video: VideoRows, base: str) -> Files:
                 f"{file}: expected a flow image, got {row.flow}. Remove that column, and put the "
                 f"files into {video.location.flow_folder}, where vsodpipe manifest converts them."
             )
-    start = f"{base.rstrip('/')}/"
+    prefix = f"{base.rstrip('/')}/"
     files: Files = {}
     for name, row in video.rows.items():
         for kind, path in row.files().items():
-            files.setdefault(kind, {})[name] = path.removeprefix(start)
+            files.setdefault(kind, {})[name] = path.removeprefix(prefix)
     return files

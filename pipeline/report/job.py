@@ -15,7 +15,7 @@ from vsodpipe.errors import DataError, UsageError, check_suffix, few
 from vsodpipe.io.files import shorten_path, write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.provenance import changes
-from vsodpipe.report import page, reproduce
+from vsodpipe.report import page, published_scores, reproduce, training_data
 from vsodpipe.report import runs as report_runs
 from vsodpipe.report import scores as report_scores
 from vsodpipe.report import statistics as report_statistics
@@ -40,7 +40,7 @@ class ReportOptions(EvalOptions):
     out: Path = Path("report.html")
     workers: int | None = None
     quoted: Path | None = None
-    """CSV file with published scores, as `report.scores` describes it."""
+    """CSV file with published scores, as `report.published_scores` describes it."""
     names: Mapping[Path, str] = field(default_factory=dict)
     """Resolved folder of a dataset's maps -> name of the method; by default the run's name."""
     scores: Mapping[Path, dict[str, Any]] = field(default_factory=dict)
@@ -48,9 +48,10 @@ class ReportOptions(EvalOptions):
 
 
 def run(options: ReportOptions, reporter: Reporter) -> Outcome:
-    """Write the page. For a run without maps, it only has the curves and the recipe.
+    """Evaluate the saliency maps, collect all sections, and write the page to `options.out`.
 
-    Raises UsageError and DataError if something is missing.
+    A training run without saliency maps contributes only its curves and recipe. Raises UsageError
+    or DataError if an input is missing.
     """
     out = options.out
     check_suffix("--out", out, (".html", ".htm"))
@@ -61,33 +62,34 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         replace(folder, method=options.names.get(folder.path.resolve(), folder.method))
         for folder in folders
     ]
-    result: dict[str, Any] = {"methods": {}}
+    evaluation: dict[str, Any] = {"methods": {}}
     if folders:
-        result = report_scores.load_or_evaluate(folders, options, reporter, options.scores)
-    strips, thumbnails, notes = report_strips.build_strips(result, folders, reporter)
+        evaluation = report_scores.load_or_evaluate(folders, options, reporter, options.scores)
+    strips, thumbnails, notes = report_strips.build_strips(evaluation, folders, reporter)
     statistics, omissions = report_statistics.describe_videos(folders, reporter)
     notes += omissions
     evaluated_sources = [source for source in sources if _has_maps(source, folders)]
-    datasets = {row["name"]: row for row in report_scores.describe_datasets(result, folders)}
+    datasets = {row["name"]: row for row in report_scores.describe_datasets(evaluation, folders)}
     if options.quoted is not None:
-        for name, rows in report_scores.read_published_scores(options.quoted, datasets).items():
+        for name, rows in published_scores.read_published_scores(options.quoted, datasets).items():
             datasets[name]["quoted"] = rows
     warnings = _warn_of_older_data(runs, reporter)
     folder_by_dataset = {folder.split.dataset: folder for folder in folders}
     for dataset, folder in folder_by_dataset.items():
         changes.warn_of_changes(folder.source, [dataset], warnings.append)
 
-    title_names = list(result["methods"]) if folders else [str(run) for run in runs]
+    title_names = list(evaluation["methods"]) if folders else [str(run) for run in runs]
+    # `report.js` renders these keys. "less" means that lower values of a metric are better.
     page_data: dict[str, Any] = {
         "title": escape_unprintable(few(title_names, 3)),
         "version": __version__,
-        "methods": list(map(escape_unprintable, result["methods"])),
+        "methods": list(map(escape_unprintable, evaluation["methods"])),
         "metrics": {
             key: {"heading": metric.heading, "less": metric.less} for key, metric in METRICS.items()
         },
         "manifests": [str(source.file) for source in evaluated_sources],
         "datasets": list(datasets.values()),
-        "comparison": _compare_methods(result),
+        "comparison": _compare_methods(evaluation),
         "differences": _compare_runs(runs, folders, reporter),
         "statistics": statistics,
         "strips": strips,
@@ -114,6 +116,7 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
 
 
 def _has_maps(source: Source, folders: Sequence[Folder]) -> bool:
+    """Return whether any of the `folders` of saliency maps is evaluated against this manifest."""
     return any(folder.source.manifest is source.manifest for folder in folders)
 
 
@@ -148,7 +151,7 @@ def _find_inputs(
 
 
 def _compare_methods(result: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Compare the first method of each dataset with the others."""
+    """Return significance tests of each dataset's first method against each other method."""
     return [
         {
             "dataset": escape_unprintable(dataset),
@@ -181,7 +184,7 @@ def _warn_of_older_data(runs: Sequence[Path], reporter: Reporter) -> list[str]:
     """Warn of each run whose training data has changed since, and return the warnings."""
     notes = []
     for run in runs:
-        data = report_runs.compare_run_data(run)
+        data = training_data.compare_run_data(run)
         if data.fault:
             notes.append(f"{run} cannot be reproduced from today's {data.manifest}: {data.fault}.")
             reporter.warn(notes[-1])

@@ -17,11 +17,16 @@ from typing import Any
 from vsodpipe.redaction import redact
 
 Strip = list[list[str]]
-"""The thumbnails of a video as base64 WebP: frame -> layer."""
+"""The thumbnails of a video as base64 WebP: for each frame, its image, mask, maps and so on."""
 
 
 def render_page(data: Mapping[str, Any], thumbnails: Sequence[Strip]) -> bytes:
-    """Return the page with this content as HTML."""
+    """Fill the placeholders of report.html, such as `<!--TITLE-->`, and return the page.
+
+    Args:
+        data: The sections of the report, as JSON values for `report.js`.
+        thumbnails: The example images of each video that is shown.
+    """
     style = _read_asset("report.css") + _read_asset("stats_table.css", "stats")
     script = _read_asset("stats_table.js", "stats") + _read_asset("report.js")
     policy = (

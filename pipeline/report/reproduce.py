@@ -56,9 +56,12 @@ def list_commands(
     Returns:
         For each step, a dict with a description (`what`) and the shell `command`.
     """
-    checkpoints = (_read_recorded_path(folder, "checkpoint") for folder in folders)
-    checkpoint_runs = filter(None, map(_find_run_of_checkpoint, checkpoints))
-    runs = list(dict.fromkeys([*runs, *checkpoint_runs]))
+    # Runs whose checkpoints made the maps must be trained too, even if they are not on the page.
+    all_runs = list(runs)
+    for folder in folders:
+        if run := _find_run_of_checkpoint(_read_recorded_path(folder, "checkpoint")):
+            all_runs.append(run)
+    runs = list(dict.fromkeys(all_runs))
 
     commands: list[Command] = []
     for source in _open_all_manifests(folders, sources, runs):
@@ -92,7 +95,7 @@ def _build_test_and_eval_commands(
     """Yield the `test` commands of each method, then one `eval` of all methods."""
     map_dirs = []
     for root in dict.fromkeys(folder.root for folder in folders):
-        tests = list(_build_test_commands([folder for folder in folders if folder.root == root]))
+        tests = list(_build_tests_of_method([folder for folder in folders if folder.root == root]))
         yield from tests
         map_dir = shorten_path(root)
         if tests:  # otherwise the maps cannot be remade, and the existing maps are evaluated
@@ -107,12 +110,16 @@ def _build_test_and_eval_commands(
 
 
 def _name_rerun_folder(folder: Path) -> Path:
+    """Return the output folder for a repetition: `runs/a-again` for `runs/a`."""
     absolute = folder.absolute()  # as `.` has no name
     return shorten_path(absolute.with_name(f"{absolute.name}-again"))
 
 
 def _read_recorded_path(folder: Folder, key: str) -> Path | str | None:
-    """Return the "checkpoint" or "manifest" in the metadata of saliency maps, or None."""
+    """Return the path or URL of an input that saliency maps were made with; None if unrecorded.
+
+    `key` is "checkpoint" or "manifest". Records hold paths relative to each video's folder.
+    """
     for video, record in saved.read_records(folder).items():
         if name := record.made.get(key):
             if "://" in str(name):
@@ -183,7 +190,7 @@ def _list_store_options(source: Source, split: Split) -> list[str]:
 
 def _build_import_commands(source: Source, splits: Mapping[str, Split]) -> Iterator[Command]:
     """Yield the imports of each dataset: of a download, or of the user's own videos."""
-    commands: dict[tuple[object, ...], list[str]] = {}
+    datasets_by_arguments: dict[tuple[object, ...], list[str]] = {}
     for dataset, split in splits.items():
         card_match = card.find_card(dataset, catalogue.cards_root(source.root))
         target = [card_match[0].key] if card_match else ["--own", dataset]
@@ -191,27 +198,29 @@ def _build_import_commands(source: Source, splits: Mapping[str, Split]) -> Itera
         placeholders = ["DOWNLOAD"] if card_match else ["VIDEOS", *masks]
         for call in read_calls(Path(source.of(split).root, dataset)):
             arguments = call.list_arguments() if call.sources else placeholders
-            commands.setdefault((*target, *arguments), []).append(dataset)
-    for words, datasets in commands.items():
+            datasets_by_arguments.setdefault((*target, *arguments), []).append(dataset)
+    for words, datasets in datasets_by_arguments.items():
         command = ["vsodpipe", "import", *words, *_build_data_option(source)]
         yield Command(f"import of {few(datasets)}", command)
 
 
 def _build_train_command(run: Path) -> Command:
     """Return the command that trains a run again."""
-    init = read_run_record(run).get("initial_weights")
-    train = [
+    initial_weights = read_run_record(run).get("initial_weights")
+    words = [
         "vsodpipe",
         "train",
         _read_network_argument(run),
         "--manifest",
         find_training_manifest(run),
     ]
-    train += ["--recipe", run / record_files.RECIPE, "--run", _name_rerun_folder(run)]
-    for weights in init if isinstance(init, list) else [init]:
+    words += ["--recipe", run / record_files.RECIPE, "--run", _name_rerun_folder(run)]
+    if not isinstance(initial_weights, list):
+        initial_weights = [initial_weights]
+    for weights in initial_weights:
         if isinstance(weights, dict) and "file" in weights:
-            train += ["--init", weights["file"]]
-    return Command(f"training of {run}", train)
+            words += ["--init", weights["file"]]
+    return Command(f"training of {run}", words)
 
 
 def _read_network_argument(run: Path) -> object:
@@ -222,21 +231,23 @@ def _read_network_argument(run: Path) -> object:
     return shorten_path(Path(file)) if file else record.get("model")
 
 
-def _build_test_commands(folders: Sequence[Folder]) -> Iterator[Command]:
+def _build_tests_of_method(folders: Sequence[Folder]) -> Iterator[Command]:
     """Yield the `test` commands of one method; nothing if vsodpipe did not make all its maps."""
-    tests: dict[tuple[object, ...], list[str]] = {}
+    dataset_options_by_command: dict[tuple[object, ...], list[str]] = {}
     for folder in folders:
-        words = _build_test_command(folder)
+        words = _start_test_command(folder)
         if not words:
             return
         words += ["--manifest", _find_test_manifest(folder)]
-        tests.setdefault(tuple(words), []).extend(["--dataset", folder.split.dataset])
+        dataset_options_by_command.setdefault(tuple(words), []).extend(
+            ["--dataset", folder.split.dataset]
+        )
     root = shorten_path(folders[0].root)
-    for test, datasets in tests.items():
-        yield Command(f"maps of {find_run_folder(root) or root}", [*test, *datasets])
+    for test, dataset_options in dataset_options_by_command.items():
+        yield Command(f"maps of {find_run_folder(root) or root}", [*test, *dataset_options])
 
 
-def _build_test_command(folder: Folder) -> list[object]:
+def _start_test_command(folder: Folder) -> list[object]:
     """Return the words of `test` without --manifest and --dataset; empty if they are unknown."""
     root = shorten_path(folder.root)
     if run := find_run_folder(root):
@@ -252,7 +263,8 @@ def _build_test_command(folder: Folder) -> list[object]:
         return []
     settings = next(iter(saved.read_records(folder).values())).settings
     weights = Path(file)
-    model = "NETWORK.py" if "code_sha256" in settings else settings.get("model")
+    is_user_network = "code_sha256" in settings
+    model = "NETWORK.py" if is_user_network else settings.get("model")
     if run := _find_run_of_checkpoint(weights):
         model = _read_network_argument(run)
         weights = _name_rerun_folder(run) / weights.relative_to(run)
@@ -272,6 +284,7 @@ def _build_test_command(folder: Folder) -> list[object]:
 
 
 def _list_flow_options(split: Split, keys: Iterable[str]) -> list[str]:
+    """Return the settings `keys` of a dataset's flow as command-line words, as `--engine dis`."""
     options = flow_hints.read_options(split.flow or {})
     return list(flow_hints.format_settings({key: options[key] for key in keys if key in options}))
 

@@ -2,28 +2,24 @@
 
 A run folder has `run.json` (provenance: network, manifest, hashes of the data), `recipe.toml` (the
 hyperparameters of each training stage) and `events.jsonl` (a row per step). `describe_run` reads
-these files for the page. `compare_run_data` checks whether the training data has changed since.
+these files for the page. `list_fingerprints` makes the page's table of hashes.
 """
 
 import json
 import math
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple, TypedDict
+from typing import Any, TypedDict
 
 from vsodpipe import record_files
-from vsodpipe.errors import DataError, VsodpipeError, counted, few
-from vsodpipe.io.derived import list_changed_keys
+from vsodpipe.errors import DataError
 from vsodpipe.io.files import read_json, shorten_path
 from vsodpipe.io.text import read_text
-from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import Source
-from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
 from vsodpipe.score.frames import VALUES
 from vsodpipe.score.match_maps import Folder
-from vsodpipe.train.inputs import data_hashes
 
 MAX_CURVE_POINTS = 400
 """Maximum number of points in a training curve; each is the mean of several steps."""
@@ -53,73 +49,6 @@ class RunDescription(TypedDict):
     """The entries of `run.json`, as text."""
     recipe: str
     stages: list[StageCurves]
-
-
-class TrainingData(NamedTuple):
-    """What a network was trained on."""
-
-    manifest: str
-    summary: str
-    """Such as "DAVIS_train (30 videos)"."""
-    fault: str | None
-    """How the data has changed since the training; None if it is unchanged."""
-
-
-def compare_training_data(
-    provenance: Mapping[str, Any], stages: Collection[str], file: Path
-) -> TrainingData:
-    """Describe the training data of `stages`, and compare its hashes with the current data.
-
-    Args:
-        provenance: The content of `run.json`, or the provenance in a checkpoint.
-        stages: Names of the stages to check.
-        file: Where `provenance` was read; relative paths are resolved against this file.
-    """
-    manifest = shorten_path(saved.resolve_path(str(provenance.get("manifest")), file))
-    # dataset -> video -> hash
-    train_hashes: dict[str, dict[str, str]] = {}
-    validation_hashes: dict[str, dict[str, str]] = {}
-    for stage in stages:
-        train_hashes.update(provenance.get("trained_on", {}).get(stage, {}))
-        validation_hashes.update(provenance.get("validated_on", {}).get(stage, {}))
-    if not train_hashes:
-        return TrainingData(str(manifest), "", None)
-
-    video_hashes = {
-        name: validation_hashes.get(name, {}) | hashes for name, hashes in train_hashes.items()
-    }
-    content_hashes = provenance.get("frames_and_masks", {})
-    try:
-        changes = _list_data_changes(open_source(manifest), video_hashes, content_hashes)
-        fault = f"{few(changes)} have changed since the training" if changes else None
-    except VsodpipeError as error:
-        fault = str(error)
-    counts = [f"{name} ({counted(len(videos), 'video')})" for name, videos in train_hashes.items()]
-    return TrainingData(str(manifest), ", ".join(counts), fault)
-
-
-def _list_data_changes(
-    source: Source, video_hashes: Mapping[str, Mapping[str, str]], content_hashes: Mapping[str, str]
-) -> list[str]:
-    """Return the videos with changed frames or, if there are none, "the masks of DATASET"."""
-    changes: list[str] = []
-    for dataset, saved_hashes in video_hashes.items():
-        current_hashes = current.fingerprint_frames(source, source.split(dataset))
-        changes += list_changed_keys(saved_hashes, current_hashes)
-    if changes:
-        return changes
-    # A content hash covers frames and masks, and the frames are known to be unchanged.
-    for dataset in video_hashes.keys() & content_hashes.keys():
-        current_hash = data_hashes.hash_contents(source, source.split(dataset))
-        if current_hash not in (None, content_hashes[dataset]):
-            changes.append(f"the masks of {dataset}")
-    return changes
-
-
-def compare_run_data(run: Path) -> TrainingData:
-    """Return `compare_training_data` for all stages of a run."""
-    record = read_run_record(run)
-    return compare_training_data(record, record.get("trained_on", ()), run / record_files.RUN)
 
 
 def read_run_record(run: Path) -> dict[str, Any]:
@@ -175,6 +104,7 @@ def read_curves(file: Path) -> list[StageCurves]:
 
 
 def _build_curves(stage: str, steps: Sequence[Event], validations: Sequence[Event]) -> StageCurves:
+    """Downsample the training `steps` and the `validations` of one stage to curves."""
     means = _average_rows(steps, ("loss", "lr"))
     metrics = [key for key in VALUES if all(key in row for row in validations)]
     validation_means = None
@@ -198,13 +128,17 @@ def _append_if_finite(rows: list[Event], values: Event) -> None:
 
 
 def _average_rows(rows: Sequence[Event], keys: Sequence[str]) -> dict[str, Any]:
-    """Return the means of consecutive rows, and `every`, the number of rows per mean."""
-    every = math.ceil(len(rows) / MAX_CURVE_POINTS)
-    groups = [rows[start : start + every] for start in range(0, len(rows), every)]
+    """Downsample `rows` to at most `MAX_CURVE_POINTS` points by averaging neighbours.
+
+    Returns:
+        A curve for each of `keys`, and the rows per point: `{"every": 5, "loss": [0.7, ...]}`.
+    """
+    rows_per_point = math.ceil(len(rows) / MAX_CURVE_POINTS)
+    groups = [rows[start : start + rows_per_point] for start in range(0, len(rows), rows_per_point)]
     means = {}
     for key in keys:
         means[key] = [sum(row[key] for row in group) / len(group) for group in groups]
-    return {"every": every, **means}
+    return {"every": rows_per_point, **means}
 
 
 def list_fingerprints(
@@ -225,7 +159,8 @@ def list_fingerprints(
         )
     for folder in folders:
         if records := saved.read_records(folder):
-            digest = str(next(iter(records.values())).settings.get("weights_sha256", "-"))
+            first_record = next(iter(records.values()))
+            digest = str(first_record.settings.get("weights_sha256", "-"))
             rows.append(["weights of the maps, SHA-256", str(shorten_path(folder.path)), digest])
     return [list(map(escape_unprintable, row)) for row in rows]
 

@@ -1,30 +1,23 @@
 """The metric tables of the report.
 
 `load_or_evaluate` gets the metrics in the JSON form of `vsodpipe eval`, and `describe_datasets`
-rearranges them for `report.js`. `read_published_scores` adds rows quoted from papers. A `Folder` is
+rearranges them for `report.js`. `rank_videos` serves the choice of example images. A `Folder` is
 the saliency maps of one method on one dataset. An argument `methods` maps the name of each method
 to its evaluation on one dataset.
 """
 
-import csv
 import math
 import statistics
-from collections.abc import Collection, Mapping, Sequence
-from itertools import islice
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.errors import DataError
-from vsodpipe.io import text
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
-from vsodpipe.score import evaluate, protocols, saved, tables
+from vsodpipe.score import evaluate, saved, tables
 from vsodpipe.score.evaluate import EvalOptions
 from vsodpipe.score.match_maps import Folder
 from vsodpipe.score.protocols import METRICS
 
-REQUIRED_COLUMNS = ("method", "dataset", "source")
-COST_COLUMNS = {"parameters": (1000, "their number, such as 27300000"), "fps": (0, "such as 31.5")}
-"""Optional columns about the network: their minimum, and an example for error messages."""
 CURVES = ("precision", "recall", "f_curve")
 
 
@@ -34,9 +27,13 @@ def load_or_evaluate(
     reporter: Reporter,
     evaluated: Mapping[Path, dict[str, Any]] | None = None,
 ) -> dict[str, Any]:
-    """Return the result of `evaluate.evaluate` for all `folders`, reusing valid `scores.json`.
+    """Return the metrics of all `folders`, and compute only those that are not available yet.
 
-    `evaluated` has the scores that the caller has already, by the resolved path of their folder.
+    Args:
+        folders: The saliency maps. A folder's `scores.json` is reused if it is up to date.
+        options: How to evaluate.
+        reporter: Receives progress and warnings.
+        evaluated: Resolved path of a folder -> scores that the caller already has.
     """
     evaluated = evaluated or {}
     saved_scores = {}
@@ -58,8 +55,8 @@ def describe_datasets(result: Mapping[str, Any], folders: Sequence[Folder]) -> l
     """
     rows = []
     for dataset, methods in tables.group_by_dataset(result).items():
-        first = next(iter(methods.values()))
-        headline = first["protocol"]["headline"]
+        first_evaluation = next(iter(methods.values()))
+        main_metrics = first_evaluation["protocol"]["headline"]
         split = next(folder.split for folder in folders if folder.split.dataset == dataset)
         folder_by_method = {f.method: f for f in folders if f.split.dataset == dataset}
         is_still = all(len(video.frames) == 1 for video in split.videos)
@@ -67,10 +64,10 @@ def describe_datasets(result: Mapping[str, Any], folders: Sequence[Folder]) -> l
         rows.append(
             {
                 "name": escape_unprintable(dataset),
-                "protocol": first["protocol"],
-                "of_videos": first.get("of_videos"),
-                "card_protocol": first.get("card_protocol"),
-                "headline": headline,
+                "protocol": first_evaluation["protocol"],
+                "of_videos": first_evaluation.get("of_videos"),
+                "card_protocol": first_evaluation.get("card_protocol"),
+                "headline": main_metrics,
                 "still": is_still,
                 "methods": [
                     _describe_method(method, evaluation, folder_by_method[method], videos)
@@ -157,74 +154,5 @@ def rank_videos(methods: Mapping[str, Any], key: str) -> list[str]:
     """Return the videos with a value of metric `key`, best mean over the methods first."""
     by_video = {video: collect_video_scores(methods, video, key) for video in _list_videos(methods)}
     means = {video: statistics.fmean(numbers) for video, numbers in by_video.items() if numbers}
-    return sorted(means, key=means.__getitem__, reverse=not METRICS[key].less)
-
-
-def read_published_scores(file: Path, datasets: Collection[str]) -> dict[str, list[dict[str, Any]]]:
-    """Return dataset -> rows with `name`, `source` and `total`, quoted from papers in a CSV file.
-
-        method,dataset,source,max_f,mae
-        DBSNet,DAVIS_test,"Example et al. 2024, table 2",0.912,0.014
-
-    Each column after `source` is a metric, by key or heading, in the same units as in results: 0 to
-    1. Two more may be `parameters`, such as 27300000, and `fps`, frames per second.
-
-    Raises DataError for a file of another form, for a dataset that is not among `datasets`, and
-    for scores outside 0..1.
-    """
-    lines = list(text.split_rows(text.read_text(file)))
-    header = lines[0][1] if lines else ""
-    separator = max(",;\t", key=header.count)
-    columns = [name.lower() for name in text.split_cells(header, separator)]
-    if missing := [name for name in REQUIRED_COLUMNS if name not in columns]:
-        expected = ", ".join(REQUIRED_COLUMNS)
-        raise DataError(f"{file}: has no column {missing[0]}. Expected: {expected} and metrics.")
-    scores = [name for name in columns if name not in (*REQUIRED_COLUMNS, *COST_COLUMNS, "")]
-    metrics = {name: protocols.metric(name).key for name in scores}
-    by_dataset: dict[str, list[dict[str, Any]]] = {name: [] for name in datasets}
-    # a cell in quotes can have several lines
-    rows = csv.reader([row for _, row in lines], delimiter=separator, skipinitialspace=True)
-    for cells in islice(rows, 1, None):
-        location = f"{file}, line {lines[rows.line_num - 1][0]}"
-        row = dict(zip(columns, map(str.strip, cells), strict=False))
-        if len(cells) > len(columns) or row.get("") or not all(map(row.get, REQUIRED_COLUMNS)):
-            raise DataError(f"{location}: expected a value for each column, also for source.")
-        if row["dataset"] not in by_dataset:
-            expected = ", ".join(datasets)
-            raise DataError(
-                f"{location}: {row['dataset']} is not on this page. Expected: {expected}."
-            )
-        by_dataset[row["dataset"]].append(_parse_published_row(row, metrics, location))
-    return by_dataset
-
-
-def _parse_published_row(
-    row: Mapping[str, str], metric_by_column: Mapping[str, str], location: str
-) -> dict[str, Any]:
-    """Convert a CSV row to a row of the page. `location` is its file and line, for errors."""
-    entry: dict[str, Any] = {
-        "name": escape_unprintable(row["method"]),
-        "source": escape_unprintable(row["source"]),
-        "total": {},
-    }
-    for column, value in row.items():
-        if column in REQUIRED_COLUMNS or not value:
-            continue
-        if column in COST_COLUMNS:
-            minimum, example = COST_COLUMNS[column]
-            expected = f"{location}, {column}: expected {example}"
-            entry[column] = _parse_number(value, minimum, math.inf, expected)
-        else:
-            expected = f"{location}, {column}: expected a score from 0 to 1, such as 0.861"
-            entry["total"][metric_by_column[column]] = _parse_number(value, -1, 1, expected)
-    return entry
-
-
-def _parse_number(text: str, minimum: float, maximum: float, expected: str) -> float:
-    try:
-        value = float(text)
-    except ValueError:
-        value = math.nan
-    if not minimum <= value <= maximum or math.isinf(value):
-        raise DataError(f"{expected}, got {text}.")
-    return value
+    higher_is_better = not METRICS[key].less
+    return sorted(means, key=means.__getitem__, reverse=higher_is_better)

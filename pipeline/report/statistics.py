@@ -12,9 +12,12 @@ from vsodpipe.stats.results import VideoResults
 from vsodpipe.stats.table import assemble_table
 
 MAX_UNMEASURED_FRAMES = 10_000
-"""Frames that a report measures by itself, at most; that takes a minute or two."""
+"""If more frames than this lack cached statistics, the section is omitted.
+
+Measuring this many takes a minute or two.
+"""
 MAX_VIDEOS = 2000
-"""Videos that fit on the page."""
+"""With more videos than this, the section is omitted, to keep the page small."""
 
 
 def describe_videos(
@@ -26,6 +29,7 @@ def describe_videos(
         The data for `stats_table.js`, or None if the section is omitted; and notes for the user
         that explain an omission.
     """
+    # A `Folder` is one method's saliency maps on one dataset. Keep one for each dataset.
     dataset_folders = {f.split.dataset: f for f in folders if not f.split.is_still}.values()
     if not dataset_folders:
         return None, []

@@ -24,8 +24,9 @@ from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import current, schema
 from vsodpipe.pack.maintenance import ledger
 from vsodpipe.provenance import changes, dataset_changes, origin_changes
-from vsodpipe.report.runs import compare_run_data, read_run_record
+from vsodpipe.report.runs import read_run_record
 from vsodpipe.report.trace import Step
+from vsodpipe.report.training_data import compare_run_data
 from vsodpipe.resolve import compact, source_files, store_names, stores
 from vsodpipe.resolve.differences import Difference, Kind, is_decoded
 from vsodpipe.resolve.names import open_source
@@ -40,6 +41,7 @@ class Status:
     """The parts of a project, and the commands that bring them up to date, in order."""
 
     steps: list[Step] = field(default_factory=list)
+    """One line of output for each part."""
     commands: list[str] = field(default_factory=list)
     outdated: set[str] = field(default_factory=set)
     """Real paths of the parts that `commands` will change."""
@@ -64,7 +66,9 @@ class Status:
             self.outdated.add(os.path.realpath(path))
 
     def describe_dependence(self, sources: Iterable[Path | str]) -> str | None:
-        """Return the fault of a part whose `sources` are about to change, if any."""
+        """Return the fault "it is made from X" if any of a part's `sources` is outdated, or
+        None.
+        """
         names = [
             str(shorten_path(Path(s))) for s in sources if os.path.realpath(s) in self.outdated
         ]
@@ -82,8 +86,9 @@ def trace_project() -> Status:
         except VsodpipeError as error:  # a broken part must not hide the other parts
             status.add(kind, path, "", str(error))
 
-    stores_by_manifest = {file: _list_stores(file) for file in _list_manifests()}
+    stores_by_manifest = {file: _list_manifest_stores(file) for file in _list_manifests()}
     file_manifests = [file for file in stores_by_manifest if not stores_by_manifest[file]]
+    # The preferred order: manifests of files, stores, then the remaining manifests.
     data_paths = [*file_manifests, *_list_all_stores(root, stores_by_manifest), *stores_by_manifest]
 
     for name in catalogue.present(root):
@@ -140,16 +145,20 @@ def _list_manifests() -> Iterator[Path]:
     return (file for file in files if not file.name.endswith(".schema.json"))
 
 
-def _list_stores(file: Path) -> list[Path]:
+def _list_manifest_stores(file: Path) -> list[Path]:
     """Return the local stores of a manifest."""
     with suppress(VsodpipeError):  # `_add_manifest` reports the error
-        outline = schema.read_outline(file)
-        references = (compact.locate_store(outline, split, file) for split in outline.datasets)
+        manifest = schema.read_outline(file)
+        references = (compact.locate_store(manifest, split, file) for split in manifest.datasets)
         return [Path(url) for url, _ in filter(None, references) if "://" not in url]
     return []
 
 
 def _add_dataset(status: Status, folder: Path) -> None:
+    """Add a dataset folder.
+
+    It is outdated if its imported originals changed, or its flow is stale.
+    """
     if change := changes.compare_dataset(folder):
         # Links to frames may be broken, so find the flow without listing the frames.
         locations = [(file.parent, "") for file in folder.glob(f"*/*/{record_files.FLOW}")]
@@ -181,7 +190,14 @@ def _add_dataset(status: Status, folder: Path) -> None:
 def _read_flow_records(
     locations: Mapping[str, Sequence[tuple[Path, str]]],
 ) -> dict[str, list[dict[str, object]]]:
-    """Return format -> metadata of each video's flow, given format -> (flow folder, video)."""
+    """Read the flow.json files of a dataset.
+
+    Args:
+        locations: Flow format -> (folder, video name) pairs in which to look.
+
+    Returns:
+        Flow format -> the metadata of each video that has flow in that format.
+    """
     flows: dict[str, list[dict[str, object]]] = {}
     for name, candidates in locations.items():
         for flow_dir, video in candidates:
@@ -192,6 +208,7 @@ def _read_flow_records(
 
 
 def _has_current_flow(folder: Path) -> bool:
+    """Return whether a dataset's flow was computed from its present frames; False on errors."""
     with suppress(VsodpipeError):
         source = open_source(folder.name, data=folder.parent)
         (split,) = source.manifest.datasets
@@ -201,17 +218,21 @@ def _has_current_flow(folder: Path) -> bool:
     return False
 
 
-def _format_flow_command(folder: Path, name: str, record: dict[str, object]) -> str:
+def _format_flow_command(folder: Path, format_name: str, record: dict[str, object]) -> str:
     """Return the command that recomputes a dataset's flow with the options in `record`."""
     options = flow_hints.read_options(record)
     non_defaults = {
         key: value for key, value in options.items() if value != flow_hints.OPTIONS.get(key)
     }
-    words = flow_hints.format_settings(non_defaults | {"format": name_format(name)})
+    words = flow_hints.format_settings(non_defaults | {"format": name_format(format_name)})
     return shell("vsodpipe", "flow", folder.name, *words, *catalogue.data_option(folder.parent))
 
 
 def _add_store(status: Status, path: Path) -> None:
+    """Add a store. It is outdated if the data that it was packed from has changed, or will change.
+
+    Stores that `train` has packed never get a fault, because `train` renews them itself.
+    """
     store = Store(str(path))
     summary = f"{store.dataset}, {counted(len(store.videos), 'video')}"
     fault = None
@@ -240,14 +261,16 @@ def _add_store(status: Status, path: Path) -> None:
 
 
 def _add_manifest(status: Status, file: Path) -> None:
-    outline = schema.read_outline(file)
-    summary = ", ".join(split.dataset for split in outline.datasets)
-    sources: list[Path] = _list_stores(file)
+    """Add a manifest. It is outdated if its lists, files or stores have changed, or will change."""
+    manifest = schema.read_outline(file)
+    summary = ", ".join(split.dataset for split in manifest.datasets)
+    sources: list[Path] = _list_manifest_stores(file)
     flow_commands: list[str] = []
     try:
         source = open_source(file)
         if change := changes.find_changed_list(source):
-            return status.add("manifest", file, summary, change.reason, change.commands)
+            status.add("manifest", file, summary, change.reason, change.commands)
+            return
         local_splits = [s for s in source.manifest.datasets if "://" not in source.of(s).location]
         for split in local_splits:
             if stores.open_store(source, split) is None:
@@ -257,33 +280,33 @@ def _add_manifest(status: Status, file: Path) -> None:
         if fault and any(
             current.find_flow_fault(s, source.of(s).root, source) for s in file_splits
         ):
-            # the flow of a list has no line of its own, unlike that of a dataset folder
+            # `_add_dataset` proposes new flow for folders. For txt lists, that is done here.
             for frame_list in source_files.open_lists(source):
                 flow_commands += origin_changes.propose_flow(Path(frame_list.file))
     except VsodpipeError as error:
         fault = str(error)
     fault = fault or status.describe_dependence(sources)
-    rewrite = _propose_rewrite(status, file, outline, sources)
+    rewrite = _propose_rewrite(status, file, manifest, sources)
     status.add("manifest", file, summary, fault, [*flow_commands, *rewrite])
 
 
 def _propose_rewrite(
-    status: Status, file: Path, outline: schema.Outline, sources: Sequence[Path]
+    status: Status, file: Path, manifest: schema.Outline, sources: Sequence[Path]
 ) -> list[str]:
     """Return the commands that write a manifest again; none if its `sources` are unknown."""
-    if outline.made_by or outline.converted_by:
+    if manifest.made_by or manifest.converted_by:  # the manifest has recorded its commands
         return manifest_commands.list_commands(file)
-    if outline.store is not None and sources:
+    if manifest.store is not None and sources:
         store = Store(str(sources[0]))
-        is_written_by_pack = is_decoded(store) and outline.name == store.dataset
+        is_written_by_pack = is_decoded(store) and manifest.name == store.dataset
         if is_written_by_pack and os.path.realpath(store.url) in status.outdated:
             return []  # packing writes it again
-        name = () if file.stem == outline.name else ("--name", file.stem)
+        name = () if file.stem == manifest.name else ("--name", file.stem)
         return [shell("vsodpipe", "manifest", shorten_path(sources[0]), *name)]
     root = catalogue.data_root(None)
     are_in_root = all(path.resolve().parent == root.resolve() for path in sources)
     can_rebuild = sources and are_in_root and all(map(Path.exists, sources))
-    return [shell("vsodpipe", "manifest", outline.name)] if can_rebuild else []
+    return [shell("vsodpipe", "manifest", manifest.name)] if can_rebuild else []
 
 
 def _add_run(status: Status, run: Path) -> None:

@@ -65,104 +65,19 @@ class ChosenVideo:
     """`best`, `worst`, `most different`; the first one decides which frame is shown first."""
 
 
-def choose_videos(result: Mapping[str, Any]) -> tuple[list[ChosenVideo], int]:
-    """Return the videos to show, and the number of others omitted because of `MAX_STRIPS`.
-
-    Videos are ranked by the first metric of the protocol, averaged over the methods, and by its
-    range over the methods. Datasets take turns.
-    """
-    scores = tables.group_by_dataset(result)
-    per_dataset = [_choose_in_dataset(dataset, methods) for dataset, methods in scores.items()]
-    candidates: list[ChosenVideo] = []
-    for turn in zip_longest(*per_dataset):
-        candidates += filter(None, turn)
-    dataset_order = list(scores)
-    choices = sorted(
-        candidates[:MAX_STRIPS], key=lambda choice: dataset_order.index(choice.dataset)
-    )
-    return choices, len(candidates) - len(choices)
-
-
-def _choose_in_dataset(dataset: str, methods: Mapping[str, Any]) -> list[ChosenVideo]:
-    """Return the worst, best and most different videos of a dataset, taking turns."""
-    metric = next(iter(methods.values()))["protocol"]["headline"][0]
-    ranking = rank_videos(methods, metric)
-    spread = {video: np.ptp(collect_video_scores(methods, video, metric)) for video in ranking}
-    differing_videos = [video for video in ranking if spread[video] > 0]
-    differing_videos.sort(key=lambda video: -spread[video])
-    videos_by_reason = {
-        "worst": ranking[::-1][: min(WORST_VIDEOS, (len(ranking) + 1) // 2)],
-        "best": ranking[: min(BEST_VIDEOS, len(ranking) // 2)],
-        "most different": differing_videos[:DIFFERENT_VIDEOS],
-    }
-    reasons: dict[str, list[str]] = {}
-    for turn in zip_longest(*videos_by_reason.values()):
-        for reason, video in zip(videos_by_reason, turn, strict=True):
-            if video is not None:
-                reasons.setdefault(video, []).append(reason)
-    return [ChosenVideo(dataset, video, tuple(reasons[video])) for video in reasons]
-
-
-class _VideoReader:
-    """The frames of a video that the protocol counts and every method has a map for."""
-
-    def __init__(
-        self, choice: ChosenVideo, folders: Sequence[match_maps.Folder], methods: Mapping[str, Any]
-    ) -> None:
-        source = folders[0].source
-        split = folders[0].split
-        (video,) = (video for video in split.videos if video.name == choice.video)
-        frames = [frame for frame in video.frames if frame.gt is not None]
-        self._source = source
-        self._choice = choice
-        self._maps = [folder.matched.files for folder in folders]
-        trims = methods[folders[0].method]["protocol"]["frames"] == "trim"
-        ends = video.list_ends() if trims else ()
-        frames = [frame for frame in frames if frame.name not in ends]
-        for map_files in self._maps:
-            frames = [frame for frame in frames if (video.name, frame.name) in map_files]
-        self.frames = frames
-        self.has_flow = any(frame.flow is not None for frame in self.frames)
-        gt = mask_reading.get_mask_reading(split, source.root)
-        maps = (mask_survey.survey_masks(list(files.values()), maps=True) for files in self._maps)
-        self._rules = [Rules(resize=True, masks=gt, maps=survey.reading) for survey in maps]
-
-    def read_pair(self, method: int, frame: int) -> tuple[Image, NDArray[np.bool_]]:
-        """Return a method's saliency map and the ground truth of a frame, at the same size."""
-        entry = self.frames[frame]
-        video = self._choice.video
-        files = self._source.path(str(entry.gt)), str(self._maps[method][video, entry.name])
-        prediction, gt = read_pair(FrameToScore(video, *files, self._rules[method]))
-        return resize_map(prediction, gt.shape), gt
-
-    def compute_j(self, method: int, frame: int) -> float:
-        """Return J of a frame, as `vsodpipe eval` defines it."""
-        prediction, gt = self.read_pair(method, frame)
-        return float(region_similarity(binarise(prediction), gt))
-
-    def encode_layers(self, frame: int) -> Iterator[str]:
-        """Yield frame, mask, flow if there is any, and map and errors of each method."""
-        entry = self.frames[frame]
-        image = images.read_image(self._source.path(entry.img))
-        yield _encode_thumbnail(image)
-        prediction, gt = self.read_pair(0, frame)
-        yield _encode_thumbnail(gt.astype(np.uint8) * 255)
-        if self.has_flow:
-            flow = self._source.path(entry.flow) if entry.flow else None
-            yield _encode_thumbnail(images.read_image(flow)) if flow else ""
-        for method in range(len(self._maps)):
-            prediction, gt = self.read_pair(method, frame)
-            yield _encode_thumbnail(prediction)
-            yield _encode_thumbnail(render_errors(image, binarise(prediction), gt))
-
-
 def build_strips(
     result: Mapping[str, Any], folders: Sequence[match_maps.Folder], reporter: Reporter
 ) -> tuple[list[dict[str, Any]], list[list[list[str]]], list[str]]:
-    """Return the data and thumbnails of each strip, and notes on what is omitted.
+    """Choose example videos, and render their thumbnails. Raises DataError for unreadable images.
 
-    Thumbnails are base64 WebP, for each frame in the order of the strip's `layers`. Raises
-    DataError if an image cannot be read.
+    Args:
+        result: The metrics, in the JSON form of `vsodpipe eval`.
+        folders: The saliency maps of each method on each dataset.
+        reporter: Shows progress.
+
+    Returns:
+        The data of each strip for `report.js`; the thumbnails as base64 WebP, indexed by strip,
+        frame and layer (image, mask, ...); and notes on what is omitted.
     """
     choices, omitted_videos = choose_videos(result)
     notes = []
@@ -171,10 +86,10 @@ def build_strips(
     folders_by_dataset: dict[str, list[match_maps.Folder]] = {}
     for folder in folders:
         folders_by_dataset.setdefault(folder.split.dataset, []).append(folder)
-    omitted = max(map(len, folders_by_dataset.values()), default=0) - MAX_METHODS
-    if omitted > 0:
+    omitted_methods = max(map(len, folders_by_dataset.values()), default=0) - MAX_METHODS
+    if omitted_methods > 0:
         notes.append(
-            f"Only the first {MAX_METHODS} methods have images; {omitted} more have scores."
+            f"Only the first {MAX_METHODS} methods have images; {omitted_methods} more have scores."
         )
     strips = []
     thumbnails = []
@@ -196,18 +111,121 @@ def build_strips(
             if reader is None or not reader.frames:
                 counter.advance()
                 continue
-            strip, frames = _build_strip(choice, methods, video_folders, reader)
-            size = sum(len(text) for frame in frames for text in frame)
-            if total_bytes + size > MAX_THUMBNAIL_BYTES:
+            strip, strip_thumbnails = _build_strip(choice, methods, video_folders, reader)
+            strip_bytes = sum(len(text) for frame in strip_thumbnails for text in frame)
+            if total_bytes + strip_bytes > MAX_THUMBNAIL_BYTES:
                 remaining = len(choices) - number
                 limit = f"{MAX_THUMBNAIL_BYTES // 10**6} MB per page"
                 notes.append(f"{remaining} more videos are not shown (limit: {limit}).")
                 break
-            total_bytes += size
+            total_bytes += strip_bytes
             strips.append(strip)
-            thumbnails.append(frames)
+            thumbnails.append(strip_thumbnails)
             counter.advance()
     return strips, thumbnails, notes
+
+
+def choose_videos(result: Mapping[str, Any]) -> tuple[list[ChosenVideo], int]:
+    """Return the videos to show, and the number of others omitted because of `MAX_STRIPS`.
+
+    Videos are ranked by the first metric of the protocol, averaged over the methods, and by its
+    range over the methods. The limit is shared among the datasets in round-robin order.
+    """
+    scores = tables.group_by_dataset(result)
+    per_dataset = [_choose_in_dataset(dataset, methods) for dataset, methods in scores.items()]
+    candidates: list[ChosenVideo] = []
+    for one_per_dataset in zip_longest(*per_dataset):
+        candidates += filter(None, one_per_dataset)
+    dataset_order = list(scores)
+    choices = sorted(
+        candidates[:MAX_STRIPS], key=lambda choice: dataset_order.index(choice.dataset)
+    )
+    return choices, len(candidates) - len(choices)
+
+
+def _choose_in_dataset(dataset: str, methods: Mapping[str, Any]) -> list[ChosenVideo]:
+    """Return the worst, best and most different videos of a dataset, interleaved in that order.
+
+    `methods` maps the name of each method to its evaluation on the dataset.
+    """
+    metric = next(iter(methods.values()))["protocol"]["headline"][0]
+    ranking = rank_videos(methods, metric)
+    spread = {video: np.ptp(collect_video_scores(methods, video, metric)) for video in ranking}
+    differing_videos = [video for video in ranking if spread[video] > 0]
+    differing_videos.sort(key=lambda video: -spread[video])
+    # "worst" and "best" each take at most half of the ranking, so that they never overlap.
+    videos_by_reason = {
+        "worst": ranking[::-1][: min(WORST_VIDEOS, (len(ranking) + 1) // 2)],
+        "best": ranking[: min(BEST_VIDEOS, len(ranking) // 2)],
+        "most different": differing_videos[:DIFFERENT_VIDEOS],
+    }
+    reasons: dict[str, list[str]] = {}
+    for one_per_reason in zip_longest(*videos_by_reason.values()):
+        for reason, video in zip(videos_by_reason, one_per_reason, strict=True):
+            if video is not None:
+                reasons.setdefault(video, []).append(reason)
+    return [ChosenVideo(dataset, video, tuple(reasons[video])) for video in reasons]
+
+
+class _VideoReader:
+    """Reads the images, masks and saliency maps of one video.
+
+    `frames` are the frames that the protocol scores and every method has a map for. A `frame_index`
+    refers to these, and a `method_index` to `folders`.
+    """
+
+    def __init__(
+        self, choice: ChosenVideo, folders: Sequence[match_maps.Folder], methods: Mapping[str, Any]
+    ) -> None:
+        source = folders[0].source
+        split = folders[0].split
+        (video,) = (video for video in split.videos if video.name == choice.video)
+        frames = [frame for frame in video.frames if frame.gt is not None]
+        self._source = source
+        self._choice = choice
+        self._maps = [folder.matched.files for folder in folders]
+        skips_first_and_last = methods[folders[0].method]["protocol"]["frames"] == "trim"
+        ends = video.list_ends() if skips_first_and_last else ()
+        frames = [frame for frame in frames if frame.name not in ends]
+        for map_files in self._maps:
+            frames = [frame for frame in frames if (video.name, frame.name) in map_files]
+        self.frames = frames
+        self.has_flow = any(frame.flow is not None for frame in self.frames)
+        mask_encoding = mask_reading.get_mask_reading(split, source.root)
+        map_surveys = (
+            mask_survey.survey_masks(list(files.values()), maps=True) for files in self._maps
+        )
+        self._rules = [
+            Rules(resize=True, masks=mask_encoding, maps=survey.reading) for survey in map_surveys
+        ]
+
+    def read_pair(self, method_index: int, frame_index: int) -> tuple[Image, NDArray[np.bool_]]:
+        """Return a method's saliency map and the ground truth of a frame, at the same size."""
+        frame = self.frames[frame_index]
+        video = self._choice.video
+        files = self._source.path(str(frame.gt)), str(self._maps[method_index][video, frame.name])
+        prediction, gt = read_pair(FrameToScore(video, *files, self._rules[method_index]))
+        return resize_map(prediction, gt.shape), gt
+
+    def compute_j(self, method_index: int, frame_index: int) -> float:
+        """Return J of a frame, as `vsodpipe eval` defines it."""
+        prediction, gt = self.read_pair(method_index, frame_index)
+        return float(region_similarity(binarise(prediction), gt))
+
+    def encode_layers(self, frame_index: int) -> Iterator[str]:
+        """Yield frame, mask, flow if there is any, and map and errors of each method."""
+        frame = self.frames[frame_index]
+        image = images.read_image(self._source.path(frame.img))
+        yield _encode_thumbnail(image)
+        prediction, gt = self.read_pair(0, frame_index)
+        yield _encode_thumbnail(gt.astype(np.uint8) * 255)
+        if self.has_flow:
+            flow = self._source.path(frame.flow) if frame.flow else None
+            yield _encode_thumbnail(images.read_image(flow)) if flow else ""
+        for method_index in range(len(self._maps)):
+            prediction, gt = self.read_pair(method_index, frame_index)
+            yield _encode_thumbnail(prediction)
+            yield _encode_thumbnail(render_errors(image, binarise(prediction), gt))
 
 
 def _build_strip(
@@ -217,43 +235,47 @@ def _build_strip(
     reader: _VideoReader,
 ) -> tuple[dict[str, Any], list[list[str]]]:
     """Return the data of one strip for `report.js`, and its thumbnails by frame and layer."""
-    key = methods[folders[0].method]["protocol"]["headline"][0]
+    metric = methods[folders[0].method]["protocol"]["headline"][0]
     plotted_frames = images.sample_evenly(range(len(reader.frames)), MAX_PLOTTED_FRAMES)
-    j = [
-        [reader.compute_j(number, frame) for frame in plotted_frames]
-        for number in range(len(folders))
+    j_by_method = [
+        [reader.compute_j(method_index, frame) for frame in plotted_frames]
+        for method_index in range(len(folders))
     ]
-    opening_frame = _choose_first_frame(choice.reasons[0], np.array(j, np.float64))
-    frames = sorted(
-        {opening_frame, *images.sample_evenly(range(len(plotted_frames)), FRAMES_PER_STRIP)}
+    # Only some points of the plot get thumbnails. A point is an index into `plotted_frames`.
+    opening_point = _choose_first_frame(choice.reasons[0], np.array(j_by_method, np.float64))
+    shown_points = sorted(
+        {opening_point, *images.sample_evenly(range(len(plotted_frames)), FRAMES_PER_STRIP)}
     )
-    thumbnails = [list(reader.encode_layers(plotted_frames[index])) for index in frames]
+    thumbnails = [list(reader.encode_layers(plotted_frames[index])) for index in shown_points]
     layers = ["frame", "mask", *(["flow"] if reader.has_flow else [])]
     strip = {
         "dataset": escape_unprintable(choice.dataset),
         "video": escape_unprintable(choice.video),
         "reasons": choice.reasons,
-        "metric": key,
-        "heading": METRICS[key].heading,
+        "metric": metric,
+        "heading": METRICS[metric].heading,
         "layers": layers,
         "methods": [
             {
                 "name": escape_unprintable(folder.method),
-                "value": methods[folder.method]["videos"].get(choice.video, {}).get(key),
+                "value": methods[folder.method]["videos"].get(choice.video, {}).get(metric),
                 "j": [round(value, 4) for value in values],
             }
-            for folder, values in zip(folders, j, strict=True)
+            for folder, values in zip(folders, j_by_method, strict=True)
         ],
         "names": [escape_unprintable(reader.frames[frame].name) for frame in plotted_frames],
-        "shown": frames,
-        "opens": frames.index(opening_frame),
+        "shown": shown_points,
+        "opens": shown_points.index(opening_point),
         "frames": len(reader.frames),
     }
     return strip, thumbnails
 
 
 def _choose_first_frame(reason: str, j: NDArray[np.float64]) -> int:
-    """Return the most informative frame, from J (methods, frames)."""
+    """Return the index of the frame that is best, worst or most different, as `reason` says.
+
+    `j` has the shape (methods, frames).
+    """
     if reason == "most different":
         return int(np.argmax(j.max(axis=0) - j.min(axis=0)))
     mean = j.mean(axis=0)
@@ -268,7 +290,9 @@ def render_errors(image: Image, prediction: NDArray[np.bool_], gt: NDArray[np.bo
     if image.shape[:2] != gt.shape:
         image = cv2.resize(image, (gt.shape[1], gt.shape[0])).astype(np.uint8, copy=False)
     grey = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY).astype(np.float32)[..., None]
-    painted = np.repeat(np.where((prediction & gt)[..., None], 90 + 0.65 * grey, 0.4 * grey), 3, 2)
+    is_true_positive = (prediction & gt)[..., None]
+    brightness = np.where(is_true_positive, 90 + 0.65 * grey, 0.4 * grey)
+    painted = np.repeat(brightness, 3, axis=2)
     for wrong, colour in ((prediction & ~gt, FALSE_POSITIVE), (gt & ~prediction, FALSE_NEGATIVE)):
         painted[wrong] = 0.25 * painted[wrong] + 0.75 * np.array(colour, np.float32)
     return np.clip(np.rint(painted), 0, 255).astype(np.uint8)

@@ -28,7 +28,7 @@ from vsodpipe.manifest import current
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source, Split
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.provenance import changes
-from vsodpipe.report.runs import compare_training_data
+from vsodpipe.report.training_data import compare_training_data
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved, tables
 from vsodpipe.score.protocols import METRICS
@@ -84,7 +84,7 @@ def _trace_path(path: Path) -> Iterator[Step]:
         yield from _trace_dataset(source, source.split(folder.name))
     elif path.is_dir():
         yield from _trace_maps(path)
-    elif folders.has_record(path.parent):
+    elif folders.has_record(path.parent):  # a single file within an output folder
         yield from _trace_path(path.parent)
     else:
         checkpoint.load(path)  # raises DataError if it is not a weights file
@@ -107,9 +107,14 @@ def _read_report_scores(file: Path) -> dict[str, Any]:
 
 
 def _trace_scores(result: Mapping[str, Any], file: Path) -> Iterator[Step]:
+    """Yield the scores of each method and dataset, each followed by its maps and its dataset.
+
+    `result` is the output of `vsodpipe eval`, as read from `file`.
+    """
     for method, evaluation, folder, changed in saved.compare_with_files(result, file):
-        key = evaluation["protocol"]["headline"][0]
-        headline = f"{METRICS[key].heading} {tables.format_metric(evaluation['total'][key])}"
+        main_metric = evaluation["protocol"]["headline"][0]
+        value = tables.format_metric(evaluation["total"][main_metric])
+        headline = f"{METRICS[main_metric].heading} {value}"
         details = [
             f"{method} on {folder.split.dataset}: {headline}",
             f"protocol {evaluation['protocol']['name']}",
@@ -135,12 +140,10 @@ def _trace_maps(path: Path) -> Iterator[Step]:
     if not groups:
         yield Step("maps", str(path), "no record: not made by vsodpipe test")
     for (dataset_dir, _), records in groups.items():
-        yield from _trace_dataset_maps(dataset_dir, records)
+        yield from _trace_map_group(dataset_dir, records)
 
 
-def _trace_dataset_maps(
-    dataset_dir: Path, records: Mapping[Path, derived.Record]
-) -> Iterator[Step]:
+def _trace_map_group(dataset_dir: Path, records: Mapping[Path, derived.Record]) -> Iterator[Step]:
     """Trace maps with equal settings. `records` has the record of each video's folder."""
     dataset = dataset_dir.name
     video_dir, record = next(iter(records.items()))
@@ -171,22 +174,25 @@ def _find_changed_videos(
     if dataset not in source.names():
         return []
     split = source.split(dataset)
-    frames = current.hash_frames(source, split)
-    contents = current.fingerprint_videos(source, split)
+    frame_hashes = current.hash_frames(source, split)
+    video_hashes = current.fingerprint_videos(source, split)
     changed = []
     for folder, record in records.items():
-        current_hashes = dict(frames.get(folder.name, {}))
-        for kind, digest in contents.get(folder.name, {}).items():
-            current_hashes[f"{kind} pictures"] = (
-                digest  # the record's key for an input such as flow
-            )
+        current_hashes = dict(frame_hashes.get(folder.name, {}))
+        for kind, digest in video_hashes.get(folder.name, {}).items():
+            # A record has a key for each frame, and keys such as "flow pictures" for other inputs.
+            current_hashes[f"{kind} pictures"] = digest
         if any(current_hashes.get(name) != digest for name, digest in record.inputs.items()):
             changed.append(folder.name)
     return changed
 
 
 def _trace_weights(file: Path, expected_sha256: str | None = None) -> Iterator[Step]:
-    """Yield a checkpoint, its recipe and its training data; compare with the maps' hash, if any."""
+    """Yield the steps of a checkpoint, its recipe and its training data.
+
+    `expected_sha256` is the hash of the weights that the traced saliency maps were made with. If
+    the checkpoint differs, its step gets a fault.
+    """
     try:
         saved_weights = checkpoint.read_without_code(file)
     except VsodpipeError as error:
@@ -225,6 +231,7 @@ def _trace_dataset(source: Source, split: Split) -> Iterator[Step]:
 
 
 def _trace_store(path: Path) -> Iterator[Step]:
+    """Yield a store, then its dataset: the folder beside the store, or else the store's content."""
     store = Store(str(path))
     has_folder = catalogue.is_dataset(path.with_name(store.dataset))
     source = open_source(store.dataset if has_folder else path, data=path.parent)

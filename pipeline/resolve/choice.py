@@ -1,9 +1,13 @@
 """Choose the store from which a dataset is read, for loading, `train`, `test` and `trace`.
 
-A dataset can have several stores: `NAME.zarr` or `NAME.h5` from `pack`, and "sized" stores such as
-`NAME.352x352.zarr` that `train` packs for a stage of a recipe. `open_dataset` compares each with
-the caller's `Need`, and returns the first whose differences are acceptable. An *exact* store has
-the unchanged pixels of the files. *Twins* are a `.zarr` and an `.h5` store of the same name.
+A dataset can have several stores:
+
+- `NAME.zarr` or `NAME.h5` from `pack`. If both exist, they are *twins*.
+- *Sized* stores that `train` packs for a stage: `NAME.352x352.zarr`, or the *exact* store
+  `NAME.exact.zarr`, which has the unchanged pixels of the files.
+
+`open_dataset` compares each store with the caller's `Need` (arrays, size, tolerated differences),
+and returns the first that fits. `describe_need` builds the `Need` of a training stage.
 """
 
 import os
@@ -45,7 +49,7 @@ class Candidate(NamedTuple):
 
 
 class Choice(NamedTuple):
-    """The chosen store, or None. `view.select_frames` hides any extra frames in the store."""
+    """The result of `open_dataset`. `store` is None if none fits, and may have extra frames."""
 
     store: Store | None
     accepted: list[Difference]
@@ -56,40 +60,18 @@ class Choice(NamedTuple):
     """
 
 
-def needs_exact_store(data: Data) -> bool:
-    """Return whether a stage resizes frames or masks in a way that packing does not."""
-    has_soft_masks = data.labels and data.masks == "soft"
-    return not data.features and (has_soft_masks or data.resize != "bilinear")
-
-
-def describe_need(split: Split, data: Data, *, is_required: bool = False) -> Need:
-    """Return what a stage reads of a dataset. If a store `is_required`, any size will do."""
-    inputs = {*data.inputs, *data.aux_inputs}
-    arrays = sorted(inputs.intersection(maps.list_maps(split, split.stated_encoding)))
-    may_have_flow = split.flow is not None or (data.flow == "vectors" and not split.is_still)
-    if may_have_flow and (data.takes_flow or "flow" in data.aux_inputs):
-        arrays.append("flow" if data.flow == "vectors" else "flow_picture")
-    if data.takes_backward_flow:
-        arrays.append("flow_backward")
-    need = Need(
-        arrays,
-        size=(data.size[0], data.size[1]),
-        features=data.features,
-        is_required=is_required,
-        prefers_exact=needs_exact_store(data),
-        soft_masks=data.labels and data.masks == "soft",
-    )
-    if is_required:
-        return replace(need, accepts=INEXACT | {Kind.OTHER_SIZE})
-    return replace(need, size=None, accepts=frozenset()) if need.prefers_exact else need
-
-
 def open_dataset(
     source: Source, split: Split, need: Need, open_url: Callable[[str], Store] = Store
 ) -> Choice:
-    """Return the first store that has the frames of `split` as they are now, and all of `need`.
+    """Open the best store that is up to date with a dataset and meets the caller's requirements.
 
-    Raises DataError if the store that the manifest lists has changed.
+    Args:
+        source: The manifest.
+        split: The dataset to read.
+        need: The required arrays and size, and the differences that are tolerated.
+        open_url: Opens a store, given its path or URL.
+
+    Raises DataError if the manifest itself refers to a store, and that store has changed.
     """
     source = source.of(split)
     is_part = store_names.is_part(source, split)
@@ -111,7 +93,8 @@ def open_dataset(
             )
         yield from map(inspect, _list_store_urls(source, split, is_part, need))
 
-    fallbacks = []  # acceptable, but the remaining candidates have to be seen first
+    # Acceptable stores that must wait: a later store may have the right size, or be their twin.
+    fallbacks = []
     refused = []
     for candidate in list_candidates():
         faults = [
@@ -132,6 +115,43 @@ def open_dataset(
     return Choice(None, accepted=[], refused=refused)
 
 
+def needs_exact_store(data: Data) -> bool:
+    """Return whether a stage resizes frames or masks in a way that packing does not."""
+    has_soft_masks = data.labels and data.masks == "soft"
+    return not data.features and (has_soft_masks or data.resize != "bilinear")
+
+
+def describe_need(split: Split, data: Data, *, is_required: bool = False) -> Need:
+    """Return what a training stage requires of a store.
+
+    Args:
+        split: The dataset.
+        data: The stage's data settings from the recipe.
+        is_required: Whether the user insists on a store. Then resized or lossy stores of any size
+            are accepted.
+    """
+    inputs = {*data.inputs, *data.aux_inputs}
+    arrays = sorted(inputs.intersection(maps.list_maps(split, split.stated_encoding)))
+    may_have_flow = split.flow is not None or (data.flow == "vectors" and not split.is_still)
+    if may_have_flow and (data.takes_flow or "flow" in data.aux_inputs):
+        arrays.append("flow" if data.flow == "vectors" else "flow_picture")
+    if data.takes_backward_flow:
+        arrays.append("flow_backward")
+    need = Need(
+        arrays,
+        size=(data.size[0], data.size[1]),
+        features=data.features,
+        is_required=is_required,
+        prefers_exact=needs_exact_store(data),
+        soft_masks=data.labels and data.masks == "soft",
+    )
+    if is_required:
+        return replace(need, accepts=INEXACT | {Kind.OTHER_SIZE})
+    if need.prefers_exact:  # the native size, and no difference at all
+        return replace(need, size=None, accepts=frozenset())
+    return need
+
+
 def _choose_fallback(candidates: list[Candidate]) -> Choice:
     """Choose the first candidate, unless a twin with other settings makes the choice ambiguous."""
     first = candidates[0]
@@ -148,6 +168,7 @@ def _has_twin(url: str) -> bool:
 
 
 def _read_settings(candidate: Candidate) -> dict[str, object]:
+    """Return the options that a store was packed with, except for its container (zarr or h5)."""
     assert candidate.store is not None
     return {**candidate.store.attributes["packed_from"]["settings"], "container": None}
 
@@ -160,30 +181,32 @@ def _list_store_urls(source: Source, split: Split, is_part: bool, need: Need) ->
     """
     folder = store_names.locate_stores(source)
     is_remote = "://" in folder
-    if is_remote and not (need.features or (need.is_required and source.store is None)):
-        return []  # looking would cost requests
+    must_find_store = need.features or (need.is_required and source.store is None)
+    if is_remote and not must_find_store:
+        return []  # looking would cost network requests
     names = [split.dataset]
     if is_part:  # a subset can also be read from the store of the whole dataset
         names = [store_names.name_store(source, split), split.dataset, split.original_name]
     is_stage = need.size is not None or need.prefers_exact
     if not is_stage and not need.is_required:
-        names.reverse()
+        names.reverse()  # the store of the whole dataset first
     suffixes = (".zarr",) if need.features or is_remote else (".zarr", ".h5")
 
     urls = []
     for name in dict.fromkeys(names):
         stem = f"{folder}/{name}"
-        if not is_remote and need.accepts:
+        if not is_remote and need.accepts:  # inexact pixels will do
             urls += store_names.list_sized_stores(stem, need.size)
         elif not is_remote and need.prefers_exact:
             urls += store_names.list_sized_stores(stem, "exact")
-        elif need.features and need.size:
+        elif need.features and need.size:  # a remote folder is not listed, so try the usual name
             urls.append(store_names.name_sized_store(stem, need.size))
         if source.store is None:
             for suffix in suffixes:
                 if is_remote or os.path.exists(stem + suffix):
                     urls.append(stem + suffix)
-        if not is_remote and need.prefers_exact and need.size:  # the user asks for any store
+        # `describe_need` sets both fields if the user insists on a store; an exact store fits, too.
+        if not is_remote and need.prefers_exact and need.size:
             urls += store_names.list_sized_stores(stem, "exact")
     if not is_stage:
         urls.sort(key=store_names.is_sized)

@@ -39,10 +39,14 @@ def load_manifest(file: Path | str) -> Source:
 
 
 def expand_outline(outline: schema.Outline, file: Path | str) -> Source:
-    """Return the manifest in `file` with all its frames; see `load_manifest`."""
+    """Replace the references of an outline by the frames of its stores.
+
+    `file` is where the outline was read, and resolves its relative roots. Raises DataError if a
+    store has changed.
+    """
     if isinstance(outline, Manifest):
         return schema.attach_roots(outline, file)
-    index_videos = cache(_index_videos)  # both sides of a split have one store
+    index_videos = cache(_index_videos)  # datasets may share a store, as after `--hold-out`
     splits = []
     with schema.valid(f"{file}: not a valid manifest", schema.REWRITE):
         for split in outline.datasets:
@@ -70,6 +74,10 @@ def locate_store(
 
 
 def _index_videos(url: str, fingerprint: str, file: Path | str) -> dict[str, Video]:
+    """Return the videos of a store by name. Raises DataError if its `fingerprint` has changed.
+
+    The error says how to rewrite the manifest `file`.
+    """
     store = stores.open_unchanged(url, fingerprint, None if "://" in str(file) else Path(file))
     return {video.name: video for video in stores.describe_videos(store)}
 
@@ -121,27 +129,28 @@ def encode_manifest(manifest: Manifest, folder: Path) -> bytes:
 
 def _may_fit(manifest: Manifest) -> bool:
     """Return False if version 1 is surely too large. Serialising it could take gigabytes."""
-    size = 0
+    min_bytes = 0
     for video in (video for split in manifest.datasets for video in split.videos):
-        size += _FRAME_BYTES * len(video.frames)
+        min_bytes += _FRAME_BYTES * len(video.frames)
         if isinstance(video.frames, StoredFrames):
-            lengths = np.count_nonzero(video.frames.names.table, axis=1)
-            size += int(lengths.sum())
+            # The table has a zero-padded row for each frame name.
+            all_name_lengths = np.count_nonzero(video.frames.names.table, axis=1)
+            min_bytes += int(all_name_lengths.sum())
             for kind in video.contents or ():
-                name_lengths = lengths[video.list_present(kind)]
+                name_lengths = all_name_lengths[video.list_present(kind)]
+                # An entry is `"KIND": "VIDEO/KIND/FRAME.png"`, so the kind appears twice.
                 bytes_per_path = _PATH_BYTES + 2 * len(kind) + len(video.name)
-                size += int(name_lengths.sum()) + len(name_lengths) * bytes_per_path
-        if size > schema.MAX_BYTES:
+                min_bytes += int(name_lengths.sum()) + len(name_lengths) * bytes_per_path
+        if min_bytes > schema.MAX_BYTES:
             return False
     return True
 
 
 def _refer_to_video(video: Video, stored_video: Video | None) -> Video | VideoReference:
     """Return `video` as ranges of `stored_video`, or unchanged if it is not a subset of it."""
-    if stored_video is None or (video.size, video.contents) != (
-        stored_video.size,
-        stored_video.contents,
-    ):
+    if stored_video is None:
+        return video
+    if video.size != stored_video.size or video.contents != stored_video.contents:
         return video
     frame_ranges = ranges.format_all(len(stored_video.frames))
     if video.frames != stored_video.frames:

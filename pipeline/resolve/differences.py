@@ -78,8 +78,9 @@ class Need:
     """What a caller requires of a store."""
 
     arrays: Collection[str] = ()
-    """`flow` (vectors), `flow_picture`, `flow_backward`, and the keys of maps."""
+    """The required arrays: `flow` (vectors), `flow_picture`, `flow_backward`, or keys of maps."""
     size: tuple[int, int] | None = None
+    """The required (height, width) of frames; None for any."""
     accepts: frozenset[Kind] = INEXACT
     """The differences that do not matter. Even so, a store of the right size is preferred."""
     features: bool = False
@@ -87,7 +88,7 @@ class Need:
     is_required: bool = False
     """Whether the user has asked for a store, so that one at a URL is worth looking for."""
     prefers_exact: bool = False
-    """Whether the caller is a stage for which `train` packs an exact store."""
+    """Whether the caller is a training stage that wants the unchanged pixels of the files."""
     soft_masks: bool = False
     """Whether the grey levels of masks are read."""
 
@@ -102,9 +103,14 @@ class Inputs(NamedTuple):
 def compare(
     store: Store, split: Split, is_part: bool, inputs: Inputs, need: Need
 ) -> list[Difference]:
-    """Return all differences from `split` and `need`, even accepted ones, most serious first.
+    """Return all differences of a store, including acceptable ones, the most serious first.
 
-    If `is_part`, the store may hold further frames without that being a difference.
+    Args:
+        store: The store to judge.
+        split: The dataset that the caller wants to read.
+        is_part: Whether `split` is a subset, so that the store may hold further frames.
+        inputs: The hashes of the source files, at packing time and now.
+        need: The caller's requirements.
     """
     differences = [
         *_compare_frames(store, split, is_part, need),
@@ -127,19 +133,20 @@ def is_decoded(store: Store) -> bool:
 
 
 def _compare_frames(store: Store, split: Split, is_part: bool, need: Need) -> Iterator[Difference]:
+    """Yield differences in which frames the store has, which have masks, and where cuts are."""
     try:
-        rows = view.locate_frames(store, split)
+        store_indices = view.locate_frames(store, split)
     except DataError:
-        rows = None
-    if rows is None or store.dataset not in (split.dataset, split.original_name):
+        store_indices = None
+    if store_indices is None or store.dataset not in (split.dataset, split.original_name):
         yield Difference(Kind.FEWER_FRAMES)
         return
     annotated = np.concatenate([video.list_present("gt") for video in split.videos])
-    if not np.array_equal(store.has("gt")[rows], annotated):
+    if not np.array_equal(store.has("gt")[store_indices], annotated):
         yield Difference(Kind.OTHER_MASKS)
-    wastes_features = need.features and len(rows) < MIN_FEATURE_SHARE * len(store)
+    wastes_features = need.features and len(store_indices) < MIN_FEATURE_SHARE * len(store)
     allows_extra_frames = is_part and not wastes_features
-    if not allows_extra_frames and not np.array_equal(rows, np.arange(len(store))):
+    if not allows_extra_frames and not np.array_equal(store_indices, np.arange(len(store))):
         video_names = {video.name for video in split.videos}
         yield Difference(Kind.MORE_FRAMES, list_removed_videos(store, video_names))
     if view.lacks_cuts(store, split):
@@ -147,33 +154,33 @@ def _compare_frames(store: Store, split: Split, is_part: bool, need: Need) -> It
 
 
 def compare_inputs(inputs: Inputs) -> list[Difference]:
-    """Return how files have changed since packing."""
+    """Compare the hashes from packing time with the current hashes, and group changes by kind."""
     packed, current = inputs
     names_by_kind: dict[Kind, list[str]] = {}
     for name in derived.list_changed_keys(packed, current):
         kind = Kind.OTHER_FILES
         if name in packed and name in current:
             kind = Kind.OTHER_VECTORS if name.endswith(name_input("flow")) else Kind.CHANGED_FILES
-        elif name.endswith("/gt"):
+        elif name.endswith("/gt"):  # added or deleted masks are as serious as changed masks
             kind = Kind.CHANGED_FILES
         names_by_kind.setdefault(_SHARED_INPUTS.get(name, kind), []).append(name)
     return [Difference(kind, tuple(names_by_kind[kind])) for kind in Kind if kind in names_by_kind]
 
 
 def compare_arrays(store: Store, need: Need) -> Iterator[Difference]:
-    """Yield what a store lacks of `need`, and what packing has done to its pixels."""
+    """Yield differences in a store's arrays: missing, converted, of another size, or inexact."""
     added_maps = store.attributes.get("packed_from", {}).get("made", {}).get("maps", ())
     for name in need.arrays:
-        array = store.maps.get(name)
-        if array is None and store.name_source(name) not in store.arrays:
-            yield Difference(Kind.LACKS, (name,))
-        elif array is None and name not in store.arrays:  # flow images rendered from vectors
-            yield Difference(Kind.CONVERTED, ("flow",))
-        elif array is not None:
-            # `pack` warns in the one case where this loses anything: colours among grey images
+        if (array := store.maps.get(name)) is not None:
+            # Files that may have colour, such as depth images, can be stored in grey. `pack` warns
+            # in the one case where this loses anything: colours among grey images.
             is_made_grey = array.channels > array.role.channels and not need.prefers_exact
             if array.name in added_maps or is_made_grey:
                 yield Difference(Kind.CONVERTED, (name,))
+        elif store.name_source(name) not in store.arrays:  # neither stored nor derivable
+            yield Difference(Kind.LACKS, (name,))
+        elif name not in store.arrays:  # flow images that are rendered from stored vectors
+            yield Difference(Kind.CONVERTED, ("flow",))
     if need.features and store.container != "zarr":
         yield Difference(Kind.ONE_FILE)
     if need.size is not None and any(group.size != need.size for group in store.groups):
@@ -185,7 +192,10 @@ def compare_arrays(store: Store, need: Need) -> Iterator[Difference]:
 
 
 def list_pixel_changes(store: Store, names: Collection[str] | None = None) -> Iterator[Difference]:
-    """Yield why a store is not exact. Compression counts only in the arrays `names`, if given."""
+    """Yield how packing has changed the pixels: by resizing, lossy compression or binary masks.
+
+    `names` are the arrays whose compression matters; by default all.
+    """
     if size := store.find_resized_size():
         yield Difference(Kind.RESIZED, ("x".join(map(str, size)),))
     if store.attributes["has_lossy_source"]:
@@ -199,7 +209,8 @@ def list_pixel_changes(store: Store, names: Collection[str] | None = None) -> It
 def _has_other_flow_images(store: Store, split: Split) -> bool:
     """Return whether the flow images of a store, stored or rendered, are not those of `split`."""
     stored_flow = store.attributes.get("flow") or {}
-    if store.name_source("flow_picture") == "flow" and split.flow is not None:
+    renders_from_vectors = store.name_source("flow_picture") == "flow"
+    if renders_from_vectors and split.flow is not None:
         is_same_colour = stored_flow.get("colour", "frame") == split.flow.get("colour", "frame")
         return not (is_same_colour and schema.is_same_flow(split.flow, stored_flow))
     manifest_fingerprint = (split.flow or {}).get("fingerprint")

@@ -18,6 +18,7 @@ def inspect_datasets(root: Path, only: str | None = None) -> list[DatasetState]:
     states = {state.dataset: state for state in inventory.inspect_datasets(root, only)}
     for name, store in stores.open_stores(root).items():
         if name in states or only in (None, name):
+            # A benchmark's state has the expected counts. Other stores start from an empty state.
             expected = states.get(name, DatasetState(name, None, "missing", 0, 0, 0, None, None))
             states[name] = _inspect_store(store, expected)
     return list(states.values())

@@ -7,6 +7,9 @@
     davis.json, train.txt         a manifest or a list
 
 A name in the data root comes before a folder of that name; `./NAME` is always the folder.
+A *group* is the datasets that share a manifest: davis has DAVIS_train and DAVIS_test. A *bare* name
+is not written as a path. The other public functions answer narrower questions about a name, such as
+`is_in_data_root`, `is_store`, `locate_store` (a store's path) and `find_store` (the opened store).
 """
 
 import glob
@@ -47,10 +50,10 @@ def open_source(
     start: Path | None = None,
     masks_as: str | None = None,
 ) -> Source:
-    """Return the manifest that `name` is, or build one for the data that it names.
+    """Read the manifest file `name`, or build a manifest in memory for the data of that name.
 
     Args:
-        name: See the module. Several names are joined.
+        name: A dataset, group, folder, store, manifest or txt list. Several names are joined.
         reporter: Receives progress and notes; by default nothing is printed.
         data: The data root; by default the configured one.
         start: The folder that relative paths in a txt list start from.
@@ -90,7 +93,7 @@ def open_source(
         return Source(manifest, path, manifest.root, is_built=True)
     if path.suffix.lower() in LIST_SUFFIXES:
         manifest = manifest_txt.read_txt_manifest(path, start, root, masks_as, reporter)
-        return _mark_selection(Source(manifest, path, manifest.root), path)
+        return _restore_selection_metadata(Source(manifest, path, manifest.root), path)
     if catalogue.is_bare(location) and not path.is_file() and path.suffix.lower() != ".json":
         path = MANIFESTS / f"{location}.json"
         if not os.path.isfile(path):
@@ -112,20 +115,23 @@ def find_selection(file: Path) -> Path | None:
     return None
 
 
-def _mark_selection(source: Source, file: Path) -> Source:
-    """Return the source of a txt list, with the provenance of its selection if there is one."""
+def _restore_selection_metadata(source: Source, file: Path) -> Source:
+    """Restore what a txt list cannot hold, such as cuts, from the manifest written with it.
+
+    Returns `source` unchanged if the list `file` has no such manifest, or no longer matches it.
+    """
     selection_file = find_selection(file)
     if selection_file is None or len(source.names()) > 1:
         return source
     (list_split,) = source.manifest.datasets
     selection = load_manifest(selection_file).manifest
-    lists = build.row_files(selection, file.parent)
+    lists = build.locate_txt_lists(selection, file.parent)
     video_lengths = [len(video.frames) for video in list_split.videos]
     for split in selection.datasets:
         if lists.get(split.dataset) != file:
             continue
         if [len(video.frames) for video in split.videos] == video_lengths:
-            marked_split = inheritance.copy_marks(split, list_split)
+            marked_split = inheritance.copy_inherited_metadata(split, list_split)
             manifest = source.manifest.model_copy(update={"datasets": (marked_split,)})
             return replace(source, manifest=manifest)
     return source
@@ -151,12 +157,20 @@ def check_manifest_exists(location: str, data: Path | None = None) -> None:
 
 
 def locate_store(name: str, data: Path | None = None) -> str:
-    """Return the path or URL of the store `name`, which may be a name in the data root."""
-    if "://" in name or not catalogue.is_bare(name) or is_store(name) and os.path.exists(name):
+    """Expand a store's name in the data root to its path: `cars` to `datasets/cars.zarr`.
+
+    Paths, URLs and unknown names are returned unchanged.
+    """
+    if "://" in name or not catalogue.is_bare(name):
+        return name
+    if is_store(name) and os.path.exists(name):  # in the working directory
         return name
     root = catalogue.data_root(data)
-    paths = (root / f"{name.rstrip('/')}{suffix}" for suffix in ("", *folders.STORE_SUFFIXES))
-    return next((str(path) for path in paths if path.exists() and is_store(path)), name)
+    for suffix in ("", *folders.STORE_SUFFIXES):
+        path = root / f"{name.rstrip('/')}{suffix}"
+        if path.exists() and is_store(path):
+            return str(path)
+    return name
 
 
 def list_datasets(root: Path) -> dict[str, Path]:
@@ -200,7 +214,7 @@ def find_store(name: NameOrPath, data: Path | None = None) -> Store | None:
 
 
 def abbreviate(name: str) -> str:
-    """Return a word to name results by: clips for `Clips` and for `datasets/clips.zarr`."""
+    """Return a short name for output files: `clips` for both `Clips` and `datasets/clips.zarr`."""
     if catalogue.is_bare(name) and not os.path.isfile(name) and not is_store(name):
         return name.rstrip("/").lower()
     location = name.partition("?")[0] if "://" in name else os.path.abspath(name)
@@ -229,6 +243,7 @@ def _open_group(
     reporter: Reporter,
     masks_as: str | None,
 ) -> Source:
+    """Build one manifest of a group's `datasets`, which are folders or among `root_stores`."""
     parts = []
     for name in datasets:
         if name in root_stores:
@@ -239,7 +254,7 @@ def _open_group(
         except DataError as error:
             if (repair_plan := repair.plan_repair(root / name)) is None:
                 raise
-            # such as a link to a mask that was deleted
+            # The import needs repair, as after a linked mask was deleted: report that cause.
             remedy = f". Run: {' && '.join(repair_plan.commands)}" if repair_plan.commands else ""
             raise DataError(f"{root / name}: {repair_plan.reason}{remedy}") from error
         parts.append(Source(manifest, root / name, manifest.root))
@@ -249,6 +264,7 @@ def _open_group(
 
 
 def _describe_store(store: Store, root: Path, masks_as: str | None) -> Source:
+    """Build the manifest of a store. Raises UsageError if `--masks-as` is given."""
     if masks_as is not None:
         raise UsageError(
             f"--masks-as: the masks in {store.url} were made binary when it was packed. Remove the "

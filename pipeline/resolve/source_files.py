@@ -33,7 +33,11 @@ Files = dict[str, dict[str, Mapping[str, Path | str]]]
 
 
 def read_inputs(store: Store, source: Source, split: Split) -> Inputs:
-    """Return the recorded and current hashes of `split`; both empty if its files are not local."""
+    """Return the hashes of a dataset's files when `store` was packed, and their hashes now.
+
+    If the dataset is itself a store, its frame checksums are used. If its files are remote or
+    deleted, both mappings are empty, so that nothing counts as changed.
+    """
     if source.store is not None:
         return _read_copied_inputs(store, filesystem.open_store(*source.store), split)
     if "://" in source.root or not current.has_local_files(source, split):
@@ -41,29 +45,31 @@ def read_inputs(store: Store, source: Source, split: Split) -> Inputs:
     files = list_files(source, split)
     if _has_more_frames(store, files):
         # A hash covers all stored frames of a video, including frames that `split` leaves out.
-        all_files = _list_parent_files(source, split)
+        all_files = _list_whole_dataset_files(source, split)
         files = {video: all_files.get(video, {}) | frames for video, frames in files.items()}
-    packed_hashes, current_hashes = map(dict, fingerprint_files(store, files, split, source.root))
+    file_hashes = fingerprint_files(store, files, split, source.root)
+    packed_hashes = dict(file_hashes.packed)
+    current_hashes = dict(file_hashes.current)
 
     # How mask values are interpreted, and the settings of the flow, count as inputs too.
-    reading = mask_reading.get_mask_reading(split, source.root)
+    mask_encoding = mask_reading.get_mask_reading(split, source.root)
     if not is_decoded(store):
-        current_hashes[MASK_READING] = str(reading)
+        current_hashes[MASK_READING] = str(mask_encoding)
         current_hashes[FLOW_KIND] = str((split.flow or {}).get("fingerprint"))
         packed_hashes |= {
             key: _read_recorded_hashes(store).get(key, "") for key in (MASK_READING, FLOW_KIND)
         }
     elif split.masks is not None and catalogue.is_dataset(Path(source.root, store.dataset)):
+        # For a decoded store, assume the encoding that is detected in the dataset's folder.
         with suppress(DataError, UsageError):  # a broken video need not be part of `split`
             dataset = names.open_source(store.dataset, data=Path(source.root))
             packed_hashes[MASK_READING] = str(dataset.split(store.dataset).masks)
             current_hashes[MASK_READING] = split.masks
-    for array in maps.list_maps(split, reading).values():
+    # Earlier versions stored colour maps in grey. An extra key makes such a store differ.
+    for array in maps.list_maps(split, mask_encoding).values():
         expected_array = array_files.choose_stored_array(array, _iterate_paths(files, array.kind))
         if array.key in store.maps and expected_array.channels > store.maps[array.key].channels:
-            current_hashes[expected_array.name] = (
-                "in colour"  # earlier versions stored such images in grey
-            )
+            current_hashes[expected_array.name] = "in colour"
     return Inputs(packed_hashes, current_hashes)
 
 
@@ -89,17 +95,18 @@ def fingerprint_files(store: Store, files: Files, split: Split, root: str) -> In
     `split` and the data root `root` are used to find the files of flow vectors.
     """
     packed_hashes = _select_videos(_read_recorded_hashes(store), files)
+    # Flow images (the kind "flow") count only if the store was packed from them.
     has_only_vectors = "flow" in store.arrays and "flow_picture" not in store.arrays
     ignored_kinds = ("flow",) if has_only_vectors or is_decoded(store) else ()
     files_by_input: dict[str, dict[str, Path | str]] = {}
-    for number, video in enumerate(store.videos):
+    for video_index, video in enumerate(store.videos):
         if video not in files:
             continue
-        for position, frame in enumerate(store.frames(number)):
+        for position, frame in enumerate(store.frames(video_index)):
             for kind, path in files[video].get(frame, {}).items():
                 if kind not in ignored_kinds:
                     files_by_input.setdefault(f"{video}/{kind}", {})[str(position)] = path
-        if f"{video}/gt" not in packed_hashes and any(store.annotated(number)):
+        if f"{video}/gt" not in packed_hashes and any(store.annotated(video_index)):
             files_by_input.pop(f"{video}/gt", None)  # the stored masks came from `pack --masks`
     if "flow" in store.arrays and not is_decoded(store):
         try:
@@ -111,10 +118,8 @@ def fingerprint_files(store: Store, files: Files, split: Split, root: str) -> In
             packed_hashes = {
                 k: v for k, v in packed_hashes.items() if not k.endswith(name_input("flow"))
             }
-    return Inputs(
-        packed_hashes,
-        dict(zip(files_by_input, compute_fingerprints(files_by_input.values()), strict=True)),
-    )
+    hashes = compute_fingerprints(files_by_input.values())
+    return Inputs(packed_hashes, dict(zip(files_by_input, hashes, strict=True)))
 
 
 def list_dataset_files(dataset: catalogue.Dataset) -> Files:
@@ -134,17 +139,22 @@ def list_files(source: Source, split: Split) -> Files:
 
 
 def open_lists(source: Source) -> Iterator[Source]:
-    """Yield the lists of frames that a local manifest was made of, if they can still be read."""
+    """Open the txt lists that a manifest was made from, as named in its recorded commands.
+
+    Lists that can no longer be read are skipped.
+    """
     commands = manifest_commands.list_commands(source.local_file) if source.local_file else []
     for words in manifest_commands.split_commands(" && ".join(commands)):
-        start = next((Path(value) for word, value in pairwise(words) if word == "--root"), None)
+        root_option = next(
+            (Path(value) for word, value in pairwise(words) if word == "--root"), None
+        )
         for file in filter(is_list, words):
             with suppress(DataError, UsageError):  # commands that name the list report it
-                yield names.open_source(file, start=start)
+                yield names.open_source(file, start=root_option)
 
 
-def _list_parent_files(source: Source, split: Split) -> Files:
-    """Return the files of the folder or list that `split` was selected from, if that is here."""
+def _list_whole_dataset_files(source: Source, split: Split) -> Files:
+    """Return all files of the folder or txt list that `split` was selected from; empty if gone."""
     with suppress(DataError, UsageError):
         if catalogue.is_dataset(Path(source.root, split.original_name)):
             return list_dataset_files(catalogue.find(split.original_name, Path(source.root)))
@@ -156,15 +166,15 @@ def _list_parent_files(source: Source, split: Split) -> Files:
 
 def _read_copied_inputs(store: Store, original: Store, split: Split) -> Inputs:
     """Return the hashes for a store packed from the store `original`, from frame checksums."""
-    ends = np.cumsum([len(video.frames) for video in split.videos])
-    rows = np.split(view.locate_frames(original, split), ends[:-1])
+    video_stops = np.cumsum([len(video.frames) for video in split.videos])
+    indices_by_video = np.split(view.locate_frames(original, split), video_stops[:-1])
     current_hashes = {}
     for array in store.arrays:
         if original.name_source(array) not in original.arrays:
             continue
-        for video, video_rows in zip(split.videos, rows, strict=True):
-            if array != SOFT_MASKS and original.has(array)[video_rows].any():
-                digest = store_inputs.hash_stored_frames(original, array, video_rows)
+        for video, frame_indices in zip(split.videos, indices_by_video, strict=True):
+            if array != SOFT_MASKS and original.has(array)[frame_indices].any():
+                digest = store_inputs.hash_stored_frames(original, array, frame_indices)
                 current_hashes[f"{video.name}/{name_input(array)}"] = digest
     return Inputs(
         _select_videos(_read_recorded_hashes(store), {v.name for v in split.videos}), current_hashes
@@ -177,4 +187,5 @@ def _read_recorded_hashes(store: Store) -> Mapping[str, str]:
 
 
 def _select_videos(inputs: Mapping[str, str], videos: Container[str]) -> dict[str, str]:
+    """Keep the hashes whose key `VIDEO/KIND` belongs to one of `videos`."""
     return {name: value for name, value in inputs.items() if name.rpartition("/")[0] in videos}

@@ -43,7 +43,10 @@ def name_input(name: str) -> str:
 
 
 def hash_stored_frames(store: Store, array: str, rows: NDArray[np.int64]) -> str:
-    """Return the fingerprint that a copy of `store` records for some frames of an array."""
+    """Hash the checksums of one `array` of a store, at the frame indices `rows`.
+
+    A store that is packed from this store records the result as the hash of its input.
+    """
     digest = hashlib.sha256(store.checksums(store.name_source(array))[rows].tobytes())
     if array == "gt" and store.has(SOFT_MASKS)[rows].any():
         digest.update(store.checksums(SOFT_MASKS)[rows].tobytes())
@@ -66,8 +69,11 @@ class VectorFolders:
     """Flow vectors beside the flow images: their format, their metadata, and a folder per video."""
 
     form: str
+    """The file format, one of `VECTOR_FORMATS`."""
     record: dict[str, Any]
+    """The metadata that the flow.json files of all videos share."""
     folders: Mapping[str, str]
+    """Video name -> absolute path of its folder of vectors."""
 
 
 def list_folder_files(folder: str) -> dict[str, Path]:
@@ -77,7 +83,10 @@ def list_folder_files(folder: str) -> dict[str, Path]:
 
 
 def find_vectors(split: Split, root: str) -> VectorFolders:
-    """Find flow vectors written by `vsodpipe flow --format vectors|flo|kitti`."""
+    """Find the flow vectors that `vsodpipe flow --format vectors|flo|kitti` wrote for a dataset.
+
+    Raises DataError if vectors are missing, or `root` is not a local folder.
+    """
     remedy = flow_record.format_remedy(split.original_name, root, " --format vectors")
     if "://" in root:
         raise DataError(f"{split.dataset}: raw flow needs a local data root. Copy the dataset.")
@@ -85,22 +94,28 @@ def find_vectors(split: Split, root: str) -> VectorFolders:
     names = [video.name for video in split.videos]
     if missing := [name for name in names if name not in videos]:
         raise DataError(f"{split.dataset}: {missing[0]} is not in {root}. {REWRITE}")
-    for form in VECTOR_FORMATS:
-        folders = {name: videos[name].flow_beside(FLOW_FORMATS[form].folder) for name in names}
+    for file_format in VECTOR_FORMATS:
+        folders = {
+            name: videos[name].flow_beside(FLOW_FORMATS[file_format].folder) for name in names
+        }
         records = {name: flow_record.read_metadata(folder) for name, folder in folders.items()}
-        format_option = f" --format {name_format(form)}"
+        format_option = f" --format {name_format(file_format)}"
         record = flow_record.get_common_metadata(split.original_name, records, root, format_option)
         # a flow folder chosen by the user may hold any format, whatever its name
-        format_description = FLOW_FORMATS[form].words
+        format_description = FLOW_FORMATS[file_format].words
         if record is not None and record.get("format", format_description) == format_description:
-            return VectorFolders(form, record, {n: os.path.abspath(f) for n, f in folders.items()})
+            return VectorFolders(
+                file_format, record, {n: os.path.abspath(f) for n, f in folders.items()}
+            )
     raise DataError(f"{split.dataset}: no raw flow (u, v) found. {remedy}")
 
 
 def _locate_videos(split: Split, root: Path) -> dict[str, catalogue.VideoFiles]:
-    """Return the videos of a dataset of the data root `root`, or of a list, by name."""
-    if split.files is not None:
+    """Return video name -> the video's location on disk, from which its flow folders follow."""
+    is_from_data_root = split.files is not None  # only these have a hash of their file names
+    if is_from_data_root:
         return {video.name: video for video in catalogue.find(split.original_name, root).videos}
+    # Otherwise derive the locations from the image paths, as for the rows of a txt list.
     video_by_image = {
         (root / f.img).as_posix(): video.name for video in split.videos for f in video.frames
     }
@@ -112,7 +127,7 @@ def _locate_videos(split: Split, root: Path) -> dict[str, catalogue.VideoFiles]:
 
 
 def has_vector_files(split: Split, root: str) -> bool:
-    """Return whether all videos of a dataset have the vectors that its flow images show."""
+    """Return whether all videos have vector files, of the same flow as the manifest's images."""
     try:
         return schema.is_same_flow(split.flow, find_vectors(split, root).record)
     except DataError:

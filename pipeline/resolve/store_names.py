@@ -1,8 +1,12 @@
 """The file names and locations of a dataset's stores.
 
-`pack` writes `NAME.zarr` or `NAME.h5`. `train` packs `NAME.HEIGHTxWIDTH.zarr`, or `NAME.exact.zarr`
-at the native size. While another run needs that store, it packs `NAME.HEIGHTxWIDTH.2.zarr` and so
-on. For a part of a dataset, such as a selection or one side of a split, NAME is `DATASET.MANIFEST`.
+    NAME.zarr, NAME.h5      written by `pack`
+    NAME.352x352.zarr       a *sized* store, which `train` packs for the input size of a stage
+    NAME.exact.zarr         a sized store with the unchanged pixels of the files
+    NAME.352x352.2.zarr     a further sized store, while another run needs the first
+
+NAME is the dataset. For a *part* of a dataset, such as a selection, it is `DATASET.MANIFEST`. A
+*stem* is `FOLDER/NAME`, the path without size and suffix.
 """
 
 import math
@@ -20,7 +24,9 @@ from vsodpipe.manifest.schema import Source, Split
 StageSize = tuple[int, int] | Literal["exact"]
 """The (height, width) of a stage's store, or "exact" if the store has the pixels of the files."""
 SIZED_STORE = re.compile(
-    r"(?P<family>(?P<name>.+)\.(?:(\d+)x(\d+)|exact))(\.(?P<number>\d+))?\.zarr"
+    r"(?P<family>(?P<name>.+)\.(?:(?P<height>\d+)x(?P<width>\d+)|exact))"  # NAME.SIZE
+    r"(\.(?P<number>\d+))?"  # .2 for a further store of that family
+    r"\.zarr"
 )
 """The name of a store for the size of a stage."""
 
@@ -29,9 +35,10 @@ def is_part(source: Source, split: Split) -> bool:
     """Return whether `split` is only a subset of the dataset that it is named after."""
     source = source.of(split)
     has_recorded_command = source.manifest.made_by is not None
-    if not has_recorded_command and (split.files is not None or source.store is not None):
+    is_from_data_root = split.files is not None  # only these have a hash of their file names
+    if not has_recorded_command and (is_from_data_root or source.store is not None):
         return False  # all of a folder or store, even if that was made from a selection
-    if split.selections or split.origin:
+    if split.selections or split.origin:  # filtered, or split off another dataset
         return True
     # Lists, and subsets written by earlier versions, record no selection: count their frames.
     if "://" not in source.root and Path(source.root, split.dataset).is_dir():
@@ -70,14 +77,17 @@ def is_sized(url: str) -> bool:
 
 
 def list_sized_stores(stem: str, size: StageSize | None) -> list[str]:
-    """Return the local stores of `size`; for None all, the largest first."""
+    """Return the paths of the existing local stores `STEM.SIZE[.NUMBER].zarr`.
+
+    With `size` None, all sizes are listed: exact stores first, then from large to small.
+    """
     folder, _, name = stem.rpartition("/")
     ranked_urls = []
     for path in folders.list_entries(Path(folder)):
         match = SIZED_STORE.fullmatch(path.name)
         if match is None or match["name"] != name:
             continue
-        height, width = match.group(3, 4)
+        height, width = match.group("height", "width")
         stored_size: StageSize = (int(height), int(width)) if height else "exact"
         if size is None or size == stored_size:
             pixels = math.inf if stored_size == "exact" else math.prod(stored_size)

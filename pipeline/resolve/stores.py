@@ -39,30 +39,38 @@ _STAGE_STORE = re.compile(r".+\.\d+x\d+(\.decoded|\.\d+)?")
 
 
 def open_stores(root: Path, only: Collection[str] = ()) -> dict[str, Store]:
-    """Return the stores that are datasets of the data root `root`, by the names of their files.
+    """Open the stores that count as datasets of the data root.
 
-    A store that was packed from a folder of the data root, for a stage, or for a selection or split
-    is only a faster copy of another dataset. It is left out, and so are files that do not open as a
-    store. `only` are names of datasets or groups, to spare opening the others.
+    Unreadable stores are left out. So are stores that are only a faster copy of another dataset: of
+    a folder in the data root, for a training stage, or for a selection.
+
+    Args:
+        root: The data root.
+        only: Names of the datasets or groups to open; by default all. If given, a damaged or
+            half-updated store raises an error instead of a warning.
+
+    Returns:
+        The stores by file name without suffix.
     """
     cards = card.load_cards(root)
-    keys = {make_name_key(name.rstrip("/")) for name in only}
+    requested_names = {make_name_key(name.rstrip("/")) for name in only}
     stores: dict[str, Store] = {}
     for name, path in _list_candidates(root):
-        aliases = map(make_name_key, (name, catalogue.group_in(cards, name)[0]))
-        if name in stores or (keys and keys.isdisjoint(aliases)):
+        name_and_group = map(make_name_key, (name, catalogue.group_in(cards, name)[0]))
+        if name in stores or (requested_names and requested_names.isdisjoint(name_and_group)):
             continue
         try:
-            if (store := _open_dataset(name, path)) is not None:
+            if (store := _open_unless_copy(name, path)) is not None:
                 stores[name] = store
         except (UnfinishedUpdateError, DamagedMetadataError) as error:
-            if keys:
+            if requested_names:
                 raise
             log.warning("left out: %s", error)
     return {name: stores[name] for name in sorted(stores, key=images.natural_key)}
 
 
 def _list_candidates(root: Path) -> Iterator[tuple[str, Path]]:
+    """Yield (name without suffix, path) for each entry of `root` that has a store's suffix."""
     entries = folders.list_entries(root)
     for suffix in folders.STORE_SUFFIXES:
         for path in entries:
@@ -70,7 +78,7 @@ def _list_candidates(root: Path) -> Iterator[tuple[str, Path]]:
                 yield path.name.removesuffix(suffix), path
 
 
-def _open_dataset(name: str, path: Path) -> Store | None:
+def _open_unless_copy(name: str, path: Path) -> Store | None:
     """Open a store of the data root under `name`; None if it is unreadable or only a copy."""
     if _STAGE_STORE.fullmatch(name) or catalogue.is_dataset(path.with_name(name)):
         return None
@@ -98,20 +106,25 @@ def open_named_store(url: str, root: Path) -> Store:
     if "://" not in url:
         for name, path in _list_candidates(root):
             is_same = os.path.abspath(path) == os.path.abspath(url)
-            if is_same and (store := _open_dataset(name, path)) is not None:
+            if is_same and (store := _open_unless_copy(name, path)) is not None:
                 return store
     store = Store(url)
-    name = re.split(r"[/\\]", store.url.partition("?")[0])[-1].partition(".")[0]
-    named_split = catalogue.group_in(card.load_cards(root), name)[1]
-    if named_split not in (None, find_split_name(store, root) or "train"):
+    path_without_query, _, _ = store.url.partition("?")
+    file_name = re.split(r"[/\\]", path_without_query)[-1]
+    name, _, _ = file_name.partition(".")
+    _, named_split = catalogue.group_in(card.load_cards(root), name)
+    recorded_split = find_split_name(store, root) or "train"
+    if named_split not in (None, recorded_split):
         store.dataset = name
     return store
 
 
 def find_split_name(store: Store, root: Path) -> str | None:
-    """Return the split of a store, such as train: by its name, else as it was packed.
+    """Return the split of a store, such as train, or None if it has none.
 
-    Under a name without a split, data for evaluation never turns into training data.
+    A split in the dataset's name (`cars_val`) wins over the split recorded by `pack`. A renamed
+    store loses a recorded "train", but keeps "val" or "test", so that evaluation data never becomes
+    training data by accident.
     """
     named_split = catalogue.group_in(card.load_cards(root), store.dataset)[1]
     packed_as = store.attributes.get("split")
@@ -151,9 +164,8 @@ def describe_store(store: Store, data: Path | None = None) -> Source:
 
 def describe_videos(store: Store) -> Iterator[Video]:
     """Yield the videos of a store as its manifest lists them, with fingerprints of their pixels."""
-    array_by_kind = {
-        get_array(name).kind: name for name in store.arrays
-    }  # flow images replace vectors
+    # Flow vectors and flow images have the same kind. If a store has both, the images win.
+    array_by_kind = {get_array(name).kind: name for name in store.arrays}
     arrays = {
         kind: name
         for kind, name in array_by_kind.items()
@@ -162,15 +174,19 @@ def describe_videos(store: Store) -> Iterator[Video]:
     checksums = {kind: store.checksums(array) for kind, array in arrays.items()}
     ends = inheritance.read_part(store.attributes, store.url).ends
     presence = {kind: store.has(array) for kind, array in arrays.items()}
+    # Reduce `presence`, a flag per frame, to a flag per video. `offsets` are the video boundaries.
     starts = store.offsets[:-1]
-    has_any = {kind: np.logical_or.reduceat(presence[kind], starts).tolist() for kind in arrays}
-    for number, (start, stop) in enumerate(pairwise(store.offsets.tolist())):
-        video = store.videos[number]
+    video_has_kind = {
+        kind: np.logical_or.reduceat(presence[kind], starts).tolist() for kind in arrays
+    }
+    for video_index, (start, stop) in enumerate(pairwise(store.offsets.tolist())):
+        video = store.videos[video_index]
         video_presence = {
-            kind: presence[kind][start:stop] for kind in arrays if has_any[kind][number]
+            kind: presence[kind][start:stop] for kind in arrays if video_has_kind[kind][video_index]
         }
-        frames = StoredFrames(video, store.slice_names(number), video_presence)
-        # the store has checked the names; only a colon may yet make their paths invalid
+        frames = StoredFrames(video, store.slice_names(video_index), video_presence)
+        # Skip validation, as the store has checked its names. Only a colon can still make a path
+        # invalid, so the frames of such a video are created, and thus validated, at once.
         yield Video.model_construct(
             name=make_name_key(video),
             size=store.stored_size(start),
@@ -178,16 +194,17 @@ def describe_videos(store: Store) -> Iterator[Video]:
                 kind: hashlib.sha256(checksums[kind][start:stop].tobytes()).hexdigest()[:16]
                 for kind in video_presence
             },
-            cuts=tuple(store.cuts(number)) if store.attributes["has_cuts"] else None,
+            cuts=tuple(store.cuts(video_index)) if store.attributes["has_cuts"] else None,
             ends=ends.get(video),
             frames=tuple(frames) if ":" in video else frames,
         )
 
 
 def open_store(source: Source, split: Split) -> Store | None:
-    """Return the videos of `split` in the store that holds them; None if they are files.
+    """Open the store that a manifest's dataset refers to, limited to the frames of `split`.
 
-    Raises DataError if the store has changed since the manifest was written.
+    Returns None for a dataset of files. Raises DataError if the store has changed since the
+    manifest was written.
     """
     reference = source.of(split).store
     if reference is None:

@@ -7,7 +7,7 @@ from typing import Self, overload
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.manifest.schema import MAX_NAME, check_single_name, plain
+from vsodpipe.manifest.validation import MAX_NAME, check_plain_text, check_single_name
 
 _USUAL = bytes([0, *range(ord(" "), ord("~") + 1)]).translate(None, b"/\\")
 """The bytes that make no name invalid, except for dots at its start. Zeros pad the names."""
@@ -48,4 +48,4 @@ class FrameNames(Sequence[str]):
             and not any((before < after).any() for before, after in pairwise(table.T != 0))
         )
         for index in () if is_usual else range(len(table)):
-            check_single_name(plain(self[index]))
+            check_single_name(check_plain_text(self[index]))

@@ -16,7 +16,8 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io.images import MAX_PIXELS
 from vsodpipe.io.text import read_toml
-from vsodpipe.manifest.schema import check_single_name, plain, valid
+from vsodpipe.manifest.schema import valid
+from vsodpipe.manifest.validation import check_plain_text, check_single_name
 from vsodpipe.store.shards import Codec
 
 SCHEMA = "vsodpipe-store"
@@ -178,7 +179,7 @@ def check_attributes(values: Any, where: str) -> Attributes:
         )
     try:
         for name in (about.dataset, *about.videos):
-            check_single_name(plain(name))
+            check_single_name(check_plain_text(name))
     except ValueError as error:  # names become folders in `unpack`
         raise corrupt(where, str(error)) from error
     for group in about.groups:

@@ -22,6 +22,7 @@ from vsodpipe.io.files import remove, write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.report import job as report_job
 from vsodpipe.report import page as report_page
+from vsodpipe.report import published_scores
 from vsodpipe.report import scores as report_scores
 from vsodpipe.report import strips as report_strips
 from vsodpipe.report.job import ReportOptions
@@ -127,7 +128,7 @@ def test_numbers_equal_those_of_eval(vsodpipe: Run, made: Source, tmp_path: Path
 def test_quoted_scores_that_cannot_be_right(tmp_path: Path, row: str, words: str) -> None:
     (tmp_path / "q.csv").write_text(f"method,dataset,source,jf,parameters\n{row}\n")
     with pytest.raises(DataError, match=re.escape(words)):
-        report_scores.read_published_scores(tmp_path / "q.csv", ["DAVIS_test"])
+        published_scores.read_published_scores(tmp_path / "q.csv", ["DAVIS_test"])
 
 
 def test_quoted_scores_from_a_spreadsheet(tmp_path: Path) -> None:
@@ -139,7 +140,7 @@ def test_quoted_scores_from_a_spreadsheet(tmp_path: Path) -> None:
     ]
     for separator in "\t;,":
         (tmp_path / "q.csv").write_text("\r\n".join(map(separator.join, rows)))
-        (row,) = report_scores.read_published_scores(tmp_path / "q.csv", ["DAVIS_test"])[
+        (row,) = published_scores.read_published_scores(tmp_path / "q.csv", ["DAVIS_test"])[
             "DAVIS_test"
         ]
         assert row == {"name": "x", "source": "y", "total": {"mae": 0.5}}

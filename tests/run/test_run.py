@@ -14,7 +14,7 @@ from vsodpipe import models
 from vsodpipe.flows import colour
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source
-from vsodpipe.report.scores import read_published_scores
+from vsodpipe.report.published_scores import read_published_scores
 from vsodpipe.run import baselines, papers, training
 from vsodpipe.run.datasets import find_splits
 from vsodpipe.run.options import Network, RunOptions

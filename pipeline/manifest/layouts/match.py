@@ -3,6 +3,10 @@
 `LayoutReader.find` matches each `PathScheme` of the layout: the path patterns of one kind of
 dataset. `split_into_official` then names datasets and videos as their cards do. Only file names are
 used. Frame, mask and flow are paired by video and name, never by sorted position.
+
+A pattern looks like `{set}/RGB/{video}/{frame}.jpg`, where `{set}` is the dataset. In a *flat*
+scheme, all videos share one folder, with files named VIDEO_NUMBER. *Stills* are single images, each
+of which counts as a video of one frame.
 """
 
 import posixpath
@@ -46,19 +50,20 @@ class LayoutReader:
     def find(self) -> list[DatasetFiles]:
         """Return the datasets. Raises DataError for duplicate frames and invalid rows."""
         schemes = LAYOUTS[self.layout].schemes
+        # Some schemes define a dataset by a txt list of its files, whose path pattern is `rows`.
         lists = {scheme.rows: scheme.train for scheme in schemes if scheme.rows}
         datasets: list[DatasetFiles] = []
         for pattern, is_train in lists.items():
-            datasets += self._read_lists(pattern, is_train)
+            datasets += self._read_frame_lists(pattern, is_train)
         for scheme in schemes:
             if not scheme.rows:
                 for dataset in self._find_in_scheme(scheme):
-                    datasets += self._split_by_lists(dataset, scheme)
+                    datasets += self._split_by_video_lists(dataset, scheme)
         return datasets
 
-    def _read_lists(self, pattern: str, train: bool | None) -> Iterator[DatasetFiles]:
+    def _read_frame_lists(self, pattern: str, is_train: bool | None) -> Iterator[DatasetFiles]:
         """Yield a dataset for each txt list that matches `pattern`."""
-        for values, path in file_tree.match_pattern(self.tree, pattern, {}):
+        for placeholders, path in file_tree.match_pattern(self.tree, pattern, {}):
             file = self.folder / path
             rows = read_rows(file, [self.folder], self.reporter)
             for row in rows:
@@ -68,17 +73,17 @@ class LayoutReader:
                         f"{file}: expected paths `{self.folder}/.../VIDEO/FOLDER/FRAME`, "
                         f"got {img}. Correct its rows."
                     )
-            with_flow = sum(bool(row.flow) for row in rows)
-            if with_flow not in (0, len(rows)):
+            flow_count = sum(bool(row.flow) for row in rows)
+            if flow_count not in (0, len(rows)):
                 raise DataError(f"{file}: some rows have no flow. Split it into two lists.")
             yield DatasetFiles(
-                values["set"],
+                placeholders["set"],
                 {
                     video.location.name: index_files(file, video, self.folder.as_posix())
-                    for video in group_rows(file, rows, self.reporter, are_stills=not with_flow)
+                    for video in group_rows(file, rows, self.reporter, are_stills=not flow_count)
                 },
-                stills=not with_flow,
-                split="train" if train else "test",
+                stills=not flow_count,
+                split="train" if is_train else "test",
             )
 
     def _match_files(self, scheme: PathScheme) -> tuple[dict[str, _Videos], dict[str, list[str]]]:
@@ -88,19 +93,24 @@ class LayoutReader:
             Dataset -> video -> files, and dataset -> images in a flat folder whose names are not
             VIDEO_NUMBER.
         """
+        # Without `{set}`, a dataset is named after the pattern's top folder, else after `folder`.
         first_part = scheme.img.split("/")[0]
         default_name = self.folder.resolve().name if "{" in first_part else first_part
         datasets: dict[str, _Videos] = {}
         unnumbered: dict[str, list[str]] = {}
         for kind, pattern in scheme.patterns().items():
-            any_image = f"{_strip_suffix(pattern)}.*"
-            for values, path in file_tree.match_pattern(self.tree, any_image, {}):
-                stem = values.pop("frame")
-                name = values.pop("set", default_name)
+            pattern_with_any_suffix = f"{_strip_suffix(pattern)}.*"
+            for placeholders, path in file_tree.match_pattern(
+                self.tree, pattern_with_any_suffix, {}
+            ):
+                stem = placeholders.pop("frame")
+                name = placeholders.pop("set", default_name)
                 if scheme.is_flat:
                     video = frame_names.parse_video_name(stem)
-                else:
-                    video = stem if scheme.stills else "_".join(values.values())
+                elif scheme.stills:
+                    video = stem
+                else:  # what remains is `{video}`, or `{class}` and `{video}`
+                    video = "_".join(placeholders.values())
                 if scheme.is_flat and not video:
                     unnumbered.setdefault(name, [])
                     if kind == "img":
@@ -119,7 +129,7 @@ class LayoutReader:
         """Yield the datasets that match `scheme`, and mark their files as used."""
         datasets, unnumbered = self._match_files(scheme)
         schemes = LAYOUTS[self.layout].schemes
-        # Where still images have the same pattern, their folders are left to their scheme.
+        # If a scheme of stills has the same pattern, keep only the datasets that are videos.
         if scheme.is_flat and any(rival.stills and rival.img == scheme.img for rival in schemes):
             datasets = {
                 name: videos
@@ -194,8 +204,13 @@ class LayoutReader:
         )
         return {stem: files for stem, files in stills.items() if stem not in dataset_by_frame}
 
-    def _split_by_lists(self, dataset: DatasetFiles, scheme: PathScheme) -> Iterator[DatasetFiles]:
-        """Yield a dataset, or its splits if the layout has lists of videos."""
+    def _split_by_video_lists(
+        self, dataset: DatasetFiles, scheme: PathScheme
+    ) -> Iterator[DatasetFiles]:
+        """Divide a dataset into splits, such as train and test, by the layout's lists of videos.
+
+        Without such lists, the dataset is yielded whole. Videos on no list are dropped with a note.
+        """
         lists = {split: file.format(set=dataset.name) for split, file in scheme.lists.items()}
         lists = {split: file for split, file in lists.items() if (self.folder / file).is_file()}
         if not lists:
@@ -241,15 +256,15 @@ def _index_by_frame(files: Files, folder: Path) -> Files:
 
 
 def split_into_official(dataset: DatasetFiles, cards: Cards) -> list[DatasetFiles]:
-    """Split `dataset` into official datasets, with the official names of their videos.
+    """Divide a folder's videos among the benchmark datasets whose cards list them.
 
-    A dataset is recognised by its folder name and the videos on its card. Unknown data keeps its
-    name.
+    For example, a folder DAVIS becomes DAVIS_train and DAVIS_test. Videos get their names from the
+    card. A video that cannot be assigned stays in a dataset with the folder's name.
     """
     card_splits = _find_cards(dataset.name, cards)
-    card_splits = [
-        (card, split) for card, split in card_splits if split == dataset.split
-    ] or card_splits
+    same_split = [(card, split) for card, split in card_splits if split == dataset.split]
+    if same_split:  # the layout already says whether this is training or test data
+        card_splits = same_split
     by_name: dict[str, DatasetFiles] = {}
     for video, files in dataset.videos.items():
         candidates = []

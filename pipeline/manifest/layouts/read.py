@@ -38,13 +38,20 @@ def read_layout(
     data: Path | None = None,
     masks_as: str | None = None,
 ) -> Manifest:
-    """Return the manifest of a folder in a published layout; its root is absolute.
+    """Build the manifest of a folder in a published layout, with an absolute root.
 
-    A folder that looks like a dataset of the data root is read as such. Datasets are named by
-    their cards, including those of the data root `data`. Without `layout`, the one that matches
-    most images is used. Every image header is read: frame, mask and flow must have the same size;
-    still images with a mismatch are skipped with a note. Raises DataError if no layout matches,
-    or several match equally well.
+    Every image header is read. Frame, mask and flow must have the same size; still images with a
+    mismatch are skipped with a note.
+
+    Args:
+        folder: The folder that holds the datasets.
+        layout: A key of `LAYOUTS`. With None, a single dataset in vsodpipe's layout is read as
+            such; otherwise the layout that matches most files is used.
+        reporter: Receives progress and notes.
+        data: The data root, whose cards name the datasets together with the built-in cards.
+        masks_as: How to read ambiguous masks, a value of `--masks-as`.
+
+    Raises DataError if no layout matches, or several match equally well.
     """
     if not folder.is_dir():
         raise DataError(f"{folder}: no such folder.")
@@ -88,7 +95,7 @@ def read_layout(
 def _warn_of_unused_flow(
     reader: LayoutReader, datasets: Sequence[DatasetFiles], reporter: Reporter
 ) -> None:
-    """Warn of folders that are named like flow, and of which the layout reads nothing."""
+    """Warn of folders whose names suggest flow, but whose files the layout does not use."""
     paths = (
         path for dataset in datasets for kind in arrays.FILE_KINDS for path in dataset.paths(kind)
     )
@@ -116,15 +123,15 @@ def _check_pairs(datasets: Sequence[DatasetFiles], folder: Path) -> None:
 
 
 def is_single_dataset(folder: Path, data: Path | None) -> bool:
-    """Return whether `folder` is a single dataset of our layout, `VIDEO/RGB/*`.
+    """Return whether `folder` is one dataset that vsodpipe reads directly, such as `VIDEO/RGB/*`.
 
-    DPA's layout looks similar: `DAVIS_train/RGB/VIDEO_00000.jpg`. There, folders are named like
-    datasets, have frames of several videos, or have images without numbers.
+    Published layouts can look the same, as DPA's `DAVIS_train/RGB/VIDEO_00000.jpg`. They are told
+    apart by the names of folders and files. `data` is the data root, for its cards.
     """
-    if catalogue.is_of_pictures(folder, folder.name):
+    if catalogue.is_of_pictures(folder, folder.name):  # a dataset of still images
         return True
     if flat.find_frame_folder(folder):
-        return folder.name not in ALIASES
+        return folder.name not in ALIASES  # the names that published code gives its datasets
     layout = catalogue.layout_of(folder)
     if layout is None:
         return False
@@ -135,11 +142,13 @@ def is_single_dataset(folder: Path, data: Path | None) -> bool:
     if folder.name in ALIASES or any(
         name in ALIASES or card.find_card_among(name, cards) for name in names
     ):
-        return False
+        return False  # a folder of published code, or the sub-folders are datasets
     if any(folder.name.lower() == published.name.lower() for published in cards.values()):
         return False  # an official download or TMO's layout, with several splits
     stems = [path.stem for path in list_images(folder / layout.img.format(video=names[0]))]
-    return len({re.sub(r"\d+$", "", stem) for stem in stems}) == 1
+    # The frames of a single video differ only in their trailing number.
+    prefixes = {re.sub(r"\d+$", "", stem) for stem in stems}
+    return len(prefixes) == 1
 
 
 def _hash_flow_files(datasets: Sequence[DatasetFiles], root: Path) -> str:
@@ -160,21 +169,21 @@ def _detect_layout(
     """
     tree = file_tree.scan_folder(root)
     results: dict[str, tuple[LayoutReader, list[DatasetFiles]]] = {}
-    faults: list[DataError] = []
+    errors: list[DataError] = []
     for layout in LAYOUTS:
         reader = LayoutReader(layout, root, tree, cards, reporter)
         try:
             results[layout] = reader, reader.find()
         except DataError as error:  # another layout may match
-            faults.append(error)
-    matched_files = {
+            errors.append(error)
+    file_counts = {
         layout: sum(len(dataset.paths(kind)) for dataset in datasets for kind in arrays.FILE_KINDS)
         for layout, (_, datasets) in results.items()
     }
-    max_count = max(matched_files.values(), default=0)
-    best_layouts = [layout for layout, count in matched_files.items() if count == max_count]
-    if not max_count and faults:
-        raise faults[0]
+    max_count = max(file_counts.values(), default=0)
+    best_layouts = [layout for layout, count in file_counts.items() if count == max_count]
+    if not max_count and errors:
+        raise errors[0]
     if not max_count:
         card_keys = locate.find_matching_cards(tree, root.name, cards.values())
         import_args = [card_keys[0]] if card_keys else ["--own", "NAME"]

@@ -1,8 +1,9 @@
-"""The folder layouts of published code in `layouts.toml`, used for reading and writing.
+"""The folder layouts that published code expects, loaded from `layouts.toml` into `LAYOUTS`.
 
-Patterns are those of `file_tree.match_pattern`: `{set}` is the folder of a dataset (the read
-folder itself where a pattern has none), `{video}` and `{class}` are the video's name, `{frame}` is
-a file's stem.
+A `Layout` has a `PathScheme` for each kind of dataset, with path patterns such as
+`{set}/RGB/{video}/{frame}.jpg`. `{set}` is the folder of a dataset, `{video}` (with `{class}`, if
+any) the name of a video, and `{frame}` a file's stem. "The loader" is the data loader of the
+published code. `vsodpipe manifest` reads these layouts, and `vsodpipe export` writes them.
 """
 
 from collections.abc import Mapping
@@ -20,14 +21,15 @@ class PathScheme:
     """Where a layout keeps one kind of dataset, such as training videos, and what it requires."""
 
     img: str
+    """The path pattern of the images. `gt` and `flow` are those of masks and flow images."""
     gt: str
     flow: str | None = None
     maps: Mapping[str, str] = field(default_factory=dict)
     """The patterns of further files that every frame has, by kind."""
     stills: bool = False
-    """Still images. Without `{video}` in `img`, videos share one folder, as VIDEO_NUMBER."""
+    """Whether the scheme is for still images instead of videos."""
     train: bool | None = None
-    """True: only training sets; False: only others; None: all."""
+    """True if the scheme is only for training sets, False if only for others, None if for all."""
     folders: Mapping[str, str] = field(default_factory=dict)
     """Dataset -> folder name for `{set}`, where that is neither the dataset's nor the card's."""
     full_names: bool = False
@@ -39,11 +41,11 @@ class PathScheme:
     every_mask: bool = True
     """The loader needs a mask for every frame."""
     rows: str | None = None
-    """A file with rows `img gt flow` that defines the dataset."""
+    """The path pattern of a txt file whose rows `img gt flow` define the dataset, if any."""
     lists: Mapping[str, str] = field(default_factory=dict)
     """Split -> file with its list of videos."""
     still_copies: tuple[str, str] | None = None
-    """Patterns of a second copy of img and gt, among the still images."""
+    """Patterns (img, gt), if the loader expects each video frame among the still images, too."""
     has_video_frames: bool = False
     """The folder mixes still images and video frames."""
     note: str | None = None
@@ -51,7 +53,7 @@ class PathScheme:
 
     @property
     def is_flat(self) -> bool:
-        """Whether all videos share one folder."""
+        """Whether all videos share one folder, with files named VIDEO_NUMBER."""
         return not self.stills and "{video}" not in self.img
 
     def patterns(self) -> dict[str, str]:
@@ -83,4 +85,4 @@ class Layout:
 _TABLE = read_toml(Path(__file__).with_name("layouts.toml"))
 LAYOUTS = TypeAdapter(dict[str, Layout]).validate_python(_TABLE["layouts"])
 ALIASES: dict[str, list[str]] = _TABLE["aliases"]
-"""Published folder -> its datasets; their videos are told apart by the cards."""
+"""A folder name in published code -> the datasets that such a folder can contain."""

@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import PurePath
 
 from vsodpipe.io.text import make_name_key
-from vsodpipe.manifest.schema import MAX_NAME
+from vsodpipe.manifest.validation import MAX_NAME
 from vsodpipe.provenance.records.scanned import ScannedVideo
 from vsodpipe.redaction import redact
 

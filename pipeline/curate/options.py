@@ -1,0 +1,86 @@
+"""The options of `vsodpipe manifest`, and `build_command`, which turns them into a command line.
+
+Manifests record that command line, so that they can be written again when their data changes.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from vsodpipe.datasets import catalogue
+
+
+@dataclass(frozen=True)
+class ManifestOptions:
+    """What goes into manifests, and where they are written."""
+
+    names: Sequence[str] = ()
+    """Datasets, groups of datasets, folders, stores, manifests or txt lists."""
+    name: str | None = None
+    """Write a single manifest with this name."""
+    split: str | None = None
+    """Select one split. All options that select or weight need a `name`."""
+    video: Sequence[str] = ()
+    """Names or globs of the videos to select."""
+    where: str | None = None
+    """An expression that selects frames by their statistics."""
+    sample: int | None = None
+    """Number of videos to draw at random from each dataset."""
+    hold_out: float | None = None
+    """Fraction of the training videos that become validation data."""
+    hold_out_of: str | None = None
+    """The one dataset to split; by default all training data."""
+    seed: int | None = None
+    weight: Sequence[str] = ()
+    """Sampling weights, such as `DAVIS_train=2`."""
+    start: Path | None = None
+    """Folder that the paths in txt files are relative to."""
+    layout: str | None = None
+    """The published layout of a folder; by default it is detected."""
+    masks_as: str | None = None
+    preview: int | None = None
+    """Frames per dataset on a contact sheet."""
+    out: Path = Path("manifests")
+    data: Path | None = None
+    check: bool = False
+    """Check the manifests `names` (default: all in `out`) instead of writing any."""
+    quick: bool = False
+    """Only read the headers of some images in a check."""
+
+    @property
+    def selects_subset(self) -> bool:
+        """Whether a subset of the data is selected, or datasets are weighted."""
+        is_filtered = self.where is not None or self.hold_out is not None
+        return any((self.split, self.video, self.sample, self.weight, is_filtered))
+
+
+def build_command(options: ManifestOptions) -> list[object]:
+    """Return the command line without `--out`, as a manifest may move to another folder."""
+    words: list[object] = ["vsodpipe", "manifest", *options.names]
+
+    def add_option(flag: str, value: object) -> None:
+        if value is not None:
+            words.extend([flag, value])
+
+    add_option("--name", options.name)
+    add_option("--split", options.split)
+    for video in options.video:
+        add_option("--video", video)
+    if options.where is not None:
+        add_option("--where", " ".join(options.where.splitlines()))
+    add_option("--sample", options.sample)
+    words.extend(list_hold_out_options(options))
+    for weight in options.weight:
+        add_option("--weight", weight)
+    add_option("--root", options.start)
+    add_option("--layout", options.layout)
+    add_option("--masks-as", options.masks_as)
+    return [*words, *catalogue.data_option(catalogue.data_root(options.data))]
+
+
+def list_hold_out_options(options: ManifestOptions) -> list[object]:
+    """Return the words `--hold-out FRACTION --seed N`; for `--sample` alone, only the seed."""
+    words: list[object] = [] if options.hold_out is None else ["--hold-out", options.hold_out]
+    if options.sample is not None or options.hold_out is not None:
+        words += ["--seed", options.seed or 0]
+    return words
