@@ -18,7 +18,7 @@ import torch
 from torch import Tensor
 
 from vsodpipe.errors import DataError, WeightsError
-from vsodpipe.manifest import current
+from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import checkpoint
 
@@ -103,7 +103,7 @@ def find_common_videos(known: Mapping[str, Videos], source: Source, split: Split
     frames = {digest for own in known.values() for digest in own.values() if digest}
     return [
         n
-        for n, digest in current.fingerprint_frames(source, split).items()
+        for n, digest in hashing.hash_images_per_video(source, split).items()
         if n in names or digest in frames
     ]
 
@@ -117,11 +117,11 @@ def count_shared_frames(source: Source, training: Sequence[Split], split: Split)
     for part in training:
         with suppress(DataError):
             digests.update(
-                *(video.values() for video in current.hash_frames(source, part).values())
+                *(video.values() for video in hashing.hash_images_per_frame(source, part).values())
             )
     counts = dict.fromkeys((video.name for video in split.videos), 0)
-    if digests and current.has_local_files(source, split):
-        for name, frames in current.hash_frames(source, split).items():
+    if digests and hashing.is_data_available(source, split):
+        for name, frames in hashing.hash_images_per_frame(source, split).items():
             counts[name] = sum(digest in digests for digest in frames.values())
     return counts
 
@@ -133,7 +133,8 @@ def _find_unchanged(known: Mapping[str, Videos], source: Source) -> list[Split]:
         if split.dataset in known:
             with suppress(DataError):  # its files are not needed for inference
                 latest = (
-                    current.fingerprint_frames(source, split).items() & known[split.dataset].items()
+                    hashing.hash_images_per_video(source, split).items()
+                    & known[split.dataset].items()
                 )
                 names = {name for name, _ in latest}
                 unchanged = tuple(video for video in split.videos if video.name in names)

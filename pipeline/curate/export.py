@@ -24,7 +24,7 @@ from vsodpipe.datasets.naming import file_tree, frame_names
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import link_or_copy, read_bytes, replace_atomically, write_bytes
-from vsodpipe.manifest import current, inheritance, mask_reading
+from vsodpipe.manifest import freshness, inheritance, mask_reading
 from vsodpipe.manifest.layouts.table import LAYOUTS, Layout, PathScheme
 from vsodpipe.manifest.schema import Frame, Split, Video, require_flow
 from vsodpipe.resolve.names import open_source
@@ -125,7 +125,7 @@ def _plan_export(names: Sequence[str], layout: str, root: Path, reporter: Report
     cards = catalogue.load_cards(root)
     for name in names:
         source = open_source(name, reporter, data=root)
-        current.check_files_are_listed(source, reporter)
+        freshness.warn_or_raise_if_outdated(source, reporter)
         for split in source.manifest.datasets:
             source = source.of(split)
             if source.store is not None:

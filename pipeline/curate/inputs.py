@@ -17,7 +17,7 @@ from pathlib import Path
 from vsodpipe.curate.options import ManifestOptions, build_command
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.errors import DataError, UsageError, shell
-from vsodpipe.manifest import build, current, subset
+from vsodpipe.manifest import build, hashing, subset
 from vsodpipe.manifest.schema import Source, Split, read_outline
 from vsodpipe.resolve import compact, stores
 from vsodpipe.resolve.names import (
@@ -172,7 +172,7 @@ def _keep_other_splits(source: Source, out: Path) -> Source:
 def _still_exists(source: Source, split: Split) -> bool:
     if "://" in source.location:
         return True
-    return os.path.exists(source.location) and current.has_local_files(source, split)
+    return os.path.exists(source.location) and hashing.is_data_available(source, split)
 
 
 def sort_splits(source: Source) -> Source:

@@ -25,7 +25,7 @@ from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.io.text import LIST_SUFFIXES
-from vsodpipe.manifest import build, current, mask_reading, pixels, progress, subset
+from vsodpipe.manifest import build, hashing, mask_reading, pixels, progress, subset
 from vsodpipe.manifest.layouts.read import read_layout
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.resolve import compact, stores
@@ -113,7 +113,7 @@ def save_source(source: Source, out: Path, root: Path, reporter: Reporter) -> li
     Paths in the lists start with the data root `root` as given, so a relative root stays relative.
     Returns the written files, the JSON file first.
     """
-    source = replace(source, manifest=current.add_fingerprints(source))
+    source = replace(source, manifest=hashing.add_fingerprints(source))
     manifest = build.relocate(source, out)
     if isinstance(source.file, Path) and source.file.is_dir():
         # A folder that is read where it lies does not move with the project: keep its full path.

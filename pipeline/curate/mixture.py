@@ -17,7 +17,7 @@ from vsodpipe.curate.options import ManifestOptions, build_command, list_hold_ou
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.errors import DataError, shell
-from vsodpipe.manifest import current, subset
+from vsodpipe.manifest import freshness, subset
 from vsodpipe.manifest.schema import Source, read_outline
 from vsodpipe.resolve import stores
 from vsodpipe.resolve.names import (
@@ -46,7 +46,7 @@ def build_mixture(
     for part in parts:
         if part.is_built:  # just built from the files, so it cannot be outdated
             continue
-        current.check_files_are_listed(part, reporter)
+        freshness.warn_or_raise_if_outdated(part, reporter)
         for split in part.manifest.datasets:
             stores.open_store(part, split)  # raises if the store has changed
     source = subset.join_sources(parts, name)
@@ -62,7 +62,7 @@ def build_mixture(
     if expression is not None:
         selected = replace(source, manifest=manifest)
         for part in parts:
-            current.check_up_to_date(part, selected.names())
+            freshness.check_up_to_date(part, selected.names())
         manifest = selection.select_frames(selected, expression, reporter)
     if options.sample is not None:
         manifest = subset.sample_videos(manifest, options.sample, options.seed or 0)

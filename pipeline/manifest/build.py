@@ -35,7 +35,7 @@ from vsodpipe.io import images
 from vsodpipe.io.files import make_relative, replace_atomically, write_bytes
 from vsodpipe.io.sync import make_folders
 from vsodpipe.io.text import make_name_key
-from vsodpipe.manifest import current, inheritance, mask_reading, schema
+from vsodpipe.manifest import freshness, hashing, inheritance, mask_reading, schema
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
 
@@ -307,14 +307,14 @@ def split_of(
         _check_flow_is_complete(flow.dataset, flow_metadata, root)
     _report_unused_folders(dataset, reporter, has_masks=bool(files.paths("gt")))
     cuts = {make_name_key(v.name): flow_record.read_cuts(v) or () for v in dataset.videos}
-    names_hash = current.hash_file_names(dataset)
+    names_hash = hashing.hash_file_names(dataset)
     dataset_dir = str(dataset.root)
     del dataset, flow  # their paths take twice the memory of the entry, which can now reuse it
     with schema.valid(dataset_dir, "Rename the files."):
         split = build_split(files, absolute_root, catalogue.load_cards(root), reporter, masks_as)
     videos = tuple(inheritance.add_cuts(video, cuts[video.name]) for video in split.videos)
     split = split.model_copy(update={"videos": videos, "files": names_hash})
-    if fault := current.find_flow_fault(split, root):
+    if fault := freshness.find_flow_fault(split, root):
         raise DataError(fault)
     return split
 

@@ -19,7 +19,7 @@ from vsodpipe.datasets.card import find_card
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.datasets.masks.mask_survey import UnclearMasksError
 from vsodpipe.errors import DataError
-from vsodpipe.manifest import current, mask_reading
+from vsodpipe.manifest import freshness, mask_reading
 from vsodpipe.manifest.faults import NO_DIGEST, PROBLEMS, DatasetCheck, Fault
 from vsodpipe.manifest.schema import Frame, Source, Video
 from vsodpipe.runtime.background import map_ahead
@@ -123,7 +123,7 @@ def check_manifests(
                     fault_kinds.add(fault.kind)
             # missing and corrupt files are already reported
             if not fault_kinds & {"missing", "damaged", "size", "flow"}:
-                if reason := current.describe_outdated(source, [split.dataset]):
+                if reason := freshness.describe_outdated(source, [split.dataset]):
                     verdict.add(Fault("outdated", split.dataset, reason.removesuffix(".")))
     return verdict
 

@@ -29,7 +29,7 @@ from vsodpipe.io.derived import Record
 from vsodpipe.io.files import make_relative, remove
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.images.in_memory import Image
-from vsodpipe.manifest import current
+from vsodpipe.manifest import freshness, hashing
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import checkpoint, choose, flops, trained
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
@@ -185,7 +185,7 @@ def _check_manifest(saved: checkpoint.Checkpoint, source: Source, datasets: Sequ
         else:
             splits.append(split.model_copy(update={"flow": None}))
     read = source.manifest.model_copy(update={"datasets": tuple(splits)})
-    current.check_up_to_date(replace(source, manifest=read))
+    freshness.check_up_to_date(replace(source, manifest=read))
 
 
 def _suggest_flow_commands(saved: checkpoint.Checkpoint, source: Source, dataset: str) -> str:
@@ -235,10 +235,10 @@ def _make_records(
         settings["engine"] = dict(predictor.flow.engine.fingerprint)
     if saved.stage.data.needs_vectors:
         inputs -= set(FLOW_KEYS)
-    frames = current.hash_frames(source, split)
+    frames = hashing.hash_images_per_frame(source, split)
     for array in find_sparse_maps([files], sorted(inputs)).values():
         inputs |= {array.kind, "gt"} if array.origin == "objects" else {array.kind}
-    contents = current.fingerprint_videos(source, split, sorted(inputs))
+    contents = hashing.fingerprint_videos(source, split, sorted(inputs))
     provenance = {"checkpoint_digest": compute_digests([saved.file])[0]}
     if flow:
         provenance["flow"] = flow["fingerprint"]

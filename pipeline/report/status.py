@@ -21,7 +21,7 @@ from vsodpipe.flows.flow_options import name_format
 from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import shorten_path
-from vsodpipe.manifest import current, schema
+from vsodpipe.manifest import freshness, hashing, schema
 from vsodpipe.pack.maintenance import ledger
 from vsodpipe.provenance import changes, dataset_changes, origin_changes
 from vsodpipe.report.runs import read_run_record
@@ -213,7 +213,7 @@ def _has_current_flow(folder: Path) -> bool:
         source = open_source(folder.name, data=folder.parent)
         (split,) = source.manifest.datasets
         return not (
-            current.find_flow_fault(split, source.root) or changes.find_stale_flow(source, split)
+            freshness.find_flow_fault(split, source.root) or changes.find_stale_flow(source, split)
         )
     return False
 
@@ -275,10 +275,10 @@ def _add_manifest(status: Status, file: Path) -> None:
         for split in local_splits:
             if stores.open_store(source, split) is None:
                 sources.append(Path(source.of(split).root, split.original_name))
-        file_splits = [split for split in local_splits if current.has_local_files(source, split)]
-        fault = current.describe_outdated(source, [split.dataset for split in file_splits])
+        file_splits = [split for split in local_splits if hashing.is_data_available(source, split)]
+        fault = freshness.describe_outdated(source, [split.dataset for split in file_splits])
         if fault and any(
-            current.find_flow_fault(s, source.of(s).root, source) for s in file_splits
+            freshness.find_flow_fault(s, source.of(s).root, source) for s in file_splits
         ):
             # `_add_dataset` proposes new flow for folders. For txt lists, that is done here.
             for frame_list in source_files.open_lists(source):

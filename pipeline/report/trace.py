@@ -24,7 +24,7 @@ from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.files import read_bytes, read_json, shorten_path
-from vsodpipe.manifest import current
+from vsodpipe.manifest import freshness, hashing
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source, Split
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.provenance import changes
@@ -174,8 +174,8 @@ def _find_changed_videos(
     if dataset not in source.names():
         return []
     split = source.split(dataset)
-    frame_hashes = current.hash_frames(source, split)
-    video_hashes = current.fingerprint_videos(source, split)
+    frame_hashes = hashing.hash_images_per_frame(source, split)
+    video_hashes = hashing.fingerprint_videos(source, split)
     changed = []
     for folder, record in records.items():
         current_hashes = dict(frame_hashes.get(folder.name, {}))
@@ -218,7 +218,7 @@ def _trace_weights(file: Path, expected_sha256: str | None = None) -> Iterator[S
 
 def _trace_dataset(source: Source, split: Split) -> Iterator[Step]:
     """Yield the manifest, flow and frames of a dataset."""
-    fault = current.describe_outdated(source, [split.dataset])
+    fault = freshness.describe_outdated(source, [split.dataset])
     about = f"{split.dataset}: {counted(len(split.videos), 'video')}"
     yield Step("manifest", str(source.file), about, fault)
     if split.flow is not None:

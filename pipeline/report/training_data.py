@@ -12,7 +12,7 @@ from vsodpipe import record_files
 from vsodpipe.errors import VsodpipeError, counted, few
 from vsodpipe.io.derived import list_changed_keys
 from vsodpipe.io.files import shorten_path
-from vsodpipe.manifest import current
+from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Source
 from vsodpipe.report.runs import read_run_record
 from vsodpipe.resolve.names import open_source
@@ -81,7 +81,7 @@ def _list_data_changes(
     """
     changes: list[str] = []
     for dataset, saved_hashes in video_hashes.items():
-        current_hashes = current.fingerprint_frames(source, source.split(dataset))
+        current_hashes = hashing.hash_images_per_video(source, source.split(dataset))
         changes += list_changed_keys(saved_hashes, current_hashes)
     if changes:
         return changes

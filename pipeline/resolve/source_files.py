@@ -20,7 +20,7 @@ from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.manifest import current, maps, mask_reading
+from vsodpipe.manifest import hashing, maps, mask_reading
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.resolve import names, store_inputs
 from vsodpipe.resolve.differences import Inputs, is_decoded
@@ -40,7 +40,7 @@ def read_inputs(store: Store, source: Source, split: Split) -> Inputs:
     """
     if source.store is not None:
         return _read_copied_inputs(store, filesystem.open_store(*source.store), split)
-    if "://" in source.root or not current.has_local_files(source, split):
+    if "://" in source.root or not hashing.is_data_available(source, split):
         return Inputs({}, {})
     files = list_files(source, split)
     if _has_more_frames(store, files):

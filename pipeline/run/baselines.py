@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from vsodpipe import record_files
 from vsodpipe.io import derived, images
-from vsodpipe.manifest import current
+from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Frame, Source, Split, Video, require_flow
 from vsodpipe.runtime.progress import Reporter
 
@@ -101,7 +101,7 @@ def write_maps(
 
 def _hash_inputs(baseline: Baseline, source: Source, split: Split) -> dict[str, str]:
     """Return video -> hash of what its maps depend on: size, frame names, and flow if used."""
-    flow = current.fingerprint_videos(source, split, ("flow",) if baseline.needs_flow else ())
+    flow = hashing.fingerprint_videos(source, split, ("flow",) if baseline.needs_flow else ())
     hashes = {}
     for video in split.videos:
         inputs = (video.size, [frame.name for frame in video.frames], flow[video.name])

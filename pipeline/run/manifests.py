@@ -8,7 +8,7 @@ from pathlib import Path
 from vsodpipe.curate import job as manifest_job
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.manifest import current
+from vsodpipe.manifest import freshness
 from vsodpipe.manifest.build import group_in
 from vsodpipe.manifest.schema import Source, read_outline
 from vsodpipe.resolve.compact import load_manifest
@@ -48,7 +48,7 @@ def find_manifest(
     The files that the runs began with come first, whatever their names.
     """
     if (named := _find_named_manifest(splits)) is not None:
-        current.check_up_to_date(named)
+        freshness.check_up_to_date(named)
         return named
     for file in _list_candidates(options, splits, networks):
         with suppress(DataError):  # missing or corrupt
@@ -102,7 +102,7 @@ def _is_current(source: Source, splits: Splits, root: Path) -> bool:
     return (
         set(source.names()) == {dataset.name for dataset in splits.datasets}
         and all(_is_complete(source, member, splits, root) for member in splits.members)
-        and current.describe_outdated(source) is None
+        and freshness.describe_outdated(source) is None
     )
 
 

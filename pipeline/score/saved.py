@@ -18,7 +18,7 @@ from vsodpipe.errors import DataError, VsodpipeError, few
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import read_json, write_bytes
-from vsodpipe.manifest import current
+from vsodpipe.manifest import hashing
 from vsodpipe.resolve import stores
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
@@ -274,7 +274,7 @@ def _find_changed_videos(folder: Folder, by_video: Mapping[str, Record]) -> list
     part = folder.split.model_copy(update={"videos": tuple(present)})
     return [
         name
-        for name, frames in current.hash_frames(folder.source, part).items()
+        for name, frames in hashing.hash_images_per_frame(folder.source, part).items()
         if any(
             by_video[name].inputs.get(frame, digest) != digest for frame, digest in frames.items()
         )

@@ -9,7 +9,7 @@ import numpy as np
 
 from vsodpipe.errors import DataError, UsageError, check_suffix, counted, unknown
 from vsodpipe.io import images
-from vsodpipe.manifest import current
+from vsodpipe.manifest import freshness
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.cluster import check_cluster
 from vsodpipe.runtime.outcome import Outcome
@@ -49,7 +49,7 @@ def run(options: StatsOptions, reporter: Reporter) -> Outcome:
     source = open_source(
         list(options.names), reporter, data=options.data, masks_as=options.masks_as
     )
-    current.check_up_to_date(source)
+    freshness.check_up_to_date(source)
     table = compute_table(source, reporter, cluster=options.cluster, force=options.force)
     noted = findings.list_findings(table)
     value = summary.summarise_table(table, noted)

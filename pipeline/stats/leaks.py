@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from vsodpipe.manifest import current
+from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Source, Split, Video
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import duplicates, recordings
@@ -167,7 +167,7 @@ def _find_identical(source: Source, splits: Sequence[Split]) -> Iterator[tuple[V
     """Yield the pairs of videos with the same fingerprint, for which a store reads no frame."""
     firsts: dict[str, VideoKey] = {}
     for split in splits:
-        for video, contents in current.fingerprint_videos(source, split, ("img",)).items():
+        for video, contents in hashing.fingerprint_videos(source, split, ("img",)).items():
             key = split.dataset, video
             if (first := firsts.setdefault(contents["img"], key)) != key:
                 yield first, key

@@ -24,7 +24,7 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
-from vsodpipe.manifest import current, mask_reading
+from vsodpipe.manifest import hashing, mask_reading
 from vsodpipe.manifest.schema import REWRITE, Manifest, Source, Split, Video, full_path
 from vsodpipe.provenance.source_checksums import VectorFiles
 from vsodpipe.resolve.store_inputs import find_vectors, list_folder_files
@@ -103,7 +103,7 @@ class FilesReader(DatasetReader):
         split = self.split
         manifest = Manifest(name=split.dataset, root=self.root, datasets=(split,))
         kinds = ("img",) if frames_only else ("img", "gt")
-        by_name = current.fingerprint_videos(Source(manifest, self.root, self.root), split, kinds)
+        by_name = hashing.fingerprint_videos(Source(manifest, self.root, self.root), split, kinds)
         contents = list(by_name.values())
         for video, inputs in zip(split.videos, contents, strict=True):
             if self.is_remote:  # its fingerprints may be those of names only

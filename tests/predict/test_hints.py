@@ -62,7 +62,7 @@ def test_without_masks_there_is_nothing_to_evaluate(saved, source, tmp_path, qui
 @pytest.mark.slow
 def test_repeated_frames_beside_stored_flow_are_named(saved, source, tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(
-        manifest_maps.current, "check_up_to_date", lambda _: None
+        manifest_maps.freshness, "check_up_to_date", lambda _: None
     )  # of the changed frames
     source = with_frames(source, lambda f: (f[0], replace(f[1], img=f[0].img), *f[2:]))
     manifest_maps.predict(saved, source, ["TINY_test"], tmp_path / "m", "cpu", Reporter(True))

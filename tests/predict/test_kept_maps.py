@@ -16,7 +16,7 @@ from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io import images
 from vsodpipe.io.files import read_json
-from vsodpipe.manifest import current
+from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import trained
 from vsodpipe.models.checkpoint import Checkpoint
@@ -127,7 +127,7 @@ def test_training_videos_are_reported_and_recorded(
     """Copies of the training videos are recognised under other names."""
     warned: list[str] = []
     quiet.warn = warned.append  # type: ignore[method-assign]
-    (known,) = current.fingerprint_frames(source, source.split("TINY_test")).values()
+    (known,) = hashing.hash_images_per_video(source, source.split("TINY_test")).values()
     saved.provenance["trained_on"] = {saved.stage.name: {"cars": {"copy": known}}}
     saved.training["progress"] = trained.describe_progress(2, 400, [], ended=False)
     manifest_maps.predict(saved, source, ["TINY_test"], tmp_path / "maps", "cpu", quiet)

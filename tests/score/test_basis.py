@@ -15,7 +15,7 @@ from vsodpipe import models, record_files
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.fingerprints import compute_digests
-from vsodpipe.manifest import current
+from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Source, dump
 from vsodpipe.models import checkpoint, trained
 
@@ -38,7 +38,7 @@ def mine(tmp_path: Path) -> Source:
 def record(source: Source, run: Path, weights: str = "1", /, **made: object) -> None:
     """Write the record of `vsodpipe test` beside the maps."""
     split = source.manifest.datasets[0]
-    for video, frames in current.hash_frames(source, split).items():
+    for video, frames in hashing.hash_images_per_frame(source, split).items():
         note = Record("vsodpipe test", {"weights_sha256": weights}, frames, made)
         write_bytes(run / "maps/mine_test" / video / record_files.MAPS, note.dump())
 

@@ -15,7 +15,7 @@ from vsodpipe.datasets import card, catalogue
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.flows.records import record as flow_record
-from vsodpipe.manifest import build, current
+from vsodpipe.manifest import build, freshness
 from vsodpipe.manifest.layouts.read import is_single_dataset
 from vsodpipe.manifest.schema import Manifest, Source, Split, read_manifest
 from vsodpipe.pack import for_stage, plan
@@ -117,7 +117,7 @@ def _list_datasets(context: PlanContext) -> list[_ListedDataset]:
         readable = manifest_source.manifest.model_copy(
             update={"datasets": [dataset.split for dataset in datasets]}
         )
-        current.check_files_are_listed(
+        freshness.warn_or_raise_if_outdated(
             replace(manifest_source, manifest=readable), context.reporter
         )
     return datasets
@@ -325,6 +325,6 @@ def _is_up_to_date(file: Path, dataset: str, has_flow: bool) -> bool:
         splits = [split for split in listed.manifest.datasets if split.original_name == dataset]
         if has_flow and any(split.flow is None for split in splits):
             return False
-        return not current.describe_outdated(listed, [split.dataset for split in splits])
+        return not freshness.describe_outdated(listed, [split.dataset for split in splits])
     except DataError:
         return False

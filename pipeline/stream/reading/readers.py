@@ -25,7 +25,7 @@ from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.io import images
-from vsodpipe.manifest import current, maps, mask_reading
+from vsodpipe.manifest import freshness, hashing, maps, mask_reading
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models.recipe import FLOW_KEYS, Data
 from vsodpipe.provenance import flow_at_cuts, remedies
@@ -349,7 +349,7 @@ class FileReader(Reader):
         if array.shape[:2] != self.size(video):
             remedy = "Give all files of the video one size."
             if self.source.local_file:
-                rewrite = current.format_remedy(self.source, self.split)
+                rewrite = freshness.format_remedy(self.source, self.split)
                 remedy += f" Then write the manifest again. {rewrite}"
             like = f"as in {self.source.file}"
             images.check_size(path, array.shape[:2], self.size(video), like, remedy)
@@ -368,10 +368,10 @@ class FileReader(Reader):
         return get_weight(self.split)
 
     def check_current(self, *, with_flow: bool) -> None:
-        if current.has_local_files(self.source, self.split):
+        if hashing.is_data_available(self.source, self.split):
             split = self.split if with_flow else self.split.model_copy(update={"flow": None})
             manifest = self.source.manifest.model_copy(update={"datasets": (split,)})
-            current.check_up_to_date(replace(self.source, manifest=manifest))
+            freshness.check_up_to_date(replace(self.source, manifest=manifest))
 
     def check_flow(self, flow: str) -> None:
         if flow == "vectors":

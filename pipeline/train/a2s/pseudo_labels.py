@@ -19,7 +19,7 @@ from vsodpipe.errors import UsageError, shell
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import link_or_copy, read_bytes, replace_atomically
-from vsodpipe.manifest import current
+from vsodpipe.manifest import hashing
 from vsodpipe.manifest.build import write_files
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video, read_manifest
 from vsodpipe.models import checkpoint
@@ -168,7 +168,7 @@ def _hash_inputs(source: Source, datasets: list[str]) -> dict[str, str]:
     """Return the digests of all images of the datasets."""
     hashes = {}
     for name in datasets:
-        video_digests = current.fingerprint_videos(source, source.split(name), tuple(FOLDERS))
+        video_digests = hashing.fingerprint_videos(source, source.split(name), tuple(FOLDERS))
         for video, digests in video_digests.items():
             for kind, digest in digests.items():
                 hashes[f"{name}/{video}/{kind}"] = digest

@@ -14,7 +14,7 @@ from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from typing import Any
 
 from vsodpipe.arrays import USUAL_MAPS
-from vsodpipe.manifest import current
+from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Stage
 
@@ -82,9 +82,9 @@ def hash_manifest_entries(
 
 def hash_contents(source: Source, split: Split) -> str | None:
     """Return a hash of the frame and mask files of a dataset; None if the files are not local."""
-    if not current.has_local_files(source, split):
+    if not hashing.is_data_available(source, split):
         return None
-    contents = json.dumps(current.fingerprint_videos(source, split, ("img", "gt")), sort_keys=True)
+    contents = json.dumps(hashing.fingerprint_videos(source, split, ("img", "gt")), sort_keys=True)
     return hashlib.sha256(contents.encode()).hexdigest()[:16]
 
 

@@ -6,7 +6,7 @@ searched after the first epoch, and very large datasets are compared only by nam
 """
 
 from vsodpipe.errors import DataError, counted, shell
-from vsodpipe.manifest import current
+from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Split
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats.leaks import Leak, LeakSearch, find_named_leaks
@@ -76,7 +76,7 @@ def _list_evaluated(run: StageRun) -> list[Split]:
     splits = list(run.data.validation)
     for split in source.manifest.datasets:
         is_candidate = split.split in ("val", "test") and split.dataset not in used_names
-        if is_candidate and current.has_local_files(source.of(split), split):
+        if is_candidate and hashing.is_data_available(source.of(split), split):
             splits.append(split)
     return splits
 
@@ -84,7 +84,7 @@ def _list_evaluated(run: StageRun) -> list[Split]:
 def _open_frames(run: StageRun, split: Split) -> DatasetReader:
     """Return a reader of a dataset's files, or of its store if the files are not local."""
     source = run.data.source.of(split)
-    if not current.has_local_files(source, split):
+    if not hashing.is_data_available(source, split):
         for reader in run.clips.readers:
             if reader.dataset == split.dataset:
                 return reader.open_for_statistics(split)

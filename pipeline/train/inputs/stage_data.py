@@ -18,7 +18,7 @@ from vsodpipe.arrays import is_sparse_key
 from vsodpipe.errors import DataError, counted, shell
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import shorten_location
-from vsodpipe.manifest import current, mask_reading
+from vsodpipe.manifest import freshness, hashing, mask_reading
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import choose, data_hooks, frozen, layout
 from vsodpipe.models.recipe import Data, Stage
@@ -184,8 +184,10 @@ def check_current(source: Source, stages: Sequence[StageData]) -> None:
     """Raise DataError if the manifest is outdated for the data in use."""
     names = {name for data in stages for name in data.datasets}
     names |= {split.dataset for data in stages for split in data.validation}
-    local = [name for name in sorted(names) if current.has_local_files(source, source.split(name))]
-    current.check_up_to_date(source, local)
+    local = [
+        name for name in sorted(names) if hashing.is_data_available(source, source.split(name))
+    ]
+    freshness.check_up_to_date(source, local)
 
 
 def report_missing_datasets(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:

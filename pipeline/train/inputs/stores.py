@@ -14,7 +14,7 @@ from vsodpipe.arrays import SOFT_MASKS
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.errors import UsageError
 from vsodpipe.io.files import shorten_location
-from vsodpipe.manifest import current, mask_reading
+from vsodpipe.manifest import hashing, mask_reading
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack.features.add_features import add_features
@@ -156,7 +156,7 @@ def _open_both_directions(stage_store: StageStore) -> Store:
 def _report_binary_masks(stage_store: StageStore, store: Store) -> None:
     """Warn that an earlier version of `pack` has, or may have, binarised soft masks."""
     source = stage_store.source
-    if "://" in source.root or not current.has_local_files(source, stage_store.split):
+    if "://" in source.root or not hashing.is_data_available(source, stage_store.split):
         stage_store.reporter.say(
             f"note: an earlier version has packed {store.url}. If its mask files have grey levels, "
             "pack them again with --force to train on those."

@@ -28,7 +28,7 @@ from vsodpipe.errors import DataError, UsageError, few, shell, use_slashes
 from vsodpipe.io import derived, sync
 from vsodpipe.io.files import is_leftover, read_json, remove, write_bytes
 from vsodpipe.io.text import read_toml
-from vsodpipe.manifest import current
+from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import checkpoint, recipe, trained
 from vsodpipe.pack.features.add_features import Compute
@@ -257,7 +257,7 @@ def _fingerprint_videos(
     source: Source, splits: Sequence[Split]
 ) -> dict[str, dict[str, str | None]]:
     """Return dataset -> video -> hash of the frames."""
-    return {split.dataset: current.fingerprint_frames(source, split) for split in splits}
+    return {split.dataset: hashing.hash_images_per_video(source, split) for split in splits}
 
 
 def identify_data(job: Job, data_by_stage: Sequence[StageData]) -> dict[str, Any]:

@@ -9,7 +9,7 @@ from vsodpipe.train.inputs import leaks
 
 @pytest.mark.parametrize("has_files", [True, False])
 def test_original_files_are_preferred_to_the_resized_frames_of_a_store(monkeypatch, has_files):
-    monkeypatch.setattr(leaks.current, "has_local_files", lambda source, split: has_files)
+    monkeypatch.setattr(leaks.hashing, "is_data_available", lambda source, split: has_files)
     monkeypatch.setattr(leaks, "open_reader", lambda *_, **__: "files")
     monkeypatch.setattr(leaks, "LeakSearch", search := Mock())
     search.return_value.configure_mock(unread_frames=0, find_leaks=lambda reporter: [])

@@ -24,7 +24,7 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.manifest import current, inheritance, maps, mask_reading
+from vsodpipe.manifest import hashing, inheritance, maps, mask_reading
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
@@ -214,7 +214,7 @@ class FileSource:
         """Return video -> the fingerprints of its files as they are now."""
         manifest = Manifest(name=self.dataset, root=self.root, datasets=(self.split,))
         source = Source(manifest, self.root, self.root)
-        inputs = current.fingerprint_videos(source, self.split, self._kinds)
+        inputs = hashing.fingerprint_videos(source, self.split, self._kinds)
         if self._vectors:
             folders = self._vectors.folders
             fingerprints = compute_fingerprints(map(list_folder_files, folders.values()))

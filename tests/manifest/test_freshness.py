@@ -13,14 +13,14 @@ import pytest
 from vsodpipe.errors import DataError
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
-from vsodpipe.manifest import current
+from vsodpipe.manifest import freshness, hashing
 from vsodpipe.manifest.schema import Source, read_manifest
 
 Run = Callable[..., tuple[int, str, str]]
 
 
 def test_a_copy_and_other_times_change_nothing(source: Source, tmp_path: Path) -> None:
-    held = [current.fingerprint_videos(source, split) for split in source.manifest.datasets]
+    held = [hashing.fingerprint_videos(source, split) for split in source.manifest.datasets]
     assert held[1]["dice"].keys() == {"img", "gt", "flow"}
     copy = tmp_path / "elsewhere"
     shutil.copytree(source.root, copy / "datasets")
@@ -29,18 +29,18 @@ def test_a_copy_and_other_times_change_nothing(source: Source, tmp_path: Path) -
         for name in names:
             os.utime(Path(folder, name))
     moved = read_manifest(copy / "manifests" / Path(source.file).name)
-    assert current.describe_outdated(source) is None is current.describe_outdated(moved)
-    assert [current.fingerprint_videos(moved, split) for split in moved.manifest.datasets] == held
+    assert freshness.describe_outdated(source) is None is freshness.describe_outdated(moved)
+    assert [hashing.fingerprint_videos(moved, split) for split in moved.manifest.datasets] == held
 
 
 def test_corrected_masks_are_used_as_they_are(source: Source) -> None:
     split = source.manifest.datasets[1]
-    before = current.fingerprint_videos(source, split)["dice"]
+    before = hashing.fingerprint_videos(source, split)["dice"]
     mask = Path(source.path(str(split.videos[0].frames[1].gt)))
     mask.write_bytes(images.encode_png(255 - images.read_image(mask)[..., 0]))
-    after = current.fingerprint_videos(source, split)["dice"]
+    after = hashing.fingerprint_videos(source, split)["dice"]
     assert {key for key in before if before[key] != after[key]} == {"gt"}
-    current.check_up_to_date(source)
+    freshness.check_up_to_date(source)
 
 
 def test_masks_corrected_into_another_kind(source: Source, vsodpipe: Run) -> None:
@@ -52,7 +52,7 @@ def test_masks_corrected_into_another_kind(source: Source, vsodpipe: Run) -> Non
         mask.write_bytes(images.encode_png(images.read_image(mask)[..., 0] // 255))
     words = r"masks of TINY_test are .* now, not white on black as it says. Run: vsodpipe manifest"
     with pytest.raises(DataError, match=words):
-        current.check_up_to_date(source)
+        freshness.check_up_to_date(source)
 
 
 @pytest.mark.parametrize("change", ["lost mask", "new mask", "new frame", "new video"])
@@ -70,15 +70,15 @@ def test_added_and_deleted_files(source: Source, vsodpipe: Run, change: str) -> 
     else:
         shutil.copytree(folder, folder.with_name("coin"))
     with pytest.raises(DataError, match=r"of TINY_test were added.*Run: vsodpipe manifest tiny"):
-        current.check_up_to_date(source)
-    current.check_up_to_date(source, ["TINY_train"])
+        freshness.check_up_to_date(source)
+    freshness.check_up_to_date(source, ["TINY_train"])
 
 
 def test_frames_of_another_size(source: Source) -> None:
     for file in Path(source.path("TINY_test/dice/RGB")).iterdir():
         file.write_bytes(images.encode_jpeg(np.zeros((50, 60, 3), np.uint8)))
     with pytest.raises(DataError, match="TINY_test/dice have changed their size since it was"):
-        current.check_up_to_date(source)
+        freshness.check_up_to_date(source)
 
 
 def test_flow_follows_its_frames(source: Source, vsodpipe: Run) -> None:
@@ -87,7 +87,7 @@ def test_flow_follows_its_frames(source: Source, vsodpipe: Run) -> None:
         file.write_bytes(images.encode_jpeg(images.read_image(file)[:, ::-1]))
     words = "the flow of TINY_test/dice was made from other frames. Run: vsodpipe flow TINY_test"
     with pytest.raises(DataError, match=words):
-        current.check_up_to_date(source)
+        freshness.check_up_to_date(source)
     for call in (("manifest",), ("manifest", "--check")):
         code, _, err = vsodpipe(*call)
         assert code == 2 and words in err
@@ -97,7 +97,7 @@ def test_flow_follows_its_frames(source: Source, vsodpipe: Run) -> None:
     )
     code, _, err = vsodpipe(*command)
     assert code == 0 and "recreating it, because the input has changed: 00000, 00001" in err
-    current.check_up_to_date(source)
+    freshness.check_up_to_date(source)
 
 
 def test_flow_of_another_kind(source: Source, vsodpipe: Run) -> None:
@@ -105,9 +105,9 @@ def test_flow_of_another_kind(source: Source, vsodpipe: Run) -> None:
     assert vsodpipe(*call)[0] == 2, "other settings were accepted without --force"
     assert vsodpipe(*call, "--force")[0] == 0
     with pytest.raises(DataError, match=r"colour=radius:20.*the manifest says.*vsodpipe manifest"):
-        current.check_up_to_date(source)
+        freshness.check_up_to_date(source)
     assert vsodpipe("manifest")[0] == 0
-    current.check_up_to_date(read_manifest(source.file))
+    freshness.check_up_to_date(read_manifest(source.file))
 
 
 def test_the_remedy_names_weights_and_direction_of_the_flow() -> None:
@@ -119,20 +119,20 @@ def test_the_remedy_names_weights_and_direction_of_the_flow() -> None:
 def test_the_remedy_for_a_mixture_names_its_command(source: Source, vsodpipe: Run) -> None:
     assert vsodpipe("manifest", source.file, "--name", "mix", "--video", "cube")[0] == 0
     mixed = read_manifest(Path(source.file).with_name("mix.json"))
-    current.check_up_to_date(mixed)
+    freshness.check_up_to_date(mixed)
     Path(source.path("TINY_train/cube/GT/00001.png")).unlink()
     with pytest.raises(DataError, match=r"Run: vsodpipe manifest .*--name mix --video cube"):
-        current.check_up_to_date(mixed)
+        freshness.check_up_to_date(mixed)
 
 
 def test_files_outside_the_data_root_use_the_record_of_the_manifest(
     source: Source, vsodpipe: Run
 ) -> None:
-    here = current.fingerprint_videos(source, source.manifest.datasets[0])
+    here = hashing.fingerprint_videos(source, source.manifest.datasets[0])
     remote = replace(source, root="https://example.org/data")
     assert vsodpipe("manifest")[0] == 0
     written = replace(read_manifest(source.file), root=remote.root)
-    assert current.describe_outdated(written) is None
-    assert current.fingerprint_videos(written, written.manifest.datasets[0]) == here
-    names = current.fingerprint_videos(remote, source.manifest.datasets[0])
+    assert freshness.describe_outdated(written) is None
+    assert hashing.fingerprint_videos(written, written.manifest.datasets[0]) == here
+    names = hashing.fingerprint_videos(remote, source.manifest.datasets[0])
     assert names.keys() == here.keys() and names["cube"]["img"] != names["ball"]["img"]

@@ -1,26 +1,28 @@
-"""Check whether a manifest still matches its files, and compute fingerprints of the files.
+"""Check whether a manifest still matches its files.
 
-Commands call `check_up_to_date` before they use a manifest. With their results they save
-`fingerprint_videos`: for each video, one hash of all files of a kind, such as `img` or `gt`. File
-hashes are cached, so both steps read only the files that have changed.
+A manifest is outdated if files were added, removed, renamed or resized, if masks have another
+encoding, or if its flow is stale (`find_flow_fault`). Other edits of pixels do not matter. Data in
+a store or at a URL (a root with "://") is not checked.
+
+`describe_outdated` does the check. Most commands call it through `check_up_to_date`, which raises.
+Those that only select, pack or export files call the more lenient `warn_or_raise_if_outdated`.
 """
 
-import hashlib
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
-from vsodpipe import arrays
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.errors import DataError, shell
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
-from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
+from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import mask_reading
-from vsodpipe.manifest.schema import REWRITE, Manifest, Source, Split, Video
+from vsodpipe.manifest.hashing import fingerprint_videos, hash_file_names
+from vsodpipe.manifest.schema import REWRITE, Source, Split
 from vsodpipe.runtime.progress import Reporter
 
 _COMPARED_MASKS = 4
@@ -29,124 +31,13 @@ _MAX_MASK_DIFFERENCE = 0.01
 """Share of the foreground by which the two readings of a mask may differ and still be equal."""
 
 
-def fingerprint_videos(
-    source: Source, split: Split, keys: Sequence[str] | None = None
-) -> dict[str, dict[str, str]]:
-    """Compute one hash for each video and kind of file.
-
-    Data in a store or at a URL is not read. Its hashes are those that the manifest has saved in
-    `Video.contents`, or else hashes of the file names.
-
-    Args:
-        source: The manifest.
-        split: The dataset to hash.
-        keys: The kinds of files, such as ("img", "gt"); by default all.
-
-    Returns:
-        For example `{"bear": {"img": "3fa2...", "gt": "91c0..."}}`. Kinds that a video lacks are
-        left out.
-    """
-    source = source.of(split)
-    video_kinds: list[tuple[Video, str]] = []
-    for video in split.videos:
-        kinds = video.list_kinds() if keys is None else keys
-        video_kinds += [(video, kind) for kind in kinds if video.list_present(kind).any()]
-
-    if "://" in source.root:  # a store or a URL
-        hashes = [_hash_without_reading(video, kind) for video, kind in video_kinds]
-    else:
-        hashes = compute_fingerprints(
-            {position: source.path(path) for position, path in _enumerate_paths(video, kind)}
-            for video, kind in video_kinds
-        )
-
-    fingerprints: dict[str, dict[str, str]] = {video.name: {} for video in split.videos}
-    for (video, kind), digest in zip(video_kinds, hashes, strict=True):
-        fingerprints[video.name][kind] = digest
-    return fingerprints
-
-
-def _enumerate_paths(video: Video, kind: str) -> Iterator[tuple[str, str]]:
-    """Yield (frame position as text, relative path) for each file of `kind` in a video."""
-    for position, frame in enumerate(video.frames):
-        if path := frame.get_file(kind):
-            yield str(position), path
-
-
-def _hash_without_reading(video: Video, kind: str) -> str:
-    """Return the hash of a video's files that the manifest has saved, else hash their paths."""
-    saved_hashes = video.contents or {}
-    if saved_hashes.get(kind):
-        return saved_hashes[kind]
-    return _hash_rows(f"{position} {path}" for position, path in _enumerate_paths(video, kind))
-
-
-def fingerprint_frames(source: Source, split: Split) -> dict[str, str | None]:
-    """Return video name -> one hash of all its images, by which copies of a video are recognised.
-
-    If the files were deleted after packing, the hashes that the manifest has saved are returned, or
-    None where it has none.
-    """
-    if not has_local_files(source, split):  # only a store exists
-        return {video.name: (video.contents or {}).get("img") for video in split.videos}
-    fingerprints = fingerprint_videos(source, split, ("img",))
-    return {name: digests["img"] for name, digests in fingerprints.items()}
-
-
-def has_local_files(source: Source, split: Split) -> bool:
-    """Return False if the local files of a dataset are gone, as when deleted after packing.
-
-    Only the first image is looked for. Data in a store or at a URL is assumed to exist.
-    """
-    source = source.of(split)
-    return "://" in source.root or Path(source.path(split.videos[0].frames[0].img)).is_file()
-
-
-def hash_frames(source: Source, split: Split) -> dict[str, dict[str, str]]:
-    """Return video name -> frame name -> a string that identifies the frame's image.
-
-    The string is the hash of a local file, the URL of a remote file, or `VIDEO_HASH/FRAME_NAME` for
-    a frame in a store.
-    """
-    source = source.of(split)
-    if source.store is not None:  # the paths in a store change whenever a video is added
-        fingerprints = fingerprint_videos(source, split, ("img",))
-        return {
-            video.name: {
-                f.name: f"{fingerprints[video.name]['img']}/{f.name}" for f in video.frames
-            }
-            for video in split.videos
-        }
-    paths = {(v.name, f.name): source.path(f.img) for v in split.videos for f in v.frames}
-    digests = [*paths.values()]
-    if "://" not in source.root:
-        digests = compute_digests([Path(path) for path in digests])
-    frame_digests: dict[str, dict[str, str]] = {video.name: {} for video in split.videos}
-    for (video, frame), digest in zip(paths, digests, strict=True):
-        frame_digests[video][frame] = digest
-    return frame_digests
-
-
-def add_fingerprints(source: Source) -> Manifest:
-    """Return the manifest with the hashes of its local files saved in each `Video.contents`."""
-
-    def update_videos(split: Split) -> dict[str, tuple[Video, ...]]:
-        if "://" in source.of(split).root:
-            return {}
-        fingerprints = fingerprint_videos(source, split)
-        copies = (v.model_copy(update={"contents": fingerprints[v.name]}) for v in split.videos)
-        return {"videos": tuple(copies)}
-
-    return source.manifest.updated(update_videos)
-
-
 def check_up_to_date(source: Source, datasets: Sequence[str] | None = None) -> None:
     """Raise DataError if the manifest is outdated for `datasets` (default: all)."""
     if reason := describe_outdated(source, datasets):
         raise DataError(reason)
 
 
-def check_files_are_listed(source: Source, reporter: Reporter) -> None:
+def warn_or_raise_if_outdated(source: Source, reporter: Reporter) -> None:
     """Warn if a manifest is outdated but usable, and raise DataError if it is unusable.
 
     An outdated manifest is unusable if a listed image is missing or its flow is stale. It stays
@@ -220,24 +111,6 @@ def _find_encoding_change(source: Source, split: Split) -> str | None:
             expected = mask_survey.describe_encoding(recorded_encoding)
             return f"the masks of {split.dataset} are {actual} now, not {expected} as it says"
     return None
-
-
-def hash_file_names(dataset: catalogue.Dataset) -> str:
-    """Return a hash of the file names of a dataset: frames, masks and maps."""
-    return _hash_rows(_list_name_rows(dataset))
-
-
-def _list_name_rows(dataset: catalogue.Dataset) -> Iterator[str]:
-    """Yield a line of file names per frame, as `bear/00000 00000.jpg 00000.png ...` (-: no
-    file).
-    """
-    for video in dataset.videos:
-        for frame in video.frames:
-            files = [frame.img, frame.gt, *map(frame.maps.get, arrays.USUAL_MAPS)]
-            names = " ".join(file.name if file else "-" for file in files)
-            for kind in sorted(frame.maps.keys() - arrays.USUAL_MAPS):
-                names += f" {kind}/{frame.maps[kind].name}"
-            yield f"{video.name}/{frame.name} {names}"
 
 
 def find_flow_fault(split: Split, root: Path | str, source: Source | None = None) -> str | None:
@@ -319,13 +192,3 @@ def format_remedy(source: Source, split: Split) -> str:
     file = Path(source.file)
     out_option = manifest_commands.list_out_option(file.parent) if file.suffix == ".json" else ()
     return f"Run: {shell('vsodpipe', 'manifest', source.manifest.name, *out_option, *data_option)}"
-
-
-def _hash_rows(rows: Iterable[str]) -> str:
-    """Return a hash of 16 hex digits of lines of text."""
-    digest = hashlib.sha256()
-    separator = b""
-    for row in rows:
-        digest.update(separator + row.encode(errors="surrogateescape"))
-        separator = b"\n"
-    return digest.hexdigest()[:16]
