@@ -3,6 +3,8 @@
 Data forms a chain: the user's files, an imported dataset, its flow, a store, and copies of the
 store. `find_changes` checks the chain behind a manifest, and `find_earliest_change` the chain
 behind a store. Each finding is a `Change`, with the shell commands that update the outdated data.
+`find_changed_list`, `find_stale_flow`, `compare_dataset` and `compare_store` each check one link.
+The *origin* of a store is the list, manifest or other store that it was packed from, if any.
 
 Only local sources are compared. A deleted source is no change, since users may delete what they
 have packed. If a function gets the callback `on_timeout`, it stops after `CHECK_SECONDS` and passes
@@ -148,7 +150,7 @@ def _has_deleted_frames(source: Source, video: Video) -> bool:
     if flow_file.is_symlink() or not image_file.is_file():
         return False
     record = flow_record.read_beside(flow_file) or {}
-    recorded_frames = record.get("source", ())
+    recorded_frames = record.get("source", ())  # the names of the frames that the engine has read
     if "made_from" in record or image_file.stem not in recorded_frames:
         return False  # the flow was not computed from these image files
     unlisted_frames = set(recorded_frames) - {Path(frame.img).stem for frame in video.frames}
@@ -164,25 +166,30 @@ def find_changed_list(source: Source) -> Change | None:
         list_file = Path(frame_list.file)
         for split in source.manifest.datasets:
             is_in_list = split.original_name in frame_list.names()
-            if is_in_list and not _is_selected_from(source, split, frame_list):
+            if is_in_list and not _agrees_with_list(source, split, frame_list):
                 commands = origin_changes.propose_flow(list_file) if split.flow else []
                 commands += manifest_commands.list_commands(Path(source.file))
                 return Change(str(source.file), f"{list_file} has changed since", commands)
     return None
 
 
-def _is_selected_from(source: Source, split: Split, frame_list: Source) -> bool:
-    """Return whether `frame_list` still has all rows of `split`, and its original length."""
+def _agrees_with_list(source: Source, split: Split, frame_list: Source) -> bool:
+    """Return whether `split` still agrees with the txt or CSV list that it was made from.
+
+    The list must contain every frame of `split`, and have as many rows as it had back then.
+    """
     listed_split = frame_list.split(split.original_name)
     original_length = split.selections[0].of_frames if split.selections else split.frames
     # One side of a hold-out split does not record the length of the whole.
     is_length_known = split.origin is None or bool(split.selections)
     if is_length_known and original_length != listed_split.frames:
         return False
-    return _list_rows(source.of(split), split) <= _list_rows(frame_list, listed_split)
+    return _collect_frame_paths(source.of(split), split) <= _collect_frame_paths(
+        frame_list, listed_split
+    )
 
 
-def _list_rows(source: Source, split: Split) -> set[tuple[str | None, str | None]]:
+def _collect_frame_paths(source: Source, split: Split) -> set[tuple[str | None, str | None]]:
     """Return the full paths (image, mask) of each frame, without symbolic links to folders."""
     resolve_folder = cache(os.path.realpath)
 
@@ -214,10 +221,11 @@ def find_earliest_change(
         visited_stores = [*visited_stores, store_path]
         upstream_changes = find_changes(origin.source, datasets, on_timeout, visited_stores)
         if change := next(upstream_changes, None):
+            # That flag is about the upstream store, and must not keep this store from loading.
             return change._replace(is_wrong=False)
         if change := _describe_origin_change(store, origin):
             return change
-        return _find_changed_sources(store, None, on_timeout)
+        return _find_changed_sources(store, folder_comparison=None, on_timeout=on_timeout)
 
     folder_comparison = dataset_changes.compare_with_folder(store)
     store_change = _find_changed_sources(store, folder_comparison, on_timeout)
@@ -226,17 +234,21 @@ def find_earliest_change(
     import_change = compare_dataset(folder_comparison.folder, on_timeout)
     if import_change is None:
         return store_change
+    # The import has to be updated first, but a wrong store must still refuse to load.
     return import_change._replace(is_wrong=store_change is not None and store_change.is_wrong)
 
 
 def compare_store(store: Store) -> Change | None:
     """Return a Change if the direct sources of a store have changed since packing, else None."""
     if origin := origin_changes.compare_with_origin(store):
-        return _describe_origin_change(store, origin) or _find_changed_sources(store, None)
+        return _describe_origin_change(store, origin) or _find_changed_sources(
+            store, folder_comparison=None
+        )
     return _find_changed_sources(store, dataset_changes.compare_with_folder(store))
 
 
 def _describe_origin_change(store: Store, origin: origin_changes.Comparison) -> Change | None:
+    """Return the first difference between a store and its origin as a Change; None if equal."""
     if not origin.differences:
         return None
     name = shorten_location(str(origin.source.file))
@@ -262,25 +274,29 @@ def _find_changed_sources(
         return Change(location, str(differences[0]), commands, is_wrong)
 
     with _limit_time(location, on_timeout) as limit:
-        map_folders = _find_changed_maps(store, limit)
-        videos = video_changes.compare_videos(store, limit)
-    if videos.outdated_exports:
-        commands = _propose_pack_commands(store, videos)
+        changed_map_folders = _find_changed_maps(store, limit)
+        video_comparison = video_changes.compare_videos(store, limit)
+    if video_comparison.outdated_exports:
+        commands = _propose_pack_commands(store, video_comparison)
         return Change(location, "its labels have changed since packing", commands)
-    video_files = dict.fromkeys(file for video in videos.changed for file in video.files)
-    paths = [*video_files, *videos.added, *map_folders]
-    if not paths:
+    video_files = dict.fromkeys(file for video in video_comparison.changed for file in video.files)
+    changed_paths = [*video_files, *video_comparison.added, *changed_map_folders]
+    if not changed_paths:
         return None
 
     if folder_comparison is None:
-        commands = _propose_pack_commands(store, videos)
+        commands = _propose_pack_commands(store, video_comparison)
     else:
-        commands = _propose_dataset_commands(store, videos, folder_comparison.folder.parent)
-    if map_folders and not commands:  # every update of a store reads its maps again
+        commands = _propose_dataset_commands(
+            store, video_comparison, folder_comparison.folder.parent
+        )
+    if changed_map_folders and not commands:  # every update of a store reads its maps again
         commands = [PackOptions(use_slashes(location)).format_command()]
     # Shortening is slow, and the message shows only the first paths.
-    paths[:MAX_NAMED_VIDEOS] = map(shorten_location, paths[:MAX_NAMED_VIDEOS])
-    return Change(location, f"its sources have changed since packing: {few(paths)}", commands)
+    changed_paths[:MAX_NAMED_VIDEOS] = map(shorten_location, changed_paths[:MAX_NAMED_VIDEOS])
+    return Change(
+        location, f"its sources have changed since packing: {few(changed_paths)}", commands
+    )
 
 
 def _propose_dataset_commands(store: Store, videos: VideoComparison, data_root: Path) -> list[str]:
@@ -306,7 +322,11 @@ def _limit_time(location: str, on_timeout: Warn | None) -> Iterator[TimeLimit]:
 
 
 def _find_changed_maps(store: Store, limit: TimeLimit) -> list[str]:
-    """Return the folders of `--map` that have changed; they can only be compared as a whole."""
+    """Return the folders of `--map` that have changed.
+
+    A map has one fingerprint for all its files. So under a time limit, maps with too many files are
+    skipped altogether, and counted in `limit.left_out`.
+    """
     arrays = stored_maps.read_stored_maps(store.attributes)
     file_count = sum(int(store.has(array).sum()) for array in arrays)
     if limit.is_set and file_count > MAX_MAP_FILES:
@@ -323,6 +343,7 @@ def _propose_pack_commands(store: Store, videos: VideoComparison) -> list[str]:
     for video in videos.changed:
         arguments_by_masks.setdefault(video.masks, []).append(video.argument)
     for file in videos.added:
+        # A new video gets the first known mask folder with a subfolder of its name, if any.
         roots = (root for root in videos.mask_roots if Path(root, Path(file).stem).is_dir())
         arguments_by_masks.setdefault(next(roots, None), []).append(file)
     commands = []
@@ -342,27 +363,32 @@ def _widen_to_earlier_arguments(
     may depend on its neighbours. Both mappings lead from a value of `--masks` to video arguments.
     """
     watched_arguments = source_arguments.read_arguments(store.url, store.attributes)
-    earlier_commands: list[tuple[str, list[str]]] = []
+    earlier_commands: list[tuple[str, list[str]]] = []  # (--masks, video folders), newest first
     for choice in reversed(mask_choices.read_choices(store.url, store.attributes)):
-        labels = choice.pattern or choice.export
-        if labels and source_record.exists(labels):
+        earlier_masks = choice.pattern or choice.export
+        if earlier_masks and source_record.exists(earlier_masks):
             folders = [source for source in choice.sources if source in watched_arguments]
-            earlier_commands.append((labels, list(filter(source_record.exists, folders))))
+            earlier_commands.append((earlier_masks, list(filter(source_record.exists, folders))))
 
     widened: dict[str | None, list[str]] = {}
     for masks, arguments in arguments_by_masks.items():
         for argument in arguments:
-            for labels, folders in earlier_commands:
-                if masks in (None, labels) and any(contains(path, argument) for path in folders):
-                    widened.setdefault(labels, []).extend(folders)
+            for earlier_masks, folders in earlier_commands:
+                if masks in (None, earlier_masks) and any(
+                    contains(path, argument) for path in folders
+                ):
+                    widened.setdefault(earlier_masks, []).extend(folders)
                     break
-            else:
+            else:  # no earlier command covers this video
                 widened.setdefault(masks, []).append(argument)
     return {masks: list(dict.fromkeys(arguments)) for masks, arguments in widened.items()}
 
 
 def _format_pack_command(store: Store, arguments: Sequence[str], masks: str | None) -> str:
-    """Return the command that packs `arguments`, without the videos that the store leaves out."""
+    """Return the command that packs `arguments` into `store`, with `masks` as `--masks`.
+
+    The command repeats `--remove` and `--skip-bad`, so that videos that were left out stay out.
+    """
     left_out_by_argument = source_arguments.read_arguments(store.url, store.attributes)
     left_out_videos = []
     for argument in arguments:
@@ -378,7 +404,7 @@ def _format_pack_command(store: Store, arguments: Sequence[str], masks: str | No
         first_argument,
         other_arguments,
         out=shorten_location(store.url),
-        masks=masks and shorten_location(masks),
+        masks=shorten_location(masks) if masks else masks,
         remove=[video.name for video in left_out_videos if video.url not in bad_urls],
         skip_bad=any(video.url in bad_urls for video in left_out_videos),
     )

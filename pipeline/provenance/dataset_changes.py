@@ -41,7 +41,9 @@ def compare_with_folder(store: Store) -> Comparison | None:
     """
     if "://" in store.url or is_copy(store):
         return None
-    name = inheritance.read_part(store.attributes, store.url).origin or store.attributes["dataset"]
+    # A hold-out split has a name of its own; its `origin` is the dataset that has the folder.
+    part = inheritance.read_part(store.attributes, store.url)
+    name = part.origin or store.attributes["dataset"]
     store_parent = Path(store.url).parent
     for root in (store_parent, catalogue.data_root(None)):
         if not (root / name).is_dir():
@@ -54,13 +56,16 @@ def compare_with_folder(store: Store) -> Comparison | None:
             files = source_files.list_dataset_files(catalogue.find(name, root, faults=faults))
         try:
             fingerprints = _fingerprint_folder(store, files, name, root)
-        except DataError:
+        except DataError:  # an imported dataset may link to files that have been deleted
             files = _drop_broken_links(files)
             fingerprints = _fingerprint_folder(store, files, name, root)
         if root != store_parent and not _shares_a_video(fingerprints):
             continue  # the store was packed from another dataset of this name
 
-        differences = [*compare_inputs(fingerprints), *_compare_frames(store, files, faults)]
+        differences = [
+            *compare_inputs(fingerprints),
+            *_find_added_and_removed(store, files, faults),
+        ]
         is_beside_folder = root == store_parent and name == store.dataset
         is_wrong = is_beside_folder and _has_edited_files(differences, fingerprints)
         return Comparison(root / name, differences, is_wrong)
@@ -74,7 +79,10 @@ def _shares_a_video(fingerprints: Inputs) -> bool:
 
 
 def _has_edited_files(differences: Sequence[Difference], fingerprints: Inputs) -> bool:
-    """Return whether a kind of file has changed that both store and folder have for a video."""
+    """Return whether packed files were edited, as opposed to a whole kind being added or deleted.
+
+    For example, `bear/gt` counts only if both the store and the folder have masks of `bear`.
+    """
     packed, current = fingerprints
     shared_keys = packed.keys() & current.keys()
     changes = (difference for difference in differences if difference.kind is Kind.CHANGED_FILES)
@@ -94,12 +102,16 @@ def _drop_broken_links(files: source_files.Files) -> source_files.Files:
 
 
 def _fingerprint_folder(store: Store, files: source_files.Files, name: str, root: Path) -> Inputs:
-    """Return the recorded and the current fingerprints of the videos that came from a folder."""
+    """Return the packed and the current fingerprints of the videos in both store and folder.
+
+    `files` maps video -> frame -> kind -> path, for the dataset `name` in the data root `root`.
+    """
     if not files:
         return Inputs({}, {})
+    # `fingerprint_files` takes a Split. It gets the paths from `files`, so video names suffice.
     videos = tuple(Video.model_construct(name=video) for video in store.videos if video in files)
-    outline = Split.model_construct(dataset=name, files="", videos=videos)
-    packed, current = source_files.fingerprint_files(store, files, outline, str(root))
+    stub_split = Split.model_construct(dataset=name, files="", videos=videos)
+    packed, current = source_files.fingerprint_files(store, files, stub_split, str(root))
     # Deleted files are no difference, except masks.
     packed_keys = [key for key in packed if key in current or key.endswith("/gt")]
     # A video without a recorded `VIDEO/img` did not come from this folder.
@@ -109,23 +121,25 @@ def _fingerprint_folder(store: Store, files: source_files.Files, name: str, root
     )
 
 
-def _compare_frames(
+def _find_added_and_removed(
     store: Store, files: source_files.Files, faults: Mapping[str, str]
 ) -> list[Difference]:
-    """Return the differences from frames or videos that the folder has gained, or videos it lost.
+    """Return the differences in which frames and videos exist, whatever their content.
 
-    `faults` has the error message of each video that can no longer be listed.
+    The kinds describe the store: FEWER_FRAMES if the folder has gained frames or videos, and
+    MORE_FRAMES if it has lost videos. `faults` maps each video that can no longer be listed to its
+    error message; a stored video among these gives UNREADABLE.
     """
-    if not files:  # they link to sources that are gone
+    if not files:  # all frames were deleted after packing, which is allowed
         return []
-    if broken := tuple(faults[name] for name in store.videos if name in faults):
-        return [Difference(Kind.UNREADABLE, (broken[0].removesuffix("."),))]
+    if error_messages := tuple(faults[name] for name in store.videos if name in faults):
+        return [Difference(Kind.UNREADABLE, (error_messages[0].removesuffix("."),))]
     part = inheritance.read_part(store.attributes, store.url)
     if part.origin or not inheritance.is_only_rate(part.selections or ()):
         return []  # the store of a selection or split lacks frames on purpose
     lengths = (store.offsets[1:] - store.offsets[:-1]).tolist()
     stored_lengths = dict(zip(store.videos, lengths, strict=True))
-    skipped_names: set[str] = set()
+    skipped_names: set[str] = set()  # the videos that `--skip-bad` has left out
     for entry in store.attributes.get("skipped") or ():
         skipped_names.update(Path(entry["video"]).parts[-2:])  # DATASET/VIDEO, or VIDEO/RGB
 
@@ -145,17 +159,33 @@ def _compare_frames(
 def propose_update(
     store: Store, differences: Sequence[Difference], root: Path, masks: str | None = None
 ) -> list[str]:
-    """Return the commands that update a store from its dataset in `root`; none if unknown."""
+    """Return the shell commands that update a store from its dataset folder.
+
+    Args:
+        store: The outdated store.
+        differences: How the store differs from the folder.
+        root: The data root.
+        masks: The value of `--masks`, if any.
+
+    Returns:
+        The commands; empty for a selection whose manifest does not say how it was made.
+    """
     dataset = store.attributes["dataset"]
     part = inheritance.read_part(store.attributes, store.url)
+    # A store of decoded videos applies its `--stride` or `--fps` itself, and needs no manifest.
     is_whole = not part.selections or (
         is_decoded(store) and inheritance.is_only_rate(part.selections)
     )
     if is_whole and not part.origin:
-        return [remedies.format_update(store, differences, dataset, root, dataset, masks)]
+        return [
+            remedies.format_update(
+                store, differences, dataset, root, default_stem=dataset, masks=masks
+            )
+        ]
     # The store of a selection or split is packed from a manifest, which has to be rewritten first.
     stem = Path(store.url).stem
-    file = manifest_commands.MANIFESTS / f"{stem.removeprefix(f'{dataset}.')}.json"
+    manifest_name = stem.removeprefix(f"{dataset}.")  # the store is DATASET.MANIFEST.zarr
+    file = manifest_commands.MANIFESTS / f"{manifest_name}.json"
     if not (rewrite := manifest_commands.format_rewrite(file)):
         return []
     return [*rewrite.split(" && "), remedies.format_update(store, differences, file, root, stem)]

@@ -3,6 +3,10 @@
 `vsodpipe pack` computes flow within each shot, whereas `vsodpipe flow` also computes it across a
 cut. A manifest cannot tell the two apart: its cuts include the gaps of a selection, and a copy may
 have either kind of flow. So the answer comes from the record of the store or of the flow folder.
+
+`read_from_store` and `read_from_files` both return a `FlowAtCuts`. Its `videos` are known to have
+cuts, and `stops` says that flow does not cross them. `FlowAtCuts()` means that nothing is known.
+Records keep this information in their section `made`, which has details of the computation.
 """
 
 from collections.abc import Mapping
@@ -45,27 +49,32 @@ def read_from_files(
         folders: The flow folder of each video, if vectors are read instead of flow images.
     """
     videos_with_cuts = [video for video in split.videos if video.cuts]
-    is_unpacked = record is not None and "store" in record
+    is_unpacked = record is not None and "store" in record  # written by `vsodpipe unpack`
     if not (is_unpacked or split.selections):
+        # The usual case: every cut of the manifest is a scene change, and the flow crosses it.
         return FlowAtCuts(videos=tuple(video.name for video in videos_with_cuts))
     if record is None or "engine" not in record:  # flow from elsewhere has no record of cuts
         return FlowAtCuts()
     stops = False
-    cut_names: list[str] = []
+    names_with_cuts: list[str] = []
+    # Ask each video's own record. Without any cuts, one video is still read to learn `stops`.
     for video in videos_with_cuts or split.videos[:1]:
         details = _read_flow_details(video, root, folders.get(video.name))
         recorded = FlowAtCuts.parse(details) or FlowAtCuts()
         stops = recorded.stops
         if recorded.videos or details.get(CUTS):
-            cut_names.append(video.name)
-    return FlowAtCuts(stops, tuple(cut_names))
+            names_with_cuts.append(video.name)
+    return FlowAtCuts(stops, tuple(names_with_cuts))
 
 
 def _read_flow_details(video: Video, root: str, folder: str | None) -> Mapping[str, Any]:
-    """Return the section `made` of a video's `flow.json`; empty if there is no such file."""
-    image = video.frames[0].flow
-    if image and not folder:
-        folder = f"{root}/{image}".rpartition("/")[0]
+    """Return the section `made` of a video's `flow.json`; empty if there is no such file.
+
+    The file is in `folder`, or by default beside the video's flow images below `root`.
+    """
+    flow_image = video.frames[0].flow
+    if flow_image and not folder:
+        folder = f"{root}/{flow_image}".rpartition("/")[0]
     if not folder:
         return {}
     is_url = "://" in folder

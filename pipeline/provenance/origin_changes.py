@@ -22,15 +22,16 @@ from vsodpipe.resolve import names, source_files, store_names
 from vsodpipe.resolve.differences import Difference, Kind, Need, compare
 from vsodpipe.store.reader import Store
 
-_CHANGES = {
+_EDIT_KINDS = {
     Kind.FEWER_FRAMES,
     Kind.CHANGED_FILES,
     Kind.OTHER_MASKS,
     Kind.OTHER_FLOW,
     Kind.OTHER_FILES,
 }
-"""The kinds of difference that come from an edit of the origin, and not from an option of
-`pack`.
+"""The kinds of difference that an edit of the origin causes, unlike an option of `pack`.
+
+Kinds describe the store: it has FEWER_FRAMES if the origin has grown, and MORE_FRAMES if it shrank.
 """
 
 
@@ -62,10 +63,12 @@ def name_origin(source: Source, split: Split, url: str) -> str | None:
 
 def locate_origin(store: Store) -> Path | None:
     """Return the origin of a local store; None if no origin is recorded, or if it was deleted."""
-    recorded = (store.attributes.get("packed_from", {}).get("made") or {}).get(ORIGIN)
-    if "://" in store.url or not isinstance(recorded, str):
+    packing_details = store.attributes.get("packed_from", {}).get("made") or {}
+    relative_origin = packing_details.get(ORIGIN)
+    if "://" in store.url or not isinstance(relative_origin, str):
         return None
-    path = Path(os.path.normpath(Path(os.path.realpath(store.url)).parent / recorded))
+    store_parent = Path(os.path.realpath(store.url)).parent
+    path = Path(os.path.normpath(store_parent / relative_origin))
     return shorten_path(path) if os.path.exists(path) else None
 
 
@@ -77,51 +80,59 @@ def compare_with_origin(store: Store) -> Comparison | None:
         source = names.open_source(path)
         split = source.split(store.attributes["dataset"])
         split_source = source.of(split)
-        if (
-            split_source.store
-            and (origin_store := Store(split_source.store[0])).fingerprint != split_source.store[1]
-        ):
+        origin_store = _open_store_if_repacked(split_source)
+        if origin_store is not None:
+            # The origin is the outdated manifest of another store, and has to be rewritten first.
             changed = Difference(Kind.CHANGED_FILES, (shorten_location(origin_store.url),))
             differences = [changed, *_find_removed(store, origin_store.videos)]
-            first_commands = manifest_commands.list_commands(path)
+            commands_before_pack = manifest_commands.list_commands(path)
         else:
             differences = _list_differences(store, split_source, split)
-            first_commands = (
-                propose_flow(path) if is_list(path) and store.attributes.get("flow") else []
-            )
+            needs_flow = is_list(path) and store.attributes.get("flow")  # for the list's new rows
+            commands_before_pack = propose_flow(path) if needs_flow else []
         pack_command = _format_update(store, source, split, differences)
-        return Comparison(source, differences, [*first_commands, pack_command])
+        return Comparison(source, differences, [*commands_before_pack, pack_command])
     return None
 
 
+def _open_store_if_repacked(source: Source) -> Store | None:
+    """Return the store that a manifest lists, if it has changed since the manifest was written."""
+    if not source.store:
+        return None
+    url, listed_fingerprint = source.store
+    store = Store(url)
+    return store if store.fingerprint != listed_fingerprint else None
+
+
 def propose_flow(file: Path) -> list[str]:
-    """Return the command that completes the flow of a list; empty for another program's flow."""
+    """Return the `vsodpipe flow` command for a list `file`; none unless vsodpipe made its flow."""
     if not flow_hints.has_computed_flow(file):
         return []
     return [shell("vsodpipe", "flow", file, *flow_hints.propose_options(file.stem, file))]
 
 
 def _list_differences(store: Store, source: Source, split: Split) -> list[Difference]:
-    """Return how the content of shared videos differs, and then added and removed videos."""
+    """Return how a store differs from `split`: edited videos first, then removed and added ones."""
     stored_names = set(store.videos)
     shared_videos = tuple(video for video in split.videos if video.name in stored_names)
     video_differences = _find_removed(store, [video.name for video in shared_videos])
+    # After `--skip-bad`, a store lacks videos on purpose.
     if len(shared_videos) < len(split.videos) and not store.attributes.get("skipped"):
         video_differences.append(Difference(Kind.FEWER_FRAMES))
     if not shared_videos:
         return video_differences
     shared_split = split.model_copy(update={"videos": shared_videos})
     inputs = source_files.read_inputs(store, source, shared_split)
-    renamed_split = shared_split.model_copy(
-        update={"dataset": store.dataset}
-    )  # its file may have another name
-    kinds = _CHANGES | (set() if video_differences else {Kind.MORE_FRAMES})
+    # The store's file may be named differently from the dataset, which is no edit.
+    renamed_split = shared_split.model_copy(update={"dataset": store.dataset})
+    kinds = set(_EDIT_KINDS)
+    if not video_differences:  # then surplus frames were removed from within a video
+        kinds.add(Kind.MORE_FRAMES)
     if source.store is not None:  # the checksums of its frames cover the flow
         kinds -= {Kind.OTHER_FLOW}
-    content_differences = compare(store, renamed_split, False, inputs, Need())
-    return [
-        difference for difference in content_differences if difference.kind in kinds
-    ] + video_differences
+    content_differences = compare(store, renamed_split, is_part=False, inputs=inputs, need=Need())
+    edits = [difference for difference in content_differences if difference.kind in kinds]
+    return edits + video_differences
 
 
 def _find_removed(store: Store, videos: Iterable[str]) -> list[Difference]:
@@ -133,9 +144,12 @@ def _find_removed(store: Store, videos: Iterable[str]) -> list[Difference]:
 def _format_update(
     store: Store, source: Source, split: Split, differences: Sequence[Difference]
 ) -> str:
+    """Return the `pack` command that updates `store` from its origin `source`."""
     name = source.file
     if len(source.names()) == 1:
-        return remedies.format_update(store, differences, name, catalogue.data_root(None), "")
-    # --out names one store, so these stores have their usual paths
+        # The empty `default_stem` makes the command name the store with --out.
+        default_root = catalogue.data_root(None)
+        return remedies.format_update(store, differences, name, default_root, default_stem="")
+    # Several datasets cannot share one --out, so their stores have the default paths.
     default_name = store_names.name_store(source, split)
     return remedies.format_update(store, differences, name, source.of(split).root, default_name)

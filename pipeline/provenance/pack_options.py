@@ -30,9 +30,10 @@ class PackOptions(EngineOptions):
     size: str | None = None
     compression: str | None = None
     flow: str | None = None
-    """A key or a value of FLOW_WORDS."""
+    """The form in which flow is stored: `images` (or `picture`), `vectors` (`raw`), `both`."""
     flow_error: float | None = None
     network: str | None = None
+    """`--for`: the network whose training the store is for."""
     stage: str | None = None
     out: str | None = None
     remove: Sequence[str] = ()
@@ -48,8 +49,10 @@ class PackOptions(EngineOptions):
     cluster: str | None = None
     device: str = "auto"
     data: Path | None = None
+    """The data root; None for the default."""
     force: bool = False
     unlabelled: str | None = None
+    """What a frame without a mask file means; `empty` gives it an empty mask."""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -58,8 +61,11 @@ class PackOptions(EngineOptions):
 
     @property
     def stored_flow(self) -> Flow | None:
-        """`flow` as the settings of a store have it."""
-        return next((flow for flow, word in FLOW_WORDS.items() if self.flow in (flow, word)), None)
+        """`--flow` in the spelling of a store's settings, as `raw` for `vectors`; None if unset."""
+        for stored_name, option_name in FLOW_WORDS.items():
+            if self.flow in (stored_name, option_name):
+                return stored_name
+        return None
 
     @property
     def is_dataset(self) -> bool:
@@ -82,7 +88,7 @@ class PackOptions(EngineOptions):
 
     @property
     def changes_settings(self) -> bool:
-        """Whether an option is given that a store has among its settings."""
+        """Whether any given option affects what is stored, such as `--size` or `--stride`."""
         values = (self.size, self.compression, self.flow, self.flow_error, self.network)
         return self.needs_decoding or any(value is not None for value in values)
 
@@ -91,7 +97,7 @@ class PackOptions(EngineOptions):
         options = replace(self, **changes)
         words: list[object] = ["vsodpipe", "pack", *options.names]
         for option in fields(options):
-            if option.name in ("name", "more"):
+            if option.name in ("name", "more"):  # the positional arguments
                 continue
             flag = _FLAGS.get(option.name, f"--{option.name.replace('_', '-')}")
             value = getattr(options, option.name)

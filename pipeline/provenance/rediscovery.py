@@ -3,6 +3,9 @@
 `video_changes` compares the files that a store has recorded, which cannot show a new file. So it
 then calls `Rediscovery`, which repeats the search of `pack` on the recorded arguments (folders,
 globs and patterns). That search is slow, and most helpers here decide whether it can be skipped.
+
+The three searches are `compare_patterns`, `compare_frames` and `find_nearby_masks`. In this file, a
+`source` is one recorded argument, and a video's `number` is its index in the store.
 """
 
 import glob
@@ -32,7 +35,7 @@ from vsodpipe.runtime.time_limit import TimeLimit
 from vsodpipe.store.reader import Store
 
 MAX_FILES = 20_000
-"""Frames or masks that discovery lists in about two seconds; more need a check without a limit."""
+"""Under a time limit, a search of more files is skipped. This many take about two seconds."""
 _VIDEO_SUFFIXES = tuple(images.VIDEO_SUFFIXES)
 
 
@@ -58,7 +61,8 @@ class Rediscovery:
         self._load_video = load_video
         self._limit = limit
         self._arguments = source_arguments.read_arguments(store.url, store.attributes)
-        self._choices = mask_choices.read_choices(store.url, store.attributes)
+        """Each recorded argument -> its videos that were left out on purpose."""
+        self._mask_choices = mask_choices.read_choices(store.url, store.attributes)
         self._discover = cache(video_search.rediscover)
 
     @cached_property
@@ -66,16 +70,18 @@ class Rediscovery:
         return {url: number for number, url in enumerate(self._urls)}
 
     def compare_patterns(self) -> Iterator[ChangedVideo]:
-        """Yield a change for each pattern of masks that matches other files by now."""
+        """Yield a change for each argument whose `--masks` pattern has gained or lost files."""
         seen_sources: set[str] = set()
-        for choice in reversed(self._choices):  # the latest command for a source counts
+        for choice in reversed(self._mask_choices):  # the latest command for a source counts
             sources = [source for source in choice.sources if source not in seen_sources]
             seen_sources.update(sources)
             if self._limit.is_set and choice.file_count > MAX_FILES:
                 self._limit.left_out["names of masks"] = choice.file_count
             elif choice.pattern and choice.has_other_files():
                 for source in filter(self._is_still_source, sources):
-                    yield ChangedVideo("", source, [choice.pattern], choice.pattern)
+                    yield ChangedVideo(
+                        name="", argument=source, files=[choice.pattern], masks=choice.pattern
+                    )
 
     def _is_still_source(self, source: str) -> bool:
         """Return whether an earlier argument still exists, and is not a video of `--remove`."""
@@ -91,12 +97,14 @@ class Rediscovery:
         `choose_masks` returns the value of `--masks` for the name of a new video.
         """
         if self._limit.is_set and len(self._store) > MAX_FILES:
-            if count := self._count_touched_folders():
+            # Too large to search in time. Only count the folders that may hide a change.
+            if count := self._count_modified_folders():
                 self._limit.left_out["source folders"] = count
             return
         for source in filter(self._needs_discovery, self._arguments):
             if not self._discover(source) and self._has_become_unreadable(source):
-                yield ChangedVideo("", source, [source], choose_masks(""))  # `pack` says why
+                # Report the whole argument, without a video name. `pack` will explain the fault.
+                yield ChangedVideo(name="", argument=source, files=[source], masks=choose_masks(""))
             ignored_urls = {*reported_urls, *self._arguments[source]}
             for video in self._discover(source):
                 if video.url in self._number_by_url:
@@ -116,21 +124,23 @@ class Rediscovery:
         return change._replace(argument=source) if glob.has_magic(source) else change
 
     def _has_become_unreadable(self, source: str) -> bool:
-        """Return whether a source without videos has been edited, and not deleted, since `pack`."""
+        """Return whether an edit is the reason why the search finds no videos in `source`.
+
+        That is assumed if packed files still exist there, and a folder was modified since packing.
+        """
         base = patterns.locate_base(source)
         paths = (Path(url) for url in self._urls if mask_choices.contains(base, url))
         has_files = any(
             path.is_file() or (path.is_dir() and folders.list_images(path)) for path in paths
         )
-        return has_files and self._count_touched_folders() > 0
+        return has_files and self._count_modified_folders() > 0
 
-    def _count_touched_folders(self) -> int:
+    def _count_modified_folders(self) -> int:
         """Return how many folders of frames or of patterns have changed since the last `pack`."""
         has_images = bool(self._store.attributes["packed_from"]["inputs"])
-        if not self._arguments or not (
-            has_images or any(map(patterns.is_pattern, self._arguments))
-        ):
-            return 0
+        has_patterns = any(map(patterns.is_pattern, self._arguments))
+        if not self._arguments or not (has_images or has_patterns):
+            return 0  # `source_arguments.find_added_videos` covers plain video files
         paths = {*map(patterns.locate_base, self._arguments), *map(os.path.dirname, self._urls)}
         paths.update(url for url in self._urls if not _is_video_file(url))
         packing_time = os.path.getmtime(os.path.join(self._store.url, record_files.SOURCE_LIST))
@@ -145,15 +155,15 @@ class Rediscovery:
             return True
         source_glob = os.path.join(glob.escape(source), "*") if os.path.isdir(source) else source
         paths = glob.glob(source_glob, recursive=True)
-        other_paths = [path for path in paths if not _is_video_file(path)]
-        if not other_paths or (
-            source_glob == source and video_search.is_archive(source)
-        ):  # unpacks nothing
+        non_video_paths = [path for path in paths if not _is_video_file(path)]
+        if not non_video_paths:
             return False
+        if source_glob == source and video_search.is_archive(source):
+            return False  # the search would unpack the archive, which a check must not do
         video_folders = {os.path.dirname(url) for url in self._urls if _is_video_file(url)}
         return any(
             locations.is_image_file(path) or os.path.isdir(path)
-            for path in other_paths
+            for path in non_video_paths
             if path not in video_folders and not folders.is_mask_or_result(Path(path))
         )
 
@@ -170,42 +180,44 @@ class Rediscovery:
                 has decided against the masks near the videos.
         """
         has_mask_options = any(
-            choice.pattern or choice.export or choice.ignores_nearby for choice in self._choices
+            choice.pattern or choice.export or choice.ignores_nearby
+            for choice in self._mask_choices
         )
         if self._limit.is_set or has_mask_options or len(labelled_numbers) == len(self._urls):
             return
-        nearby_sources = self._list_nearby_sources()
+        nearby_mask_paths = self._list_nearby_mask_paths()
         # the root of `clips/cat/masks` is `clips`
         nearby_roots = {
-            *nearby_sources,
-            *(path.parents[1] for path in nearby_sources if len(path.parents) > 1),
+            *nearby_mask_paths,
+            *(path.parents[1] for path in nearby_mask_paths if len(path.parents) > 1),
         }
-        roots = set(map(Path, mask_roots))
-        if nearby_sources <= roots:  # `video_changes` searches these roots itself
+        used_roots = set(map(Path, mask_roots))
+        if nearby_mask_paths <= used_roots:  # `video_changes` searches these roots itself
             return
-        if not roots <= nearby_roots:
+        if not used_roots <= nearby_roots:  # the user has chosen masks from elsewhere
             return
         for source in self._arguments:
             if video_search.is_archive(source):
                 continue
             for video in _find_masks(self._discover(source)):
                 number = self._number_by_url.get(video.url)
-                if (
-                    number is None
-                    or number in labelled_numbers
-                    or not video.masks
-                    or video.has_masks
-                ):
+                if number is None or number in labelled_numbers:
                     continue
-                if not self._load_video(number).video.labels.left_out:
-                    yield ChangedVideo(video.name, source, video.masks.list_sources()[:1], None)
+                if not video.masks or video.has_masks:  # `has_masks`: from a layout, not nearby
+                    continue
+                if self._load_video(number).video.labels.left_out:
+                    continue  # `pack` saw these masks, but --stride or --fps skipped their frames
+                yield ChangedVideo(video.name, source, video.masks.list_sources()[:1], masks=None)
 
-    def _list_nearby_sources(self) -> set[Path]:
+    def _list_nearby_mask_paths(self) -> set[Path]:
         """Return the folders and label files near the videos that may hold their masks."""
         nearby = NearbyMasks()
-        local = (url for url in self._urls if "://" not in url)
+        local_urls = (url for url in self._urls if "://" not in url)
         # one video file stands for all in its folder
-        examples = {os.path.dirname(u) if _is_video_file(u) else u: u for u in local}
+        examples = {
+            os.path.dirname(video_url) if _is_video_file(video_url) else video_url: video_url
+            for video_url in local_urls
+        }
         return {path for url in examples.values() for path in nearby.list_sources(Path(url))}
 
 
@@ -215,7 +227,10 @@ def _is_video_file(path: str) -> bool:
 
 
 def _find_masks(videos: Sequence[FoundVideo]) -> list[FoundVideo]:
-    """Return `videos` with the masks near them, and leave no file behind."""
+    """Return `videos` with the masks that `pack` would find without `--masks`; empty on an error.
+
+    Label files are converted to masks in a temporary folder, which is deleted again.
+    """
     with tempfile.TemporaryDirectory(prefix="vsodpipe-labels-") as folder, suppress(DataError):
         work = Path(folder, annotation_masks.FOLDER)
         request = MaskRequest(None, work, lambda file: Path(folder, *file.parts[1:]))

@@ -2,6 +2,9 @@
 
 `resolve.choice` finds out why a store cannot serve a dataset. The functions here turn that reason
 into text with a `vsodpipe pack` command that the user can run as printed. They change no file.
+
+- Missing or outdated store: `require_store`, which uses `explain_refusal` and `format_update`.
+- Missing flow: `propose_vectors` and `explain_missing_backward_flow`.
 """
 
 from collections.abc import Mapping, Sequence
@@ -52,7 +55,7 @@ def format_update(
     kinds = {difference.kind for difference in differences}
     removed_videos: list[str] = []
     for difference in differences:
-        if difference.kind is Kind.MORE_FRAMES:
+        if difference.kind is Kind.MORE_FRAMES:  # the store has videos that its source has lost
             removed_videos += difference.names
     has_default_path = (
         Path(store.url).with_suffix("").resolve() == Path(root, default_stem).resolve()
@@ -64,7 +67,8 @@ def format_update(
         out=None if has_default_path or "://" in store.url else shorten_location(store.url),
         masks=masks,
         remove=removed_videos,
-        force=Kind.OTHER_FILES in kinds and not is_decoded(store),  # it may lose an array
+        # If a kind of file was added or deleted, the store may lose an array, which needs --force.
+        force=Kind.OTHER_FILES in kinds and not is_decoded(store),
     )
     return options.format_command()
 
@@ -74,17 +78,18 @@ def explain_refusal(refused: Candidate, source: Source, split: Split) -> str:
     source = source.of(split)
     main_difference = refused.differences[0]
     store = refused.store
-    if store is None:
+    if store is None:  # it could not be opened
         return str(main_difference)
     stem = Path(store.url).stem
     is_store_of_folder = stem == split.original_name and catalogue.is_dataset(
         Path(source.root, stem)
     )
+    # A store of decoded videos may have been given other masks, or only some of the frames.
     differs_on_purpose = is_decoded(store) and (
         main_difference.kind in (Kind.DECODED, Kind.OTHER_MASKS)
         or inheritance.ATTRIBUTE in store.attributes
     )
-    if main_difference.kind is Kind.TWIN:
+    if main_difference.kind is Kind.TWIN:  # two stores hold the same frames
         remedy = "Delete the one that you do not need."
     elif main_difference == Difference(Kind.LACKS, ("flow",)):
         remedy = propose_vectors(source, split)
@@ -92,20 +97,26 @@ def explain_refusal(refused: Candidate, source: Source, split: Split) -> str:
         remedy = f"To read it, name it in place of {split.dataset}."
     # a manifest may set how masks are read, which packing by name would detect anew
     elif is_store_of_folder and Kind.OTHER_READING not in refused.kinds:
-        # `split` may be a selection, so only videos that the folder has lost are to be removed
-        faults: dict[str, str] = {}
-        videos = catalogue.find(stem, Path(source.root), faults=faults).videos
-        removed_videos = list_removed_videos(store, {*faults, *(video.name for video in videos)})
-        other_differences = (
-            difference
-            for difference in refused.differences
-            if difference.kind is not Kind.MORE_FRAMES
-        )
-        differences = [*other_differences, Difference(Kind.MORE_FRAMES, removed_videos)]
+        differences = _recompute_removed_videos(store, refused.differences, stem, Path(source.root))
         remedy = f"Run: {format_update(store, differences, stem, source.root, stem)}"
     else:
         remedy = f"Run: {format_update(store, refused.differences, source.file, source.root, stem)}"
     return f"{shorten_location(store.url)}: {main_difference}. {remedy}"
+
+
+def _recompute_removed_videos(
+    store: Store, differences: Sequence[Difference], dataset: str, root: Path
+) -> list[Difference]:
+    """Return `differences` in which only videos that the dataset folder has lost count as surplus.
+
+    The store may have been compared with a selection. Its other videos must not get `--remove`.
+    """
+    faults: dict[str, str] = {}
+    videos = catalogue.find(dataset, root, faults=faults).videos
+    names_in_folder = {*faults, *(video.name for video in videos)}
+    surplus = Difference(Kind.MORE_FRAMES, list_removed_videos(store, names_in_folder))
+    others = [difference for difference in differences if difference.kind is not Kind.MORE_FRAMES]
+    return [*others, surplus]
 
 
 def require_store(choice: Choice, source: Source, split: Split) -> Store:
@@ -130,7 +141,7 @@ def propose_vectors(source: Source, split: Split, record: Mapping[str, Any] | No
     name = split.original_name
     if "://" in source.root or not (root / name).is_dir():
         remedy = "For vectors, pack its videos with --engine, such as dis or raft_large."
-        if source.store:
+        if source.store:  # a store from `write_store` gets advice on that function's arguments
             arguments = schema.WITH_VECTORS if split.flow else schema.WITH_FLOW
             return filesystem.open_store(*source.store).choose_remedy(remedy, arguments)
         return remedy
@@ -144,8 +155,10 @@ def propose_vectors(source: Source, split: Split, record: Mapping[str, Any] | No
         settings = (
             flow_hints.read_options(record) if record else flow_hints.propose_settings(name, root)
         )
-        formats = flow_hints.format_settings(settings | {"format": "vectors"})
-        commands.insert(0, shell("vsodpipe", "flow", name, *formats, *catalogue.data_option(root)))
+        flow_options = flow_hints.format_settings(settings | {"format": "vectors"})
+        commands.insert(
+            0, shell("vsodpipe", "flow", name, *flow_options, *catalogue.data_option(root))
+        )
     return f"For vectors, run: {' && '.join(commands)}"
 
 
@@ -153,13 +166,14 @@ def explain_missing_backward_flow(source: Source, split: Split) -> str:
     """Return the error message for a dataset without backward flow, with the command to add it."""
     source = source.of(split)
     if source.store and (store := filesystem.open_store(*source.store)).is_from_arrays:
-        remedy = store.choose_remedy("", schema.WITH_BACKWARD_FLOW)
+        remedy = store.choose_remedy(for_pack="", arguments=schema.WITH_BACKWARD_FLOW)
         return f"{split.dataset}: has no backward flow. {remedy}"
     name = split.original_name
     url = source.store[0] if source.store else f"{source.root}/{name}.zarr"
     path = Path(f"{name}.zarr" if "://" in url else url)
     root = path.parent
     has_folder = catalogue.is_dataset(root / name)
+    # Without a dataset folder, the user has to fill in the placeholder VIDEOS.
     options = _make_options(name, root) if has_folder else PackOptions("VIDEOS")
     attributes = read_attributes(url) if "://" not in url and path.is_dir() else None
     if attributes and has_computed_flow(attributes):  # it keeps its engine and other settings
@@ -169,7 +183,7 @@ def explain_missing_backward_flow(source: Source, split: Split) -> str:
         settings = {"engine": defaults["engine"], **flow_hints.propose_settings(name, root)}
         engine_options = {key: value for key, value in settings.items() if key in defaults}
         options = replace(options, **engine_options)
-        if path.exists():
+        if path.exists():  # keep the existing store, and write a second one
             path = root / f"{name}.both.zarr"
     command = options.format_command(direction="both", out=shorten_path(path))
     remedy = f"Pack a store with it, and name that store: {command}"

@@ -2,6 +2,8 @@
 
 Each array of each frame has the CRC-32C of its file, and each decoded video has a hash of its video
 file. `pack` records them, and later checks compute them again to detect edited files.
+`compute_source_crc` gives the former, and `hash_file` the latter. Flow vectors may have no file of
+their own, so `VectorFiles` reads them to get their checksum.
 """
 
 import hashlib
@@ -32,44 +34,60 @@ FrameFile = str | Sequence[str] | Mapping[str, int] | None
 
 
 class VectorFiles:
-    """Reads the flow vectors of one video.
+    """Reads the flow vectors of one video, together with their checksums.
 
-    `files` has an entry for each frame: a `.flo` or KITTI file, or always the same zarr folder of
-    raw flow, which is opened once.
+    Args:
+        files: The flow source of each frame. Either each frame has a `.flo` or KITTI file, or all
+            entries name the same zarr folder ("raw flow"), which is opened only once.
     """
 
     def __init__(self, files: Sequence[FrameFile]) -> None:
-        self._first = Path(next((file for file in files if isinstance(file, str)), ""))
+        paths = (file for file in files if isinstance(file, str))
+        self._zarr_folder = Path(next(paths, ""))  # only used for raw flow
 
     @cached_property
     def _raw_flow(self) -> tuple[dict[str, int], Any]:
-        names, array = flow_raw.open_raw_flow(self._first)
+        """The opened zarr folder: (frame name -> index, the array of all frames)."""
+        names, array = flow_raw.open_raw_flow(self._zarr_folder)
         return {name: number for number, name in enumerate(names)}, array
 
     def read_flow(self, file: str, name: str) -> tuple[NDArray[np.float32], int]:
         """Return the flow (H, W, 2) of the frame `name`, and the CRC-32C of its source."""
         if not Path(file).is_dir():
             crc = shards.crc32c(read_bytes(file))
-            return read_flo(file) if file.endswith(".flo") else read_kitti(file)[0], crc
-        numbers, array = self._raw_flow
-        if name not in numbers:
+            if file.endswith(".flo"):
+                return read_flo(file), crc
+            kitti_flow, _is_valid = read_kitti(file)
+            return kitti_flow, crc
+        index_by_name, array = self._raw_flow
+        if name not in index_by_name:
             raise DataError(f"{file}: frame {name} has no flow. Run vsodpipe flow again.")
-        steps = np.ascontiguousarray(flow_raw.read_entry(Path(file), array, numbers[name]))
-        flow = np.stack([steps[0], steps[1]], axis=-1) / np.float32(STEPS)
-        return flow.astype(np.float32, copy=False), shards.crc32c(steps)
+        # Raw flow is stored as integers (2, H, W), in units of 1 / STEPS pixels.
+        quantised = np.ascontiguousarray(
+            flow_raw.read_entry(Path(file), array, index_by_name[name])
+        )
+        flow = np.stack([quantised[0], quantised[1]], axis=-1) / np.float32(STEPS)
+        return flow.astype(np.float32, copy=False), shards.crc32c(quantised)
 
 
 def compute_source_crc(array: str, file: FrameFile, name: str, vectors: VectorFiles) -> int:
-    """Return the CRC-32C of the source `file` of an array, or 0 without a file.
+    """Return the CRC-32C of the source of one array of one frame, or 0 without a source.
 
-    The frame `name` and `vectors` are used only for the array `flow`.
+    Args:
+        array: The name of the array, such as `img`, `gt` or `flow`.
+        file: The source. Several files give the checksum of their checksums.
+        name: The name of the frame; used only for `flow`.
+        vectors: The flow reader of the video; used only for `flow`.
     """
     if file is None:
         return 0
     if not isinstance(file, str):
         crcs = [compute_source_crc(array, part, name, vectors) for part in file]
         return shards.crc32c(np.array(crcs, "<u4"))
-    return vectors.read_flow(file, name)[1] if array == "flow" else shards.crc32c(read_bytes(file))
+    if array == "flow":
+        _, crc = vectors.read_flow(file, name)
+        return crc
+    return shards.crc32c(read_bytes(file))
 
 
 def hash_file(location: Location) -> str:

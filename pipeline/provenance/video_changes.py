@@ -5,7 +5,7 @@ files are compared by content once, in `video_comparison`. The user's cache then
 their stamps, so that later checks take one `stat` for each file.
 
 Millions of masks take minutes even so. A check with a time limit therefore begins with the videos
-that are suspect or new, and continues with the others where the last check has stopped.
+whose stamp differs or that were never checked, and then continues where the last check has stopped.
 """
 
 import hashlib
@@ -32,7 +32,7 @@ from vsodpipe.runtime.time_limit import ITEMS_PER_STEP, TimeLimit
 from vsodpipe.store.reader import Store
 
 FILL_SHARE = 0.05
-"""Share of its own time that `pack` may spend on the first comparison."""
+"""The time limit of `fill_cache`, as a fraction of the time that packing took."""
 STAMPS_PER_STEP = 10_000
 """Video files that get their `stat` between two looks at the clock."""
 
@@ -46,7 +46,7 @@ class VideoComparison(NamedTuple):
     added: Sequence[str] = ()
     """The video files that have appeared in the folders and globs of earlier `pack` commands."""
     outdated_exports: Mapping[str | None, Sequence[str]] = {}
-    """See `ExportChanges.outdated`."""
+    """Value of `--masks` -> the videos whose export from a labelling tool has changed."""
 
 
 def compare_videos(store: Store, limit: TimeLimit) -> VideoComparison:
@@ -65,7 +65,7 @@ def fill_cache(url: str, video_count: int, started: float) -> None:
     `started` is the `time.monotonic()` at which packing began.
     """
     if video_count > ITEMS_PER_STEP and "://" not in url:
-        with suppress(DataError):  # that command reports it
+        with suppress(DataError):  # the next command that reads the store reports the damage
             compare_videos(Store(url), TimeLimit(FILL_SHARE * (time.monotonic() - started)))
 
 
@@ -75,21 +75,26 @@ class _StoreCheck:
     def __init__(self, store: Store, limit: TimeLimit) -> None:
         self._store = store
         self._limit = limit
-        self._settled_ns = time.time_ns() - fingerprints.SETTLE_SECONDS * 1e9
+        self._cacheable_before_ns = time.time_ns() - fingerprints.SETTLE_SECONDS * 1e9
         self._source_list = SourceList(store)
         self._videos_with_images = self._source_list.list_with_files()
+        """The numbers of the videos that have image files: frames, masks or maps."""
+
+        # The project folder may have moved since packing. A few videos suffice to detect that.
         self._relocator = Relocator(store.url)
-        probed = (
+        probed_numbers = (
             *islice(range(len(store.videos)), PROBED_VIDEOS),
             *self._videos_with_images[:PROBED_VIDEOS],
         )
-        self._relocator.probe(map(self._source_list.load_video, dict.fromkeys(probed)))
+        self._relocator.probe(map(self._source_list.load_video, dict.fromkeys(probed_numbers)))
         self._urls = self._relocator.translate_paths(self._source_list.urls)
         self._cache = _VerifiedCache(store)
+
+        # `_compare_video` collects its results here.
         self._changed: dict[int, ChangedVideo] = {}
         self._compared_count = 0
         self._videos_with_masks: set[int] = set()
-        self._mask_roots: dict[str, None] = {}
+        self._mask_roots: dict[str, None] = {}  # an ordered set
         self._exports = converted_labels.ExportChanges()
 
     def run(self) -> VideoComparison:
@@ -97,15 +102,16 @@ class _StoreCheck:
         added = source_arguments.find_added_videos(
             self._store.url, self._store.attributes, self._urls
         )
-        touched = self._find_touched()
-        pending = self._list_pending(touched)
+        stamp_changes = self._find_changed_stamps()
+        pending = self._list_pending(stamp_changes)
         for number in chain.from_iterable(self._limit.split(pending, "of its videos")):
-            self._compare_video(number, touched.get(number, ""))
-        if self._compared_count == len(pending):
-            self._find_first_masks()
+            self._compare_video(number, stamp_changes.get(number, ""))
+        finished_in_time = self._compared_count == len(pending)
+        if finished_in_time:
+            self._note_newly_labelled_videos()
         self._cache.save()
         changed = [self._changed[number] for number in sorted(self._changed)]
-        if self._compared_count == len(pending):
+        if finished_in_time:
             rediscovery = Rediscovery(self._store, self._urls, self._load_video, self._limit)
             changed += rediscovery.compare_patterns()
             changed += rediscovery.compare_frames(added, self._choose_masks)
@@ -114,30 +120,35 @@ class _StoreCheck:
         return VideoComparison(list(self._mask_roots), changed, added, self._exports.outdated)
 
     def _choose_masks(self, name: str) -> str | None:
-        """Return the value of `--masks` for a new video: where the others have their masks."""
+        """Return `--masks` for a new video: a known mask root with a subfolder `name`, or None."""
         roots = (root for root in self._mask_roots if os.path.isdir(os.path.join(root, name)))
         return next(roots, None)
 
-    def _find_touched(self) -> dict[int, str]:
+    def _find_changed_stamps(self) -> dict[int, str]:
         """Return video number -> "RECORDED CURRENT" stamps, for video files whose stamp differs."""
-        touched = {}
+        stamp_changes = {}
         recorded = self._source_list.stamps
         parts = self._limit.split(range(len(recorded)), "video files", STAMPS_PER_STEP)
         for number in chain.from_iterable(parts):
             stamp = fingerprints.read_time_stamp(self._urls[number])
             if stamp is not None and stamp != recorded[number]:
-                touched[number] = f"{recorded[number]} {stamp}"
-        return touched
+                stamp_changes[number] = f"{recorded[number]} {stamp}"
+        return stamp_changes
 
-    def _list_pending(self, touched: dict[int, str]) -> list[int]:
-        """Return the videos that need more than a `stat`, the most urgent first."""
+    def _list_pending(self, stamp_changes: dict[int, str]) -> list[int]:
+        """Return the numbers of the videos to compare, in the order of urgency.
+
+        First come video files with a new stamp that the cache has not verified. Then come the
+        videos with image files: those that were never verified, and finally all others.
+        """
         names = self._store.videos
         verified = self._cache.verified
         suspects = {
             number: None
-            for number, version in touched.items()
-            if not verified.get(names[number], "").startswith(f"{version}/")
+            for number, stamp_change in stamp_changes.items()
+            if not verified.get(names[number], "").startswith(f"{stamp_change}/")
         }
+        # Rotate the list, so that it begins after the video at which the last check stopped.
         start = bisect_right(self._videos_with_images, self._cache.last)
         unverified_videos = []
         verified_videos = []
@@ -151,13 +162,14 @@ class _StoreCheck:
         return [*suspects, *unverified_videos, *verified_videos]
 
     def _load_video(self, number: int) -> VideoSources:
+        """Return the recorded files of a video, at their current paths."""
         (video,) = self._relocator.translate_videos([self._source_list.load_video(number)])
         return VideoSources(video)
 
-    def _compare_video(self, number: int, version: str) -> None:
+    def _compare_video(self, number: int, stamp_change: str) -> None:
         """Compare a video by content, unless the cache has verified its files with these stamps.
 
-        `version` is the video's entry from `_find_touched`, or empty.
+        `stamp_change` is the video's entry from `_find_changed_stamps`, or empty.
         """
         self._compared_count += 1
         video = self._load_video(number)
@@ -167,55 +179,58 @@ class _StoreCheck:
             self._mask_roots[video.mask_root] = None
         if video.converted is not None:
             self._exports.add_video(video.converted)
+
+        # The cache entry changes if the video is packed again, or if any of its files is modified.
         paths = video.list_paths()
         stamps = _read_stamps(paths)
         state = self._source_list.get_entry(number) + json.dumps([paths, stamps]).encode()
-        entry = f"{version}/{hashlib.sha256(state).hexdigest()[:16]}"
+        cache_entry = f"{stamp_change}/{hashlib.sha256(state).hexdigest()[:16]}"
         name = self._store.videos[number]
-        is_verified = self._cache.verified.pop(name, None) == entry
+        is_verified = self._cache.verified.pop(name, None) == cache_entry
         if is_verified:
             self._cache.last = number
         change = None if is_verified else video.compare(self._store, number)
         change_times = stamps[1::2]
         if change:
             self._changed[number] = change
-        elif max(change_times) < self._settled_ns:  # a fresh file may change within one clock tick
-            self._cache.verified[name] = entry
+        elif max(change_times) < self._cacheable_before_ns:
+            # Fresh files are not cached: an edit within the same clock tick would keep the stamp.
+            self._cache.verified[name] = cache_entry
 
-    def _find_first_masks(self) -> None:
-        """Note the videos without masks that have got a folder of masks beside those of others."""
-        folders: dict[str, list[str]] = {}
+    def _note_newly_labelled_videos(self) -> None:
+        """Mark videos as changed that had no masks, but now have a folder in a known mask root."""
+        folders_by_video: dict[str, list[str]] = {}
         for root in self._mask_roots:
             with suppress(OSError):  # it is gone
                 for name in os.listdir(root):
-                    folders.setdefault(name, []).append(os.path.join(root, name))
+                    folders_by_video.setdefault(name, []).append(os.path.join(root, name))
         names = self._store.videos
         numbers = [
             n
             for n, name in enumerate(names)
-            if name in folders and n not in self._videos_with_masks
+            if name in folders_by_video and n not in self._videos_with_masks
         ]
         for number in chain.from_iterable(self._limit.split(numbers, "of its videos")):
             video = self._load_video(number)
-            if added := video.find_added_masks(folders[names[number]]):
+            if new_folders := video.find_added_masks(folders_by_video[names[number]]):
                 files = self._changed[number].files if number in self._changed else []
-                root = os.path.dirname(added[0])
+                root = os.path.dirname(new_folders[0])
                 self._changed[number] = ChangedVideo(
-                    names[number], video.argument, files + added, root
+                    names[number], video.argument, files + new_folders, root
                 )
 
 
 class _VerifiedCache:
-    """The states in which the videos of a store were found unchanged."""
+    """A file in the user's cache that remembers which videos of a store were found unchanged."""
 
     def __init__(self, store: Store) -> None:
         path_hash = hashlib.sha256(os.fsencode(os.path.abspath(store.url))).hexdigest()[:32]
         self._file = fingerprints.locate_cache() / record_files.SOURCE_CACHE / f"{path_hash}.json"
         self._names = store.videos
         self.verified: dict[str, str] = {}
-        """Video name -> "VERSION/HASH" of the stamps with which its content was unchanged."""
+        """Video name -> its state when it was found unchanged; see `_compare_video`."""
         self.last = -1
-        """The number of the video whose state was last confirmed."""
+        """The number of the video after which the next check resumes; -1 to start at the first."""
         with suppress(DataError, KeyError, TypeError, ValueError):
             content = read_json(self._file)
             self.last = int(content["last"])
@@ -223,7 +238,7 @@ class _VerifiedCache:
         self._loaded = self.last, self.verified.copy()
 
     def save(self) -> None:
-        """Write the states, if that is possible and needed."""
+        """Write the cache file if its content has changed. Write errors are ignored."""
         states = self.verified
         if (self.last, states) == self._loaded:
             return

@@ -29,7 +29,7 @@ class ChangedVideo(NamedTuple):
     files: list[str]
     """The files that differ, and folders that have other files."""
     masks: str | None
-    """The folder or pattern for `--masks`, if its masks are not a part of its layout."""
+    """The value of `--masks` for packing the video again; None if the option is not needed."""
 
 
 class VideoSources:
@@ -44,6 +44,7 @@ class VideoSources:
         self._label_files = {
             kind: list(map(_to_list, files)) for kind, files in video.labels.list_files().items()
         }
+        """Kind, such as `gt` or `depth` -> the list of files of each frame."""
         self._mask_files = [
             file for frame_masks in self._label_files.get("gt", ()) for file in frame_masks
         ]
@@ -52,17 +53,17 @@ class VideoSources:
         self.converted = (
             converted_labels.find_converted(self._mask_files[0]) if self._mask_files else None
         )
-        """The folder with the origin of its masks, if they were converted from an export."""
+        """The folder of the conversion, if the masks came from a labelling tool; else None."""
         # Other modules notice new files of exports, patterns and dataset layouts.
         is_in_layout = video.labels.has_layout_masks
-        self._has_mask_folder = (
+        self._has_plain_mask_folder = (
             self.converted is None and not is_in_layout and not video.labels.pattern
         )
 
     @cached_property
     def mask_root(self) -> str | None:
         """The folder `masks`, if the masks lie in `masks/VIDEO` or in `masks/VIDEO/OBJECT`."""
-        if not self._has_mask_folder or not self._mask_folders:
+        if not self._has_plain_mask_folder or not self._mask_folders:
             return None
         folder = self._mask_folders[-1]
         if "://" in folder:
@@ -75,7 +76,7 @@ class VideoSources:
 
     @cached_property
     def _object_parents(self) -> list[str]:
-        """The local folder that has a subfolder of masks for each object, if there is one."""
+        """`[masks/VIDEO]` if the masks lie in local folders `masks/VIDEO/OBJECT`; else empty."""
         if self.mask_root is None or os.path.dirname(self._mask_folders[-1]) == self.mask_root:
             return []
         parent, name = os.path.split(self._mask_folders[-1])
@@ -84,10 +85,11 @@ class VideoSources:
     @cached_property
     def _exclusive_mask_folders(self) -> list[str]:
         """The local folders that have only masks of this video."""
+        # If several videos share a folder of images, the URL of each is its first frame.
         shares_folder = (
             bool(self._frame_files) and os.path.isfile(self.url) and not self.video.pattern
         )
-        if not self._has_mask_folder or (shares_folder and self.mask_root is None):
+        if not self._has_plain_mask_folder or (shares_folder and self.mask_root is None):
             return []
         return self._object_parents or [f for f in self._mask_folders if "://" not in f]
 
@@ -108,7 +110,10 @@ class VideoSources:
         return self.describe_change(changed_paths) if changed_paths else None
 
     def _has_lost_masks(self) -> bool:
-        """Return whether masks were deleted or renamed. Deleting all of them is no change."""
+        """Return whether masks were deleted or renamed.
+
+        Returns False if no mask is left at all, because users may delete what they have packed.
+        """
         exists = list(map(os.path.isfile, self._mask_files))
         if all(exists):
             return False
@@ -122,18 +127,18 @@ class VideoSources:
         return ChangedVideo(self.video.name, self.argument, files, masks)
 
     def has_other_frames(self) -> bool:
-        """Return whether its video file or its image files have changed."""
-        frames = self.video.frames
-        if not self._frame_files:
+        """Return whether the video file was edited, or frame images were edited or deleted."""
+        packed_hash = self.video.frames.content
+        if not self._frame_files:  # a video file, which is hashed only if its stamp differs
             is_touched = (
                 os.path.isfile(self.url) and locations.read_stamp(self.url) != self.video.stamp
             )
-            return is_touched and source_checksums.hash_file(self.url) != frames.content
+            return is_touched and source_checksums.hash_file(self.url) != packed_hash
         present = list(map(os.path.isfile, self._frame_files))
         if not all(present):
-            return any(present)
+            return any(present)  # deleting all frames after packing is allowed
         files = {str(position): file for position, file in enumerate(self._frame_files)}
-        return fingerprints.compute_fingerprints([files]) != [frames.content]
+        return fingerprints.compute_fingerprints([files]) != [packed_hash]
 
     def lacks_files_of(self, current_video: FoundVideo) -> bool:
         """Return whether a new search has found frames or masks that the store lacks."""
@@ -141,35 +146,54 @@ class VideoSources:
         if len(current_video.frames) > self.video.frames.total or is_renamed:
             return True
         masks = current_video.masks.files if current_video.masks else ()
-        if not masks or self._mask_folders not in ([], [os.path.dirname(masks[0])]):
+        if not masks:
             return False
+        if self._mask_folders and self._mask_folders != [os.path.dirname(masks[0])]:
+            return False  # the store took its masks from another folder
+        masks_not_stored = set(masks) - set(self._mask_files)
+        return len(masks_not_stored) > self._count_skipped_masks()
+
+    def _count_skipped_masks(self) -> int:
+        """Return how many mask files belong to frames that `--stride` or `--fps` has skipped."""
         labels = self.video.labels
-        return len(set(masks) - set(self._mask_files)) > (labels.left_out_files or labels.left_out)
+        return labels.left_out_files or labels.left_out
 
     def _find_changed_labels(self, store: Store, number: int) -> Iterator[str]:
         """Yield a mask or map file for each frame whose checksum differs from the stored one."""
-        no_vectors = source_checksums.VectorFiles(())
+        no_vectors = source_checksums.VectorFiles(())  # only flow needs a reader and a frame name
         for kind, files_by_frame in self._label_files.items():
             if kind not in store.arrays:
                 continue
-            checksums = store.source_crc32c[store.offsets[number] :, store.arrays.index(kind)]
+            # The table has a row for each frame of the store. `zip` stops at the video's end.
+            first_row = store.offsets[number]
+            checksums = store.source_crc32c[first_row:, store.arrays.index(kind)]
             for files, checksum in zip(files_by_frame, checksums, strict=False):
                 if not files or not all(map(os.path.isfile, files)):
                     continue
-                source = files[0] if len(files) == 1 else dict.fromkeys(files, 0)
+                source = files[0] if len(files) == 1 else files
                 if source_checksums.compute_source_crc(kind, source, "", no_vectors) != checksum:
                     yield files[0]
 
     def find_added_masks(self, folders: Sequence[str]) -> list[str]:
-        """Return those local `folders` that have masks, if there are more than were packed."""
-        has_objects = any(len(frame_masks) > 1 for frame_masks in self._label_files.get("gt", ()))
+        """Detect added masks by counting the mask files in local `folders`.
+
+        Returns:
+            The non-empty folders, if together they hold more masks than `pack` has seen. Empty
+            otherwise, and also if the count at packing is unknown.
+        """
+        has_object_files = any(
+            len(frame_masks) > 1 for frame_masks in self._label_files.get("gt", ())
+        )
         labels = self.video.labels
-        left_out = labels.left_out_files or labels.left_out
-        is_left_out_known = not (has_objects and left_out) or labels.left_out_files is not None
+        skipped_count = self._count_skipped_masks()
+        # Old stores count skipped frames only, but a frame may have a file for each object.
+        is_skipped_count_known = (
+            not (has_object_files and skipped_count) or labels.left_out_files is not None
+        )
         # a later folder may have replaced masks of an earlier one, which are still there
-        is_countable = is_left_out_known and (len(self._mask_folders) < 2 or has_objects)
+        is_countable = is_skipped_count_known and (len(self._mask_folders) < 2 or has_object_files)
         counts = {folder: len(mask_folders.list_masks(folder)) for folder in folders}
-        if is_countable and sum(counts.values()) > len(set(self._mask_files)) + left_out:
+        if is_countable and sum(counts.values()) > len(set(self._mask_files)) + skipped_count:
             return [folder for folder, count in counts.items() if count]
         return []
 

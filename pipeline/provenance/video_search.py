@@ -2,6 +2,7 @@
 
 `datasets.discovery` does the search. `pack` runs it through `discover_sources`, and the check for
 changed sources repeats it through `rediscover`, so that both find the same videos.
+`locate_argument` goes the other way, from a video to the argument that finds it.
 """
 
 import glob
@@ -20,7 +21,7 @@ from vsodpipe.store.settings import check_video_count
 
 
 class SilentReporter(Reporter):
-    """For a repeated discovery, whose warnings the user has seen."""
+    """A reporter that also hides warnings, which the user has seen during the first search."""
 
     def __init__(self) -> None:
         super().__init__(quiet=True)
@@ -32,7 +33,17 @@ class SilentReporter(Reporter):
 def discover_sources(
     names: Sequence[str], root: Path, reporter: Reporter, skip_bad: bool = False
 ) -> search.Discovery:
-    """Return the videos that `names` stand for. Raises UsageError for more than `MAX_VIDEOS`."""
+    """Search for the videos that the arguments of `pack` name.
+
+    Args:
+        names: Datasets, files, folders, globs, patterns or URLs.
+        root: The data root.
+        reporter: Receives notes and warnings.
+        skip_bad: Whether `--skip-bad` was given.
+
+    Raises:
+        UsageError: If there are more videos than a store can hold.
+    """
     rules = search.PackRules(check_video_count, skip_bad)
     return search.discover_videos(names, root, reporter, rules)
 
@@ -47,16 +58,20 @@ def rediscover(argument: str) -> list[FoundVideo]:
 def locate_argument(url: str, pattern: str = "") -> str:
     """Return the argument with which `pack` finds a video again.
 
-    `url` and `pattern` are those of its `FoundVideo`. If several videos share a folder of images,
-    the URL is the first frame, and the argument is the Roboflow export or the flat dataset.
+    Args:
+        url: The video's file or folder. If videos share a folder of images, its first frame.
+        pattern: The pattern that found the video, such as `clips/{video}_{frame}.jpg`, if any.
     """
-    if pattern or "://" in url or not is_image_file(url):
-        return pattern or url
+    if pattern:
+        return pattern
+    if "://" in url or not is_image_file(url):
+        return url
     first_frame = Path(url)
-    if roboflow.is_exported(first_frame.stem):
+    if roboflow.is_exported(first_frame.stem):  # a download from the labelling tool Roboflow
         return str(roboflow.locate_export(first_frame))
-    is_flat = folders.guess_kind(first_frame.parent) == "img"
-    return str(first_frame.parents[1]) if is_flat else url
+    if folders.guess_kind(first_frame.parent) == "img":  # DATASET/RGB/bear_00000.jpg -> DATASET
+        return str(first_frame.parents[1])
+    return url
 
 
 def is_archive(name: str) -> bool:

@@ -6,6 +6,9 @@
     EXPORT/.sources.json          the digests of the export's files
     EXPORT/VIDEO/.origin.json     a `LabelOrigin`
     EXPORT/VIDEO/cat/00000.png    the masks of the video `cat`
+
+To check a store, get each video's folder from `find_converted`, pass it to
+`ExportChanges.add_video`, and then read `ExportChanges.outdated`.
 """
 
 import os
@@ -42,23 +45,29 @@ class ExportChanges:
 
     def __init__(self) -> None:
         self._versions: dict[Path, str | None] = {}
-        """The current version of each export; None if its files were edited after the record."""
+        """The cache of `_read_current_version`, since many videos share an export."""
         self.outdated: dict[str | None, list[str]] = {}
         """The value of `--masks` -> the `pack` argument of each video with outdated masks."""
 
     def add_video(self, folder: Path) -> None:
-        """Add a video to `outdated` if its export has changed.
-
-        `folder` is from `find_converted`.
-        """
-        with suppress(DataError, ValidationError):  # it is gone, which is no change
+        """Add the video of the folder EXPORT/VIDEO to `outdated` if its export has changed."""
+        # Users may delete the converted masks after packing, so a missing record is ignored.
+        with suppress(DataError, ValidationError):
             origin = LabelOrigin.model_validate_json(read_bytes(folder / record_files.LABEL_ORIGIN))
-            if (export := folder.parent) not in self._versions:
-                is_changed = source_record.list_changed(export)
-                self._versions[export] = None if is_changed else source_record.hash_record(export)
-            masks = origin.masks and _resolve_location(origin.masks, folder)
-            if origin.version != self._versions[export]:
-                self.outdated.setdefault(masks, []).append(_resolve_location(origin.video, folder))
+            if origin.version == self._read_current_version(folder.parent):
+                return
+            masks_option = origin.masks
+            if masks_option:
+                masks_option = _resolve_location(masks_option, folder)
+            video_argument = _resolve_location(origin.video, folder)
+            self.outdated.setdefault(masks_option, []).append(video_argument)
+
+    def _read_current_version(self, export: Path) -> str | None:
+        """Return the hash of `EXPORT/.sources.json`; None if the files in it were edited since."""
+        if export not in self._versions:
+            changed_files = source_record.list_changed(export)
+            self._versions[export] = None if changed_files else source_record.hash_record(export)
+        return self._versions[export]
 
 
 def find_converted(mask: str) -> Path | None:
@@ -67,4 +76,5 @@ def find_converted(mask: str) -> Path | None:
 
 
 def _resolve_location(name: str, folder: Path) -> str:
+    """Resolve a recorded path against `folder`. A URL is returned unchanged."""
     return name if "://" in name else os.path.normpath(folder / name)

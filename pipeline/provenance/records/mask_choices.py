@@ -22,7 +22,11 @@ NO_MASKS = "none"
 """The value of `--masks` that switches off the search for masks."""
 
 RECORD_KEY = "mask_choices"
-"""The key of the choices in the store attribute `packed_from.made`."""
+"""The key of the choices in `packed_from.made`, the store attribute with details of its packing."""
+
+
+_VIDEO_PLACEHOLDER = "{video}"
+"""Stands for a video's name in a pattern. Only with it can a pattern serve further videos."""
 
 
 class MaskChoice(BaseModel):
@@ -31,11 +35,19 @@ class MaskChoice(BaseModel):
     sources: list[str]
     """The video arguments of the command, as absolute paths or URLs."""
     pattern: str | None = None
+    """The value of `--masks` if it is a pattern, such as `labels/{video}/{frame}.png`."""
     export: str | None = None
-    """The export of a labelling tool. Unlike a pattern, an update has to name the export again."""
+    """The value of `--masks` if it is the export of a labelling tool, such as a COCO file.
+
+    Unlike a pattern, the export has to be named again in an update.
+    """
     unlabelled: str | None = None
+    """The value of `--unlabelled`, if given.
+
+    With `empty`, frames without a mask file get an empty mask, and so count as background.
+    """
     ignores_nearby: bool = False
-    """Whether the command had `--masks none`."""
+    """Whether the command had `--masks none`, so that masks beside the videos were not used."""
     file_count: int = 0
     """The number of local files that the pattern has matched."""
     names_hash: str = ""
@@ -43,21 +55,28 @@ class MaskChoice(BaseModel):
 
     def covers(self, sources: Sequence[str]) -> bool:
         """Return whether each of `sources` was an argument of the command, or lies within one."""
-        if self.pattern is not None and "{video}" not in self.pattern:
-            return self.sources == sources
+        if self.pattern is not None and _VIDEO_PLACEHOLDER not in self.pattern:
+            return self.sources == sources  # these masks cannot belong to any other video
         new_sources = set(sources).difference(self.sources)
         if not new_sources:
             return True
-        containers = [source for source in self.sources if not os.path.isfile(source)]
-        return all(any(contains(old, new) for old in containers) for new in new_sources)
+        folders_and_globs = [source for source in self.sources if not os.path.isfile(source)]
+        return all(any(contains(old, new) for old in folders_and_globs) for new in new_sources)
 
     def is_extended_by(self, sources: Sequence[str]) -> bool:
-        """Return whether `sources` add videos to those of the command, as a shell's glob does."""
-        return "{video}" in (self.pattern or "") and set(self.sources) <= set(sources)
+        """Return whether `sources` include all earlier arguments, and the pattern suits new videos.
+
+        For example, the shell expands `clips/*.mp4` to more arguments once a video is added.
+        """
+        suits_any_video = self.pattern is not None and _VIDEO_PLACEHOLDER in self.pattern
+        return suits_any_video and set(self.sources) <= set(sources)
 
     def has_other_files(self) -> bool:
-        """Return whether the pattern matches other files now. No match at all is no change."""
-        count, names_hash = _list_matches(self.pattern)
+        """Return whether mask files of the pattern were added, removed or renamed since packing.
+
+        Returns False if all files are gone, because users may delete what they have packed.
+        """
+        count, names_hash = _count_and_hash_matches(self.pattern)
         return count > 0 and names_hash != self.names_hash
 
 
@@ -67,7 +86,10 @@ def contains(source: str, path: str) -> bool:
 
 
 def read_choices(url: str, attributes: Mapping[str, Any]) -> list[MaskChoice]:
-    """Return the choices of the store at `url`, the latest last."""
+    """Return the choices in the `attributes` of the store at `url`, from oldest to newest.
+
+    Paths are updated if the project folder has moved. A missing or corrupt record gives no choices.
+    """
     try:
         entries = attributes["packed_from"]["made"][RECORD_KEY]
         choices = TypeAdapter(list[MaskChoice]).validate_python(entries)
@@ -76,8 +98,10 @@ def read_choices(url: str, attributes: Mapping[str, Any]) -> list[MaskChoice]:
     locate = Relocator(url).locate_argument
     for choice in choices:
         choice.sources = list(map(locate, choice.sources))
-        choice.pattern = choice.pattern and locate(choice.pattern)
-        choice.export = choice.export and locate(choice.export)
+        if choice.pattern:
+            choice.pattern = locate(choice.pattern)
+        if choice.export:
+            choice.export = locate(choice.export)
     return choices
 
 
@@ -87,48 +111,64 @@ def inherit_choice(
     masks: str | None,
     unlabelled: str | None,
 ) -> MaskChoice:
-    """Return the choice of a command, with omitted options from the last command for these videos.
+    """Return the mask options of a new command, completed from the last command for its videos.
 
-    `names` are the video arguments. `masks` and `unlabelled` are the options, None if omitted.
+    Args:
+        stored_choices: The result of `read_choices`.
+        names: The video arguments of the new command.
+        masks: The value of `--masks`; None if omitted.
+        unlabelled: The value of `--unlabelled`; None if omitted.
     """
     sources = sorted(redact(name) if "://" in name else os.path.abspath(name) for name in names)
     choice = MaskChoice(sources=sources, ignores_nearby=masks == NO_MASKS)
     related_choices = [
         old for old in stored_choices if old.covers(sources) or old.is_extended_by(sources)
     ]
-    earlier_choice = related_choices[-1] if related_choices else choice
-    if masks is None or masks == NO_MASKS:
+    earlier_choice = related_choices[-1] if related_choices else MaskChoice(sources=[])
+    if masks is None or masks == NO_MASKS:  # no new masks are named, so the earlier ones stay
         choice.pattern = earlier_choice.pattern
         choice.export = earlier_choice.export
-    elif patterns.is_pattern(masks) and redact(masks) == masks:  # no password is stored
+    elif patterns.is_pattern(masks) and redact(masks) == masks:
+        # `redact` changes a URL with a password. Such a pattern must not be written to the store.
         choice.pattern = patterns.PathPattern(masks).text
     choice.unlabelled = unlabelled or earlier_choice.unlabelled
-    choice.file_count, choice.names_hash = _list_matches(choice.pattern)
+    choice.file_count, choice.names_hash = _count_and_hash_matches(choice.pattern)
     return choice
 
 
 def add_choice(
     stored_choices: Sequence[MaskChoice], choice: MaskChoice, videos: Sequence[FoundVideo]
 ) -> list[MaskChoice]:
-    """Return the choices to record, in which `choice` replaces the earlier ones that it covers.
+    """Return the choices to record, in which `choice` replaces the earlier ones for its videos.
 
-    `videos` are the result of the command's search, and show whether an export was converted.
+    Args:
+        stored_choices: The result of `read_choices`.
+        choice: The result of `inherit_choice`.
+        videos: The videos and masks that the command found. They show if `--masks` is an export.
     """
-    named = (video.masks for video in videos if video.masks and video.masks.is_named)
-    export = next((masks.source for masks in named if masks.origins), None)
+    export = _find_named_export(videos)
     if export is not None and choice.pattern is None:
         choice = choice.model_copy(update={"export": os.path.abspath(export)})
-    if choice in stored_choices:
+    if choice in stored_choices:  # a repeated command leaves the record as it is
         return list(stored_choices)
     choices = [old for old in stored_choices if not choice.covers(old.sources)]
-    has_options = choice != MaskChoice(sources=choice.sources)
-    if has_options:
+    default_choice = MaskChoice(sources=choice.sources)
+    if choice != default_choice:  # without mask options, there is nothing to remember
         choices.append(choice)
     return choices
 
 
-def _list_matches(pattern: str | None) -> tuple[int, str]:
-    """Return the number of files of a local pattern, and a hash of their names."""
+def _find_named_export(videos: Sequence[FoundVideo]) -> str | os.PathLike[str] | None:
+    """Return the path of the export that the user gave as `--masks`; None if there is none."""
+    for video in videos:
+        # Only masks that were converted from an export have `origins`.
+        if video.masks and video.masks.is_named and video.masks.origins:
+            return video.masks.source
+    return None
+
+
+def _count_and_hash_matches(pattern: str | None) -> tuple[int, str]:
+    """Return (number of matching files, hash of their names); (0, "") without a local pattern."""
     if pattern is None or "://" in pattern:
         return 0, ""
     names = patterns.PathPattern(pattern).files.values()

@@ -25,22 +25,22 @@ from vsodpipe.store.settings import PackSettings, Size
 
 
 def compress(values: Any) -> str:
-    """Return JSON values as short text."""
+    """Encode JSON values as compressed ASCII text. `decompress` is the inverse."""
     return base64.b85encode(zlib.compress(json.dumps(values).encode())).decode()
 
 
 def decompress(text: str) -> Any:
-    """Return the values that `compress` was given."""
+    """Decode the text from `compress` to the original values."""
     return json.loads(inflate(text))
 
 
 def inflate(text: str) -> bytes:
-    """Return the JSON of the values that `compress` was given."""
+    """Decode the text from `compress` to JSON bytes, without parsing them."""
     return zlib.decompress(base64.b85decode(text))
 
 
 def compress_numbers(numbers: Sequence[int]) -> str:
-    """Return ascending numbers as compressed differences, which are mostly equal."""
+    """Compress ascending numbers as differences, which repeat: [0, 2, 4] becomes [0, 2, 2]."""
     return compress([number - previous for previous, number in pairwise([0, *numbers])])
 
 
@@ -52,13 +52,15 @@ class Frames:
     """Hash of the video's content."""
     size: Size
     count: int
+    """The number of stored frames."""
     total: int
-    """Frames of the whole video, before `--stride` or `--fps`."""
+    """The number of frames in the whole video, before `--stride` or `--fps`."""
     numbers: str
     """The number of each stored frame in the video, from `compress_numbers`."""
     cuts: tuple[int, ...]
     """Indices of the stored frames that begin a new shot."""
     seek_points: tuple[SeekPoint, ...] = ()
+    """Positions in a video file at which decoding can start."""
     files: str = ""
     """For a folder of images: (name, file) of each stored frame, compressed. Else empty."""
     record: str = ""
@@ -86,25 +88,28 @@ class Labels:
     arrays: tuple[str, ...] = ()
     """The arrays of the store that these files fill, such as `gt` and `depth`."""
     files: str = ""
-    """Kind -> the file of each stored frame or None, compressed."""
+    """The compressed paths of the masks and maps; read them with `list_files`."""
     reading: str = ""
     """The `MaskEncoding` of the masks, as text."""
     foreground: float = 0.0
     """The mean share of foreground pixels in the masks."""
     note: str = ""
-    """What was assumed to match the masks to the frames, for the user."""
+    """A message that tells the user how the masks were matched to the frames."""
     fingerprints: tuple[tuple[str, str], ...] = ()
     """(array, fingerprint) of the files that lie beside the frames, as a manifest has them."""
     left_out: int = 0
     """The number of masks whose frames `--stride` or `--fps` skips."""
     left_out_files: int | None = None
-    """The number of skipped files if each object has its own; None otherwise and in old stores."""
+    """The number of skipped mask files, if each object has a separate file.
+
+    None for one file per frame, and in stores of earlier versions.
+    """
     ends: tuple[str, ...] | None = None
     """If masks are skipped: the stored frames that have the video's first or last mask."""
     doubtful_levels: tuple[int, ...] = ()
-    """See `mask_survey.Survey`."""
+    """Grey levels that were read as objects, but may mark unlabelled pixels."""
     pattern: str = ""
-    """The pattern that has named the masks, if any; redacted."""
+    """The value of `--masks` if it is a pattern, without passwords; else empty."""
     object_ids: str = ""
     """If the pattern has {object}: the ID for each mask of each stored frame, compressed."""
     is_filled: bool = False
@@ -120,13 +125,17 @@ class Labels:
         return "gt" in dict(self.fingerprints)
 
     def list_files(self) -> dict[str, list[str | list[str] | None]]:
-        """Return kind -> the file of each stored frame, the masks of its objects, or None."""
+        """Return the files of each kind, with one entry for each stored frame.
+
+        In `{"gt": ["0.png", None, ["2_a.png", "2_b.png"]]}`, the first frame has one mask, the
+        second has none, and the third has a mask for each of two objects.
+        """
         return decompress(self.files) if self.files else {}
 
 
 @dataclass(frozen=True, slots=True)
 class ScannedVideo:
-    """A video that can be packed; a `PackVideo`."""
+    """One source video with its frames and labels. It implements the protocol `PackVideo`."""
 
     url: str
     name: str
@@ -152,22 +161,24 @@ class ScannedVideo:
         return self.frames.cuts
 
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
-        """Return for each array a hash of the inputs that decide its content; see `PackVideo`."""
-        content = self.frames.content
+        """Return array name -> a hash of its inputs, by which `pack` notices outdated arrays."""
+        frames_hash = self.frames.content
         if isinstance(settings, DecodeSettings) and settings.fps is not None:
             # a stored video may have other frames than a new scan of the same file selects
-            content += f" {zlib.crc32(inflate(self.frames.numbers))}"
-        shots = zlib.crc32(str(self.cuts).encode())
-        hashes = dict.fromkeys(settings.computed_arrays, f"{content} {shots}")
-        return hashes | {"img": content} | dict.fromkeys(self.labels.arrays, self.labels.content)
+            frames_hash += f" {zlib.crc32(inflate(self.frames.numbers))}"
+        # Flow is computed within each shot, so it depends on the cuts. The images do not.
+        cuts_hash = zlib.crc32(str(self.cuts).encode())
+        hashes = dict.fromkeys(settings.computed_arrays, f"{frames_hash} {cuts_hash}")
+        hashes["img"] = frames_hash
+        return hashes | dict.fromkeys(self.labels.arrays, self.labels.content)
 
     def list_names(self) -> list[str]:
         """Return the name of each stored frame."""
         return self.frames.list_names()
 
     def list_present(self, array: str) -> list[bool]:
-        """Return whether each stored frame has `array`, which is one of the video's."""
-        if array not in self.labels.arrays:
+        """Return for each stored frame whether it has `array`. The video must have this array."""
+        if array not in self.labels.arrays:  # every frame has its image and flow
             return [True] * self.count
         files = self.labels.list_files()
         definition = get_array(array)

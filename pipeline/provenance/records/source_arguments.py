@@ -4,7 +4,9 @@ After `vsodpipe pack clips`, the store records the argument `clips`, so that lat
 video that was added there. For each argument, it also records the videos that were left out on
 purpose (`--remove`, `--skip-bad`), which must not count as added.
 
-All functions take the `url` and the `attributes` of the store.
+`pack` builds the record with `merge_arguments` and `list_unpacked_videos`. The check for changes
+reads it with `read_arguments` and `find_added_videos`, and shortens the command that it proposes
+with `replace_with_folders`. The parameters `url` and `attributes` are always those of the store.
 """
 
 import glob
@@ -22,7 +24,7 @@ from vsodpipe.io import images
 from vsodpipe.provenance.records.relocation import Relocator
 
 RECORD_KEY = "places"
-"""The key of the arguments in the store attribute `packed_from.made`."""
+"""The key of the arguments in `packed_from.made`, the store attribute with details of packing."""
 
 SourceArguments = Mapping[str, Sequence[str] | None]
 """Folder, glob or pattern -> the videos that were left out; None until `pack` has listed them."""
@@ -32,7 +34,11 @@ _SUFFIXES = tuple(images.VIDEO_SUFFIXES)
 def merge_arguments(
     url: str, attributes: Mapping[str, Any], names: Sequence[str]
 ) -> SourceArguments:
-    """Return the recorded arguments, and the local folders, globs and patterns among `names`."""
+    """Return the recorded arguments together with `names`, the arguments of a new command.
+
+    URLs and single files are not recorded. A new argument maps to None, since its left-out videos
+    are not known yet.
+    """
     arguments: dict[str, Sequence[str] | None] = {**read_arguments(url, attributes)}
     for name in names:
         if "://" in name or os.path.isfile(name):
@@ -45,7 +51,10 @@ def merge_arguments(
 def find_added_videos(
     url: str, attributes: Mapping[str, Any], video_urls: Collection[str]
 ) -> list[str]:
-    """Return the new video files in the recorded folders and globs of a store of `video_urls`."""
+    """Return the video files that have appeared in the recorded folders and globs since packing.
+
+    `video_urls` are the source paths of the videos that the store already has.
+    """
     stored_urls = set(video_urls)
     added_files: set[str] = set()
     for argument, left_out in read_arguments(url, attributes).items():
@@ -62,9 +71,12 @@ def replace_with_folders(
     """
     arguments = []
     for argument, left_out in read_arguments(url, attributes).items():
-        if not left_out and (covered := set(files).intersection(_list_files(argument, files))):
+        if left_out:
+            continue
+        covered_files = set(files).intersection(_list_files(argument, files))
+        if covered_files:
             arguments.append(argument)
-            files = [file for file in files if file not in covered]
+            files = [file for file in files if file not in covered_files]
     return [*arguments, *files]
 
 
@@ -86,16 +98,17 @@ def list_unpacked_videos(argument: str, urls: set[str]) -> list[str]:
 
 
 def _list_files(argument: str, urls: Collection[str]) -> list[str]:
-    """Return the files of a glob or folder. A subfolder counts only if it has one of `urls`."""
+    """Return the paths that match a glob, or the entries of a folder that are not hidden.
+
+    A subfolder is listed too if it directly contains one of the videos `urls`.
+    """
     if not os.path.isdir(argument):
         return glob.glob(argument, recursive=True)
     files = []
     top_folder = os.path.join(argument, "")
-    packed_folders = {url[: url.rfind(os.sep) + 1] for url in urls}
-    for folder in {
-        top_folder,
-        *(folder for folder in packed_folders if folder.startswith(top_folder)),
-    }:
+    video_folders = {url[: url.rfind(os.sep) + 1] for url in urls}  # each with its final slash
+    subfolders = {folder for folder in video_folders if folder.startswith(top_folder)}
+    for folder in {top_folder, *subfolders}:
         with suppress(OSError):
             files += [folder + name for name in os.listdir(folder) if name[0] != "."]
     return files

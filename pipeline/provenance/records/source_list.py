@@ -2,7 +2,8 @@
 
 `encode_videos` gives the content of the file, and `load_videos` parses all of it. The check for
 changed sources has a time limit, so `SourceList` extracts only the URL and the stamp of each video
-with a regular expression, and parses single entries on demand.
+with a regular expression, and parses single entries on demand. `find_origin` looks a video up by
+its source path.
 """
 
 import json
@@ -20,18 +21,23 @@ from vsodpipe.provenance.records.scanned import VIDEOS, ScannedVideo
 from vsodpipe.provenance.records.store_record import DecodeSettings, parse_settings
 from vsodpipe.store.reader import Store
 
-_STRING = rb'"[^"\\]*(?:\\.[^"\\]*)*"'
+_JSON_STRING = rb'"[^"\\]*(?:\\.[^"\\]*)*"'
+"""Matches a string in quotes, which may contain backslash escapes."""
 # JSON escapes the quotes within a string, so no path or name can match these
 _ENTRY_START = re.compile(
-    rb'\{"url": (%b), "name": %b, "stamp": (%b)' % (_STRING, _STRING, _STRING)
+    rb'\{"url": (%b), "name": %b, "stamp": (%b)' % (_JSON_STRING, _JSON_STRING, _JSON_STRING)
 )
+"""Matches the start of a video's entry. Group 1 is its URL, and group 2 its stamp."""
 _NONEMPTY_FILES = re.compile(rb'"files": "[^"]')
+"""Matches a field `files` whose text is not empty."""
+_FILE_END = b"]}}"
+"""What follows the last entry in the output of `encode_videos`."""
 _RARE_KEYS = {"pattern", "object_ids", "is_filled", "has_overlap", "doubt"}
 """Fields that are written only if they are set, since every check reads the whole list."""
 
 
 def encode_videos(videos: Sequence[ScannedVideo]) -> bytes:
-    """Return the content of the list."""
+    """Serialise `videos` as the JSON content of the source list."""
     entries = VIDEOS.dump_python(list(videos))
     for entry in entries:
         for values in (entry, entry["labels"]):
@@ -45,7 +51,7 @@ def encode_videos(videos: Sequence[ScannedVideo]) -> bytes:
 
 def load_videos(url: str) -> list[ScannedVideo]:
     """Return the scanned videos of a finished store. Raises DataError if they are unreadable."""
-    with _report_damage(url):
+    with _raise_as_corrupt(url):
         data = OutputFolder(url).read(record_files.SOURCE_LIST) or b""
         return VIDEOS.validate_python(json.loads(data)["attributes"]["videos"])
 
@@ -59,16 +65,19 @@ class SourceList:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._data = OutputFolder(store.url).read(record_files.SOURCE_LIST) or b""
-        if not _ENTRY_START.search(self._data) or not self._data.endswith(b"]}}"):
-            self._data = encode_videos(load_videos(store.url))  # another program has formatted it
+        if not _ENTRY_START.search(self._data) or not self._data.endswith(_FILE_END):
+            # Another program has reformatted the JSON. Restore the spacing that the regexes expect.
+            self._data = encode_videos(load_videos(store.url))
         self._entry_offsets: list[int] = []
+        """The byte at which each entry starts, and finally the end of the last entry."""
         urls, stamps = [], []
-        for head in _ENTRY_START.finditer(self._data):
-            self._entry_offsets.append(head.start())
-            urls.append(head[1])
-            stamps.append(head[2])
-        self._entry_offsets.append(len(self._data) - len(b"]}}"))
-        with _report_damage(store.url):
+        for match in _ENTRY_START.finditer(self._data):
+            self._entry_offsets.append(match.start())
+            urls.append(match[1])
+            stamps.append(match[2])
+        self._entry_offsets.append(len(self._data) - len(_FILE_END))
+        with _raise_as_corrupt(store.url):
+            # Join the raw JSON strings to an array, to decode all of them in one call.
             self.urls: list[str] = json.loads(b"[%b]" % b",".join(urls))
             self.stamps: list[str] = json.loads(b"[%b]" % b",".join(stamps))
             if len(urls) != len(store.videos):
@@ -77,18 +86,19 @@ class SourceList:
     def list_with_files(self) -> list[int]:
         """Return the numbers of the videos that have image files: frames, masks or maps."""
         match_offsets = [match.start() for match in _NONEMPTY_FILES.finditer(self._data)]
+        # A match belongs to the last entry that starts before it.
         numbers = np.searchsorted(self._entry_offsets, match_offsets) - 1
         return list(dict.fromkeys(numbers.tolist()))
 
     def get_entry(self, number: int) -> bytes:
         """Return the JSON of a video, which changes whenever `pack` reads other files for it."""
-        return self._data[
-            self._entry_offsets[number] : self._entry_offsets[number + 1]
-        ].removesuffix(b", ")
+        start = self._entry_offsets[number]
+        end = self._entry_offsets[number + 1]
+        return self._data[start:end].removesuffix(b", ")
 
     def load_video(self, number: int) -> ScannedVideo:
         """Parse and return the entry of one video."""
-        with _report_damage(self._store.url):
+        with _raise_as_corrupt(self._store.url):
             (video,) = VIDEOS.validate_python([json.loads(self.get_entry(number))])
             if video.name != self._store.videos[number]:
                 raise ValueError("it lists other videos than the store has")
@@ -96,7 +106,8 @@ class SourceList:
 
 
 @contextmanager
-def _report_damage(url: str) -> Iterator[None]:
+def _raise_as_corrupt(url: str) -> Iterator[None]:
+    """Turn a parsing error in the `with` block into a DataError about the store at `url`."""
     try:
         yield
     except (ValueError, KeyError, TypeError) as error:
@@ -115,7 +126,11 @@ class VideoOrigin:
 
 
 def find_origin(store: Store, is_wanted: Callable[[str], bool]) -> VideoOrigin | None:
-    """Return the first video that was decoded from a wanted path or URL. Raises DataError."""
+    """Return the first video of a store whose source path or URL satisfies `is_wanted`.
+
+    Returns None if no video does, or if the store was not packed from decoded videos. Raises
+    DataError if the store is corrupt.
+    """
     settings = parse_settings(store.attributes, store.url)
     if store.is_from_arrays or not isinstance(settings, DecodeSettings):
         return None

@@ -1,10 +1,15 @@
-"""The attribute `packed_from` of a store, which says how the store was made.
+"""Reading the attribute `packed_from` of a store, which says how the store was made.
 
-    settings    size, compression and so on: a `PackSettings`, or one of its subclasses here
+The attribute has three keys:
+
+    settings    size, compression and so on
     inputs      fingerprints of the source files, under keys such as `bear/img`
-    made        further details, such as `COPY_OF` and `ORIGIN`
+    made        further details of the packing, such as `COPY_OF` and `ORIGIN`
 
-The class of the settings tells the kind of source. Use `parse_settings` to read them.
+`read_attributes` loads the attributes, and `parse_settings` returns the settings in a class that
+depends on the source: `PackSettings` for copied files, `DecodeSettings` for decoded videos, and
+`MemorySettings` for Python arrays. `check_settings` refuses an update with other settings.
+`has_computed_flow` and `is_copy` answer single questions about the source.
 """
 
 import json
@@ -36,26 +41,31 @@ MAX_SHARD_FRAMES = 256
 
 @dataclass(frozen=True, kw_only=True)
 class DecodeSettings(PackSettings):
-    """The settings of a store whose videos are decoded, and get their flow on the way."""
+    """The settings of a store for which `pack` decodes videos, and may compute their flow."""
 
     engine: Mapping[str, Any] | None = None
     """Fingerprint of the flow engine; None for a store without flow."""
     occlusion: bool = False
+    """Whether occlusion masks are computed with the flow."""
     direction: Literal["both"] | None = None
-    """None for forward flow alone."""
+    """`both` adds backward flow. The default, forward flow only, is None and is not recorded."""
     stride: int | None = None
+    """Keep every Nth frame; None without `--stride`."""
     fps: float | None = None
+    """Reduce the videos to this frame rate; None without `--fps`."""
 
     @property
     def flow_arrays(self) -> tuple[str, ...]:
-        """The arrays that hold the forward flow, if the store has any."""
-        vectors = ("flow",) if self.flow != "picture" else ()
-        images = ("flow_picture",) if self.flow != "raw" else ()
-        return (*vectors, *images)
+        """The names of the arrays for forward flow: vectors, colour-coded images, or both."""
+        if self.flow == "raw":  # --flow vectors
+            return ("flow",)
+        if self.flow == "picture":  # --flow images
+            return ("flow_picture",)
+        return ("flow", "flow_picture")
 
     @property
     def computed_arrays(self) -> tuple[str, ...]:
-        """The arrays that come from decoding a video."""
+        """The names of the arrays that `pack` computes from a video: its frames and their flow."""
         if self.engine is None:
             return ("img",)
         backward = ("flow_backward",) if self.direction else ()
@@ -68,7 +78,7 @@ class DecodeSettings(PackSettings):
         return "flow" in self.computed_arrays
 
     def as_record(self) -> dict[str, Any]:
-        """Return the settings as the store's metadata has them."""
+        """Return the settings as JSON values for `packed_from.settings`."""
         record = super().as_record()
         record |= {key: getattr(self, key) for key in ("engine", "occlusion", "stride", "fps")}
         if self.direction:
@@ -76,17 +86,24 @@ class DecodeSettings(PackSettings):
         return record
 
     def limit_shard(self, frames: int) -> int:
-        """Return the frames per shard, given the number of `frames` that its bytes would allow."""
+        """Cap a proposed number of `frames` per shard at `MAX_SHARD_FRAMES`."""
         return min(MAX_SHARD_FRAMES, frames)
 
     def describe_flow(self, form: str) -> dict[str, Any] | None:
-        """Return the metadata that `vsodpipe flow --format FORM` gives the engine's flow."""
+        """Return the flow's metadata as `vsodpipe flow` would record it; None without flow.
+
+        `form` is a file format of flow, a key of `FLOW_FORMATS`.
+        """
         if self.engine is None:
             return None
-        colors = {"colour": "frame"} if FLOW_FORMATS[form].is_flow_image else {}
-        pairs = {"direction": "forward", "gap": 1, "tail": "backward"}
-        settings = {"version": 1, "engine": dict(self.engine), **pairs, **colors}
-        return flow_record.add_fingerprint({**settings, "format": FLOW_FORMATS[form].words})
+        settings = {
+            "version": 1,
+            "engine": dict(self.engine),
+            "direction": "forward",
+            "gap": 1,  # flow leads to the next frame
+            "tail": "backward",  # the last frame has no next one, and uses the previous frame
+        }
+        return _complete_flow_metadata(settings, form)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -102,16 +119,25 @@ class MemorySettings(DecodeSettings):
         return "flow" in (self.flow_arrays if self.has_given_flow else self.computed_arrays)
 
     def as_record(self) -> dict[str, Any]:
-        """Return the settings as the store's metadata has them."""
+        """Return the settings as JSON values for `packed_from.settings`."""
         return super().as_record() | {"has_given_flow": self.has_given_flow}
 
     def describe_flow(self, form: str) -> dict[str, Any] | None:
-        """Return the metadata of the flow in this format; given flow is that of another program."""
+        """Return the flow's metadata. Flow that the user has passed gets the engine `unknown`."""
         if not self.has_given_flow:
             return super().describe_flow(form)
-        colors = {"colour": "frame"} if FLOW_FORMATS[form].is_flow_image else {}
-        settings = {"engine": {"engine": "unknown"}, "direction": "forward", "gap": 1, **colors}
-        return flow_record.add_fingerprint({**settings, "format": FLOW_FORMATS[form].words})
+        settings = {"engine": {"engine": "unknown"}, "direction": "forward", "gap": 1}
+        return _complete_flow_metadata(settings, form)
+
+
+def _complete_flow_metadata(settings: Mapping[str, Any], format_name: str) -> dict[str, Any]:
+    """Return flow `settings` together with their file format and their fingerprint."""
+    flow_format = FLOW_FORMATS[format_name]
+    metadata = dict(settings)
+    if flow_format.is_flow_image:
+        metadata["colour"] = "frame"  # the colours are normalised for each frame separately
+    metadata["format"] = flow_format.words
+    return flow_record.add_fingerprint(metadata)
 
 
 _MEMORY_SETTINGS = TypeAdapter(MemorySettings)
@@ -128,6 +154,7 @@ def parse_settings(attributes: Mapping[str, Any], url: str) -> PackSettings:
     """Return the settings of the store at `url`, from its attributes. Raises DataError."""
     try:
         values = attributes["packed_from"]["settings"]
+        # The class is not recorded, but each subclass adds a key that its base class lacks.
         if "has_given_flow" in values:
             return _MEMORY_SETTINGS.validate_python(values)
         if "engine" in values:
@@ -140,7 +167,7 @@ def parse_settings(attributes: Mapping[str, Any], url: str) -> PackSettings:
 def has_computed_flow(attributes: Mapping[str, Any]) -> bool:
     """Return whether `pack` computed the flow of a store itself, instead of reading flow files."""
     with suppress(DataError):
-        settings = parse_settings(attributes, "")
+        settings = parse_settings(attributes, url="")  # the URL only serves the error message
         return isinstance(settings, DecodeSettings) and settings.engine is not None
     return False
 
@@ -148,7 +175,14 @@ def has_computed_flow(attributes: Mapping[str, Any]) -> bool:
 def check_settings(
     name: str, attributes: Mapping[str, Any], dataset: str, settings: PackSettings
 ) -> None:
-    """Raise DataError unless the store `name` was made of `dataset` with `settings`."""
+    """Raise DataError if an update asks for other settings than an existing store has.
+
+    Args:
+        name: The store's path, for messages.
+        attributes: The attributes of the existing store.
+        dataset: The name of the dataset to pack.
+        settings: The requested settings.
+    """
     stored_settings = parse_settings(attributes, name)
     if type(stored_settings) is not type(settings):
         stored_source = _SOURCE_DESCRIPTIONS[type(stored_settings)]
@@ -158,13 +192,14 @@ def check_settings(
             "Use --force to replace it, or choose another with --out."
         )
     record = derived.parse_record(attributes["packed_from"], name, "Use --force to replace it.")
-    # a store of videos is named after its folder, which may have been renamed
-    dataset_name = (
-        record.settings.get("dataset") if isinstance(stored_settings, DecodeSettings) else dataset
-    )
-    record = replace(record, inputs={})
-    requested_record = replace(record, settings={"dataset": dataset_name, **settings.as_record()})
-    derived.can_reuse_record(name, record, requested_record)
+    requested_settings = {"dataset": dataset, **settings.as_record()}
+    if isinstance(stored_settings, DecodeSettings):
+        # A store of videos is named after its folder, which may have been renamed: accept any name.
+        requested_settings["dataset"] = record.settings.get("dataset")
+    stored_record = replace(record, inputs={})  # an update may change the source files
+    requested_record = replace(stored_record, settings=requested_settings)
+    # Called only for the DataError that it raises, which lists the settings that differ.
+    derived.can_reuse_record(name, stored_record, requested_record)
 
 
 def is_copy(store: Store) -> bool:
@@ -178,7 +213,8 @@ def read_attributes(url: str) -> dict[str, Any] | None:
     try:
         if url.endswith(hdf5_format.SUFFIXES):
             return reader.Store(url).attributes
-        attributes = json.loads(OutputFolder(url).read(ROOT) or b"")["attributes"]
+        zarr_metadata = OutputFolder(url).read(ROOT) or b""  # a missing file fails as invalid JSON
+        attributes = json.loads(zarr_metadata)["attributes"]
         return dict(attributes) if attributes["schema"]["name"] == schema.SCHEMA else None
     except (DataError, ValueError, KeyError, TypeError, NotADirectoryError):
         return None

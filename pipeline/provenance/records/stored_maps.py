@@ -1,7 +1,7 @@
 """What a store records of `pack --map KEY=FOLDER`, and whether these folders have changed.
 
 A map is an additional array of each frame, such as depth or edges. `pack.sources.added_maps` writes
-this record.
+this record, with a hash from `fingerprint_folders`. `find_changed_folders` computes the hash again.
 """
 
 from collections.abc import Mapping, Sequence
@@ -19,7 +19,7 @@ from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.store.reader import Store
 
 RECORD_KEY = "maps"
-"""The key of the maps in the store attribute `packed_from.made`."""
+"""The key of the maps in `packed_from.made`, the store attribute with details of its packing."""
 
 
 class StoredMap(BaseModel):
@@ -30,13 +30,16 @@ class StoredMap(BaseModel):
     videos: dict[str, str]
     """Video name -> a hash of its map files, for the videos that have the map."""
     files: str | None = None
-    """A fingerprint of all files of the store's videos in its folders, matched or not."""
+    """The result of `fingerprint_folders` at packing; None if it was not recorded.
+
+    It also covers map files that were paired with no frame.
+    """
     aliases: dict[str, list[str]] = {}
     """Video name -> the names that its files may use, as `a` for the renamed video `cat-a`."""
 
 
 def read_stored_maps(attributes: Mapping[str, Any]) -> dict[str, StoredMap]:
-    """Return the maps of `--map` in a store by their arrays; none if its record is corrupt."""
+    """Return array name -> its record, for each `--map`; empty if missing or corrupt."""
     try:
         entries = attributes["packed_from"]["made"][RECORD_KEY]
         maps = TypeAdapter(dict[str, StoredMap]).validate_python(entries)
@@ -47,22 +50,24 @@ def read_stored_maps(attributes: Mapping[str, Any]) -> dict[str, StoredMap]:
 
 def find_changed_folders(store: Store) -> list[str]:
     """Return the folders of `--map` whose files have changed since a store was packed."""
-    changed = []
+    changed_folders = []
     relocator = Relocator(store.url)
 
     def list_frames(video: str) -> Sequence[str]:
         return store.frames(store.videos.index(video))
 
-    for array, entry in read_stored_maps(store.attributes).items():
+    for array, stored_map in read_stored_maps(store.attributes).items():
         name = MapName(get_array(array).key)
-        paths = [relocator.locate_argument(folder) for folder in entry.folders]
-        if entry.files is None or not all(map(source_record.exists, paths)):
-            continue  # a deleted folder is no change
-        aliases = {video: entry.aliases.get(video, [video]) for video in store.videos}
+        paths = [relocator.locate_argument(folder) for folder in stored_map.folders]
+        packed_fingerprint = stored_map.files
+        if packed_fingerprint is None or not all(map(source_record.exists, paths)):
+            continue  # nothing to compare; users may delete what they have packed
+        aliases = {video: stored_map.aliases.get(video, [video]) for video in store.videos}
         folders = [MapFolder(name, Path(path), aliases, list_frames) for path in paths]
-        if any(folder.files for folder in folders) and fingerprint_folders(folders) != entry.files:
-            changed += paths
-    return changed
+        has_files = any(folder.files for folder in folders)  # an emptied folder counts as deleted
+        if has_files and fingerprint_folders(folders) != packed_fingerprint:
+            changed_folders += paths
+    return changed_folders
 
 
 def fingerprint_folders(folders: Sequence[MapFolder]) -> str:
@@ -72,4 +77,5 @@ def fingerprint_folders(folders: Sequence[MapFolder]) -> str:
         for number, folder in enumerate(folders)
         for file in folder.list_files()
     }
-    return compute_fingerprints([files])[0]
+    (fingerprint,) = compute_fingerprints([files])
+    return fingerprint
