@@ -3,6 +3,9 @@
 An array's role (`mask`, `labels`, `scalar`, `float`, `image`; see `arrays`) fixes its dtype and
 channels. `read_array` decodes an image or `.npy` file to that form, and `encode_array` is the
 inverse. `detect_role` guesses the role of a `--map` from its files.
+
+Depth and thermal maps (`arrays.USUAL_MAPS`) are special: they are reduced to 8 bits, which
+`warn_of_lost_precision` reports, and stored in grey unless `choose_stored_array` finds colours.
 """
 
 import io
@@ -49,13 +52,13 @@ def decode_array(
 ) -> NDArray[Any]:
     """Decode `data`, the content of `path`, as `read_array` does."""
     role = array.role
-    if array.origin == "masks":
+    if array.origin == "masks":  # the ground truth
         return mask_decoding.decode_mask(path, data, encoding).view(np.uint8)
     if _is_numpy(path) and array.key in arrays.USUAL_MAPS:
-        return _decode_sensor_array(array, path, data)
+        return _decode_npy_to_8_bits(array, path, data)
     if role.channels == 3 and role.dtype == "uint8" and not _is_numpy(path):
         return images.decode_image(path, data)
-    if array.channels > role.channels:  # such as depth: read as an image, with 8 bits
+    if array.channels > role.channels:  # stored in grey and repeated in a sample, as depth is
         return _decode_grey_image(array, path, data)
     if role.name == "labels" and not _is_numpy(path):
         return objects.decode_labels(path, data)
@@ -63,12 +66,20 @@ def decode_array(
     if role.name == "mask":
         grey = values.max(axis=2) if values.ndim == 3 else values
         return (grey > grey.max() / 2).view(np.uint8)
+    return _cast_to_role(array, path, values)
+
+
+def _cast_to_role(array: Array, path: str | Path, values: NDArray[Any]) -> NDArray[Any]:
+    """Cast `values` to the dtype of the array's role. Raises DataError if they do not fit."""
+    role = array.role
     if values.ndim != len(role.dimensions):
         expected = "three channels" if role.channels == 3 else "one channel"
         raise _make_role_error(array, path, f"expected {expected}, got {values.shape}")
     converted = values.astype(role.dtype)
-    is_narrower = role.scale > 1 and values.dtype != converted.dtype
-    if is_narrower or not (role.dtype == "float32" or np.array_equal(converted, values)):
+    # A role with a scale, such as 255 for 1.0, would misread values of another dtype.
+    has_wrong_scale = role.scale > 1 and values.dtype != converted.dtype
+    keeps_values = role.dtype == "float32" or np.array_equal(converted, values)
+    if has_wrong_scale or not keeps_values:
         raise _make_role_error(array, path, f"its {values.dtype} values are no {role.dtype}")
     return converted
 
@@ -89,7 +100,7 @@ def _make_role_error(array: Array, path: str | Path, problem: str) -> DataError:
     )
 
 
-def _decode_sensor_array(array: Array, path: str | Path, data: bytes) -> NDArray[np.uint8]:
+def _decode_npy_to_8_bits(array: Array, path: str | Path, data: bytes) -> NDArray[np.uint8]:
     """Return a depth or thermal map of NumPy with 8 bits, which is what the networks take.
 
     All such files of a folder share one range. Pixels without a finite value are black.
@@ -107,7 +118,11 @@ def _decode_sensor_array(array: Array, path: str | Path, data: bytes) -> NDArray
 
 
 def _find_value_range(file: Path) -> tuple[float, float]:
-    """Return the values of black and white for a NumPy `file`."""
+    """Return the values that become black and white when a `.npy` file is scaled to 8 bits.
+
+    They are the extremes of its series: the files of its folder whose names differ only in digits.
+    A series within 0..1 keeps the range 0..1.
+    """
     series = file.parent, _strip_digits(file.name), file.parent.stat().st_mtime_ns
     low, high, stamps = _measure_series(*series)
     if stamps.get(file.name) != read_time_stamp(str(file)):  # it was overwritten
@@ -120,7 +135,13 @@ def _find_value_range(file: Path) -> tuple[float, float]:
 def _measure_series(
     folder: Path, name: str, _mtime_ns: int
 ) -> tuple[float, float, dict[str, str | None]]:
-    """Return minimum, maximum and stamps of the files that have this `name` without digits."""
+    """Read a series of `.npy` files, and return (minimum, maximum, file name -> stamp).
+
+    Args:
+        folder: The folder of the files.
+        name: Their common name without digits, such as `depth_.npy`.
+        _mtime_ns: The folder's modification time, which only invalidates the cache.
+    """
     low = np.inf
     high = -np.inf
     stamps = {}
@@ -166,6 +187,7 @@ def _decode_grey_image(array: Array, path: str | Path, data: bytes) -> NDArray[n
 
 @cache
 def _warn_of_lost_colours(key: str, folder: str) -> None:
+    """Warn that colour images are read as grey; `cache` limits this to once per folder."""
     log.warning(
         f"{folder}: has {key} images in colour among grey ones, and a store keeps only their first "
         "channel. Save all of them alike."
@@ -173,6 +195,7 @@ def _warn_of_lost_colours(key: str, folder: str) -> None:
 
 
 def _has_colours(path: str | Path, data: bytes) -> bool:
+    """Return whether the image file with the content `data` has any pixel that is not grey."""
     if _is_numpy(path):
         return False
     with images.stored(path, io.BytesIO(data)) as image:
@@ -199,19 +222,22 @@ def decode_values(path: str | Path, data: bytes) -> NDArray[Any]:
             values = np.squeeze(numpy_files.load_array(data))
         except (ValueError, OSError, EOFError, MemoryError) as error:
             raise DataError(f"{path}: not an array of numbers. Save it with numpy.save.") from error
-        if values.dtype.kind not in "buif" or values.ndim < 2 or values.shape[2:] not in ((), (3,)):
+        is_numeric = values.dtype.kind in "buif"  # bool, unsigned, integer or float
+        has_image_shape = values.ndim == 2 or values.shape[2:] == (3,)
+        if not (is_numeric and has_image_shape):
             raise DataError(
                 f"{path}: expected a map (height, width), got {values.dtype} {values.shape}."
             )
         return values
     with images.stored(path, io.BytesIO(data)) as image:
-        if image.mode == "F" and getattr(image, "n_frames", 1) == 3:  # see `encode_array`
+        if image.mode == "F" and getattr(image, "n_frames", 1) == 3:  # float TIFF, 3 pages
             return np.dstack([np.array(page) for page in ImageSequence.Iterator(image)])
     with images.opened(path, io.BytesIO(data)) as image:
-        if image.mode == "F" or image.mode.startswith("I"):
+        if image.mode == "F" or image.mode.startswith("I"):  # floats, or more than 8 bits
             return np.array(image)
         values = np.array(image.convert("L" if image.mode in ("1", "L", "LA") else "RGB"))
-    return values[..., 0] if values.ndim == 3 and not np.ptp(values, axis=2).any() else values
+    is_grey_as_rgb = values.ndim == 3 and not np.ptp(values, axis=2).any()
+    return values[..., 0] if is_grey_as_rgb else values
 
 
 def encode_array(array: Array, values: NDArray[Any]) -> tuple[str, bytes]:
@@ -251,7 +277,16 @@ def render_array(array: Array, values: NDArray[Any]) -> NDArray[np.uint8]:
 
 
 def detect_role(files: Sequence[str | Path]) -> str:
-    """Return the role that some of the `files` of a map look like. Raises DataError."""
+    """Guess the role of a map from a sample of its `files`. Raises DataError for a bad file.
+
+    The first rule that applies decides:
+
+    - Floating-point values are `float`.
+    - Colours are `labels` if they come from a small palette, and else an `image`.
+    - Zero and at most one other value make a `mask`.
+    - Few small integers in uniform regions are `labels`.
+    - Anything else is `scalar` with 8 bits, and `float` with more.
+    """
     sample = {
         file: read_bytes(file) for file in images.sample_evenly(files, mask_survey.SAMPLE_SIZE)
     }
@@ -267,24 +302,26 @@ def detect_role(files: Sequence[str | Path]) -> str:
             len(np.unique(image.index)) if image.index is not None else None
             for image in decoded_images
         ]
-        are_few = all(count and count <= mask_values.MAX_MASK_COLOURS for count in palette_sizes)
-        return "labels" if palette_sizes and are_few else "image"
+        has_small_palettes = all(
+            count and count <= mask_values.MAX_MASK_COLOURS for count in palette_sizes
+        )
+        return "labels" if palette_sizes and has_small_palettes else "image"
     levels = np.unique(np.concatenate([np.unique(values) for values in maps]))
     if np.count_nonzero(levels) <= 1 and levels[0] == 0:
         return "mask"
     is_8_bit = all(values.dtype == np.uint8 for values in maps)
-    are_numbers = levels[-1] <= (mask_survey.MAX_OBJECT_ID if is_8_bit else objects.MAX_ID)
-    if are_numbers and levels[0] >= 0 and len(levels) <= MAX_LABELS and _fill_areas(maps):
+    may_be_ids = levels[-1] <= (mask_survey.MAX_OBJECT_ID if is_8_bit else objects.MAX_ID)
+    if may_be_ids and levels[0] >= 0 and len(levels) <= MAX_LABELS and _has_uniform_regions(maps):
         return "labels"
     return "scalar" if is_8_bit else "float"
 
 
-def _fill_areas(maps: Sequence[NDArray[Any]]) -> bool:
+def _has_uniform_regions(maps: Sequence[NDArray[Any]]) -> bool:
     """Return whether most pixels above 0 equal their right and lower neighbours, as labels do."""
-    interior = total = 0
+    interior_count = nonzero_count = 0
     for values in maps:
-        corner = values[:-1, :-1]
-        total += int(np.count_nonzero(corner))
-        is_interior = (corner == values[1:, :-1]) & (corner == values[:-1, 1:])
-        interior += int(np.count_nonzero(is_interior & (corner > 0)))
-    return interior > total / 2
+        pixels = values[:-1, :-1]
+        nonzero_count += int(np.count_nonzero(pixels))
+        is_interior = (pixels == values[1:, :-1]) & (pixels == values[:-1, 1:])
+        interior_count += int(np.count_nonzero(is_interior & (pixels > 0)))
+    return interior_count > nonzero_count / 2

@@ -2,7 +2,8 @@
 
 `load_cards` returns the built-in cards of `vsodpipe.cards`, and the user's private cards from the
 folder `cards` of the data root. A card's key is its file name, such as `davis`. Each split becomes
-a dataset such as DAVIS_train, whose card `find_card` returns.
+a dataset such as DAVIS_train, whose card `find_card` returns. `parse_card` validates one card, and
+`read_video_list` reads the files in which a download lists the videos of a split.
 """
 
 import re
@@ -21,7 +22,7 @@ from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError, UsageError, unknown
 from vsodpipe.io.text import make_name_key, parse_toml, read_text, split_cells, split_rows
 
-LATER_CARDS = ("davis17", "davis17u")
+OVERRIDABLE_CARDS = ("davis17", "davis17u")
 """Built-in cards that private cards may override, as earlier versions left these names free."""
 KINDS = ("video", "image")
 """Kinds of datasets: videos or still images."""
@@ -45,10 +46,12 @@ class DownloadLayout:
 
     img: str
     gt: Annotated[tuple[str, ...], BeforeValidator(lambda x: (x,) if type(x) is str else x)] = ()
+    """The patterns of the masks. A card may give a single one as a plain string."""
     maps: Mapping[str, str] = field(default_factory=dict)
     """The pattern of each map, by `KEY` or `KEY:ROLE` as in `--map`. Built-in ones, such as depth,
     may also be fields of their own."""
     mask: str = "objects"
+    """How the masks are converted on import; one of `MASK_RULES`."""
 
 
 @with_config(ConfigDict(extra="forbid"))
@@ -65,7 +68,9 @@ class CardSplit:
     count: int | None = None
     """Number of videos, or of still images."""
     frames: int | None = None
+    """Number of frames in all videos."""
     masks: int | None = None
+    """Number of annotated frames."""
     exclude: tuple[str, ...] = ()
     unsure: bool = False
     """Whether `count` is uncertain, because copies in circulation differ."""
@@ -77,7 +82,9 @@ class Card:
     """What is known about a dataset; unknown fields are None or empty."""
 
     key: str
+    """The card's file name without `.toml`, such as `davis`."""
     name: str
+    """The first part of the names of its datasets, such as `DAVIS`."""
     title: str
     home: str
     layouts: tuple[DownloadLayout, ...]
@@ -89,6 +96,7 @@ class Card:
     annotation: str = "dense"
     """`dense`, or a description of the frames that have a mask."""
     protocol: str | None = None
+    """The name of the evaluation protocol."""
     step: int = 1
     """Import every Nth frame by default."""
     folders: tuple[str, ...] = ()
@@ -129,27 +137,34 @@ _CARD_ADAPTER = TypeAdapter(Card)
 
 
 def read_video_list(file: Path, videos: Collection[str]) -> list[str]:
-    """Return the videos in the split list `file`, spelled as in `videos` where they match.
+    """Return the names of the videos in a split's list `file`, without duplicates.
 
-    Its rows are names or paths of a frame, alone or followed by others.
+    A row is a name (`bear`) or the path of a frame (`JPEGImages/bear/00000.jpg`), and may have
+    further columns. Names get the spelling of the known `videos`, whatever their case. A row that
+    matches no video is returned unchanged.
     """
-    spelling = {make_name_key(video).casefold(): video for video in videos}
-    spelling |= {make_name_key(video): video for video in videos}
+    video_by_key = {make_name_key(video).casefold(): video for video in videos}
+    video_by_key |= {make_name_key(video): video for video in videos}
     names = []
     for _, row in split_rows(read_text(file)):
-        words = [row, *(split_cells(row, separator)[0] for separator in "\t;, ")]
-        paths = [word.replace("\\", "/").strip("/").split("/") for word in words]
+        # The separator is unknown, so try the whole row, and its first cell under each separator.
+        first_cells = [row, *(split_cells(row, separator)[0] for separator in "\t;, ")]
+        paths = [word.replace("\\", "/").strip("/").split("/") for word in first_cells]
+        # In the path of a frame, the parent folder names the video.
         keys = [make_name_key(path[-2] if len(path) > 1 else path[0]) for path in paths]
         keys += [key.casefold() for key in keys]
-        names.append(next((spelling[key] for key in keys if key in spelling), row))
+        names.append(next((video_by_key[key] for key in keys if key in video_by_key), row))
     return list(dict.fromkeys(names))
 
 
 def parse_card(key: str, text: str, origin: str, file: Path | None = None) -> Card:
-    """Return the card in the TOML `text`. Raises DataError, naming `origin` and the field.
+    """Parse and validate a card. Raises DataError that names the invalid field.
 
-    The `videos` of a split are a table of names and numbers of frames, or a list of names. `file`
-    is the path of a private card.
+    Args:
+        key: The card's key, such as `davis`.
+        text: The TOML text.
+        origin: What error messages call the file.
+        file: The path of a private card; None for a built-in one.
     """
     values = parse_toml(text, origin)
     try:
@@ -174,7 +189,10 @@ def parse_card(key: str, text: str, origin: str, file: Path | None = None) -> Ca
 
 
 def _gather_maps(values: Any) -> Any:
-    """Return the TOML table of a layout with its built-in maps, such as depth, among `maps`."""
+    """Move built-in maps of a layout's TOML table, such as `depth = ...`, into its table `maps`.
+
+    A malformed table is returned unchanged, for pydantic to report.
+    """
     if not isinstance(values, dict) or not isinstance(values.get("maps", {}), dict):
         return values
     maps = {kind: values.pop(kind) for kind in arrays.MAP_KINDS if kind in values}
@@ -182,7 +200,11 @@ def _gather_maps(values: Any) -> Any:
 
 
 def _complete_split(values: Any) -> Any:
-    """Return the TOML table of a split with `videos` as a dict, and the counts that follow."""
+    """Fill in `count` and `frames` of a split's TOML table from its `videos`.
+
+    `videos` is a table name -> number of frames, or a list of names, which becomes such a table. A
+    malformed table is returned unchanged, for pydantic to report.
+    """
     videos = values.get("videos", {}) if isinstance(values, dict) else None
     if isinstance(videos, list) and all(isinstance(name, str) for name in videos):
         videos = dict.fromkeys(videos)
@@ -197,12 +219,12 @@ def _complete_split(values: Any) -> Any:
 
 def _describe_validation_error(error: ValidationError) -> str:
     """Return the first fault that pydantic found, with its place in the file."""
-    first = error.errors(include_url=False, include_input=False)[0]
-    where = ".".join(str(step) for step in first["loc"])
-    if first["type"] == "missing":
-        return f"{where} is missing"
-    if first["type"] == "unexpected_keyword_argument":
-        *parent_keys, name = first["loc"]
+    fault = error.errors(include_url=False, include_input=False)[0]
+    field_path = ".".join(str(step) for step in fault["loc"])
+    if fault["type"] == "missing":
+        return f"{field_path} is missing"
+    if fault["type"] == "unexpected_keyword_argument":
+        *parent_keys, name = fault["loc"]
         if "layouts" in parent_keys:
             names = {field.name for field in fields(DownloadLayout)} | set(arrays.MAP_KINDS)
         elif "splits" in parent_keys:
@@ -210,8 +232,8 @@ def _describe_validation_error(error: ValidationError) -> str:
         else:
             names = {field.name for field in fields(Card)} - _RESERVED_FIELDS
         hint = str(unknown("field", str(name), names))
-        return f"at {where}: {hint.rstrip('.')}"
-    return f"at {where}: {first['msg']}"
+        return f"at {field_path}: {hint.rstrip('.')}"
+    return f"at {field_path}: {fault['msg']}"
 
 
 def _find_invalid_value(card: Card) -> str | None:
@@ -249,7 +271,7 @@ def _find_invalid_value(card: Card) -> str | None:
 
 @cache
 def _load_built_in_cards() -> dict[str, tuple[Card, str]]:
-    """Return the built-in cards with their text."""
+    """Return key -> (card, TOML text) for the built-in cards."""
     known_cards = {}
     for entry in resources.files("vsodpipe.cards").iterdir():
         key, dot, suffix = entry.name.rpartition(".")
@@ -261,8 +283,9 @@ def _load_built_in_cards() -> dict[str, tuple[Card, str]]:
 
 def _differs_from_built_in(key: str, text: str) -> bool:
     """Return whether `text` says something else than a built-in card; comments do not count."""
+    _, built_in_text = _load_built_in_cards()[key]
     try:
-        return tomllib.loads(text) != tomllib.loads(_load_built_in_cards()[key][1])
+        return tomllib.loads(text) != tomllib.loads(built_in_text)
     except tomllib.TOMLDecodeError:
         return True
 
@@ -277,20 +300,28 @@ def load_cards(root: Path | None = None) -> dict[str, Card]:
     private_files = sorted(root.glob(f"{PRIVATE_FOLDER}/*.toml")) if root is not None else []
     for file in private_files:
         text = read_text(file)
-        if file.stem in LATER_CARDS and not _differs_from_built_in(file.stem, text):
-            continue
-        if file.stem not in _load_built_in_cards() or file.stem in LATER_CARDS:
-            by_key[file.stem] = private_card = parse_card(file.stem, text, str(file), file)
-            for key in LATER_CARDS:
-                if key != file.stem and key in by_key and by_key[key].name == private_card.name:
-                    del by_key[key]
-        elif _differs_from_built_in(file.stem, text):  # a checkout has them there too
-            raise DataError(
-                f"{file}: {file.stem} is the name of a built-in card. Rename the file, or install "
-                "the version of vsodpipe that it belongs to."
-            )
+        if file.stem in _load_built_in_cards():
+            if not _differs_from_built_in(file.stem, text):
+                continue  # in a git checkout, this folder holds the built-in cards themselves
+            if file.stem not in OVERRIDABLE_CARDS:
+                raise DataError(
+                    f"{file}: {file.stem} is the name of a built-in card. Rename the file, or "
+                    "install the version of vsodpipe that it belongs to."
+                )
+        private_card = parse_card(file.stem, text, str(file), file)
+        by_key[file.stem] = private_card
+        # A private card also overrides a card that has another key, but the same dataset name.
+        for key in OVERRIDABLE_CARDS:
+            if key != file.stem and key in by_key and by_key[key].name == private_card.name:
+                del by_key[key]
+    _check_unique_datasets(by_key.values())
+    return dict(sorted(by_key.items()))
+
+
+def _check_unique_datasets(cards: Collection[Card]) -> None:
+    """Raise DataError if two cards define the same dataset. Private cards must come last."""
     card_by_dataset: dict[str, Card] = {}
-    for card in by_key.values():  # the private ones are last
+    for card in cards:
         for dataset in map(card.get_dataset_name, card.splits):
             first = card_by_dataset.setdefault(dataset, card)
             if first is not card:
@@ -298,7 +329,6 @@ def load_cards(root: Path | None = None) -> dict[str, Card]:
                     f"{card.file}: {dataset} is already defined by card {first.key}. Choose "
                     "another name."
                 )
-    return dict(sorted(by_key.items()))
 
 
 def find_card(dataset: str, root: Path | None = None) -> tuple[Card, str] | None:

@@ -4,6 +4,10 @@ The data root is the folder of all datasets, `./datasets` by default. `find` ret
 `VideoFiles`, each with its `FrameFiles`. A `VideoLayout` says where a video's files are, such as
 `{video}/RGB` or `JPEGImages/{video}`. Frame, mask and flow are paired by video and frame number,
 never by their position in a sorted list.
+
+Besides these nested layouts (`layout_of`, `read_video`), a dataset may be *flat*, with all videos
+in one folder (`RGB/bear_00000.jpg`), or have still images (`pictures_of`). `data_root`, `present`
+and `list_group` tell which datasets exist. A *group* is all splits of a benchmark, such as `davis`.
 """
 
 import os
@@ -34,7 +38,7 @@ from vsodpipe.io import video as video_files
 from vsodpipe.io.text import make_name_key
 
 _NO_MAPS: Mapping[str, Path] = {}
-"""Shared by millions of frames."""
+"""One empty mapping for all frames without maps, which saves memory with millions of frames."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +79,7 @@ class VideoFiles:
     """This video's folder inside `flow_base`, such as `480p/bear` in JPEGFlows/480p/bear."""
     frames: tuple[FrameFiles, ...] = ()
     file: Path | None = None
+    """The video file; None for a folder of frames."""
     flow_is_here: bool = False
     """Whether flow of any format is directly in `flow_base`."""
     flow_is_elsewhere: bool = False
@@ -126,7 +131,7 @@ class Dataset:
 
 @dataclass(frozen=True, slots=True)
 class VideoLayout:
-    """Locations of a video's files inside the folder of the dataset."""
+    """The folders of a video's frames, masks and flow in a dataset, as in `{video}/RGB`."""
 
     img: str
     gt: str | None
@@ -166,7 +171,11 @@ class VideoLayout:
 
 
 def _expand_pattern(pattern: str, folder: Path, video: str) -> tuple[Path, str]:
-    """Return the folder named after the kind of files, such as GT, and the video's path in it."""
+    """Split a layout's folder for one video into (folder of this kind of file, path inside it).
+
+    `{video}/GT` gives `(folder/bear/GT, "")`, and `Annotations/480p/{video}` gives
+    `(folder/Annotations, "480p/bear")`.
+    """
     first, _, rest = pattern.partition("/")
     if first == "{video}":
         return folder / video / rest, ""
@@ -227,7 +236,8 @@ def is_dataset(folder: Path) -> bool:
 def group_in(cards: Mapping[str, Card], dataset: str) -> tuple[str, str | None]:
     """Return (group, split) by the card or the name's ending: (davis, train) for DAVIS_train."""
     if card_and_split := find_card_among(dataset, cards):
-        return card_and_split[0].key, card_and_split[1]
+        card, split = card_and_split
+        return card.key, split
     stem, _, end = dataset.lower().rpartition("_")
     return (stem or end, end) if end in SPLITS else (dataset.lower(), None)
 
@@ -274,6 +284,8 @@ def find(
     if os.path.isfile(path):
         flow = folders.name_flow_beside(path)
         return Dataset(path.stem, path.parent, (VideoFiles(path.stem, flow, file=path),))
+
+    # Nothing was found. A store of this name gets a more helpful error.
     if is_bare(name):
         for suffix in ("", *folders.STORE_SUFFIXES):
             check_is_files(root / f"{path.name}{suffix}")
@@ -307,11 +319,15 @@ def in_root(name: str, root: Path) -> Path:
 
 def is_bare(name: str) -> bool:
     """Return whether `name` may be a dataset: a single name, not a path."""
-    return name.rstrip("/") == Path(name).name != ".."
+    last_part = Path(name).name
+    return name.rstrip("/") == last_part and last_part != ".."
 
 
 def make_not_found_error(name: str, root: Path, in_data_root: Iterable[str]) -> UsageError:
-    """Return the error for a dataset that is none of those `in_data_root`, and how to get it."""
+    """Return the error for an unknown dataset, with advice on how to get it.
+
+    `in_data_root` are the names of the datasets and stores that `root` does have.
+    """
     if "://" in name and name.rstrip("/").endswith(folders.STORE_SUFFIXES):
         return make_store_error(name)
     if "://" in name:
@@ -404,7 +420,7 @@ def _scan_folder(
         _check_is_one_dataset(folder, names)
         _check_single_layout(folder, layout, names)
         read = partial(read_video, folder, layout, matched=matched)
-        return Dataset(name, folder, _read_each(names, read, faults))
+        return Dataset(name, folder, _read_videos_noting_faults(names, read, faults))
     if frames := folders.list_frames(folder):
         return of_frames(folder, frames, name)
     for layout in LAYOUTS:  # one video of a dataset, such as DAVIS_train/bear
@@ -417,10 +433,13 @@ def _scan_folder(
     )
 
 
-def _read_each(
+def _read_videos_noting_faults(
     names: Iterable[str], read: Callable[[str], VideoFiles], faults: dict[str, str] | None
 ) -> tuple[VideoFiles, ...]:
-    """Return the videos with these `names`; see `find` for `faults`."""
+    """Call `read` for each video name, and return the videos.
+
+    If `faults` is a dict, a DataError is noted there under the video's name instead of raised.
+    """
     videos = []
     for name in names:
         try:
@@ -435,7 +454,7 @@ def _read_each(
 def _read_flat_videos(
     frame_folder: Path, matched: bool, faults: dict[str, str] | None
 ) -> tuple[VideoFiles, ...]:
-    """Return the videos whose frames are all in `frame_folder`; see `flat`."""
+    """Return the videos of a flat dataset. `matched` and `faults` are as in `find`."""
     folder = frame_folder.parent
     if layout := layout_of(folder):
         nested = layout.img.format(video=video_names(folder, layout)[0])
@@ -450,18 +469,23 @@ def _read_flat_videos(
     flows = flat.group_by_video(list_images(flow_base))
 
     def read(name: str) -> VideoFiles:
-        auxiliary = {kind: by_video.get(name, []) for kind, by_video in files_by_kind.items()}
-        masks = () if matched else tuple(auxiliary.pop("gt"))
+        masks_and_maps = {kind: by_video.get(name, []) for kind, by_video in files_by_kind.items()}
+        masks = () if matched else tuple(masks_and_maps.pop("gt"))
         has_record = folders.locate_flow_record(flow_base, name).is_file()
-        flow_files = flows.get(name, []) if has_record else []
-        paired = _pair_frame_files(frame_names.sort_frames(frames[name]), auxiliary, flow_files)
+        flow_files = flows.get(name, []) if has_record else []  # else it may be incomplete
+        paired = _pair_frame_files(
+            frame_names.sort_frames(frames[name]), masks_and_maps, flow_files
+        )
         return VideoFiles(name, flow_base, name, paired, masks=masks, is_flat=True)
 
-    return _read_each(frames, read, faults)
+    return _read_videos_noting_faults(frames, read, faults)
 
 
 def locate_in_layout(frames: Path) -> tuple[Path, VideoLayout, str] | None:
-    """Return the dataset folder, layout and name of a video by the path of its frames, if any."""
+    """Return (dataset folder, layout, video name) for a folder of frames; None in no layout.
+
+    For example, `DAVIS/bear/RGB` is the video `bear` of `DAVIS`, in the layout `{video}/RGB`.
+    """
     for layout in LAYOUTS:
         pattern = layout.img.split("/")
         if len(frames.parents) >= len(pattern):
@@ -482,32 +506,38 @@ def of_frames(folder: Path, frames: dict[str, Path], name: str) -> Dataset:
 def is_of_pictures(folder: Path, name: str) -> bool:
     """Return whether `folder` has still images, according to the card of the dataset `name`."""
     card_and_split = find_card(name, folder.parent)
-    return (
-        card_and_split is not None
-        and card_and_split[0].kind == "image"
-        and bool(list_images(folder / "RGB"))
-    )
+    if card_and_split is None:
+        return False
+    card, _ = card_and_split
+    return card.kind == "image" and bool(list_images(folder / "RGB"))
 
 
 def pictures_of(folder: Path) -> tuple[VideoFiles, ...]:
     """Return each still image in `folder` as a video of one frame, with its own size and flow."""
-    inputs: dict[str, dict[str, Path]] = {}
+    files_by_kind: dict[str, dict[str, Path]] = {}
     for kind in ("img", "gt", *dict(folders.list_map_folders(folder))):
         kind_folder = folder / arrays.get_file_array(kind).folder
         files = list_images(kind_folder)
-        names = {path.stem: path for path in files}
-        if len(names) < len(files):
+        file_by_stem = {path.stem: path for path in files}
+        if len(file_by_stem) < len(files):
             raise DataError(f"{kind_folder}: two images have the same name. Remove one.")
-        matches = frame_names.match_names(inputs.get("img", names), names, stills=True).frames
-        inputs[kind] = {frame_name: names[name] for name, frame_name in matches.items()}
-    with_flow = {path.name for path in list_entries(folder / "FLOW")}
+        # The images come first and match themselves. Masks and maps are then matched to them.
+        matches = frame_names.match_names(
+            files_by_kind.get("img", file_by_stem), file_by_stem, stills=True
+        ).frames
+        files_by_kind[kind] = {
+            frame_name: file_by_stem[name] for name, frame_name in matches.items()
+        }
+    names_with_flow = {path.name for path in list_entries(folder / "FLOW")}
     videos = []
-    for image_name in sorted(inputs["img"], key=io_images.natural_key):
+    for image_name in sorted(files_by_kind["img"], key=io_images.natural_key):
         flow_folder = folder / "FLOW" / image_name
         frame_files = {
-            kind: by_name[image_name] for kind, by_name in inputs.items() if image_name in by_name
+            kind: by_name[image_name]
+            for kind, by_name in files_by_kind.items()
+            if image_name in by_name
         }
-        if image_name in with_flow and (flows := _list_flow_files(flow_folder)):
+        if image_name in names_with_flow and (flows := _list_flow_files(flow_folder)):
             frame_files["flow"] = flows[0]
         frame = FrameFiles.from_files(image_name, frame_files)
         videos.append(VideoFiles(image_name, folder / "FLOW", image_name, (frame,)))
@@ -539,7 +569,7 @@ def _check_single_layout(folder: Path, layout: VideoLayout, names: list[str]) ->
             subfolder
             for subfolder in candidates
             if Path(subfolder).parts[0] not in names
-            or not _is_beside_frames(Path(subfolder), layout)
+            or not _is_mask_map_or_flow_folder(Path(subfolder), layout)
         ]
         siblings = (path for path in list_entries(folder) if not folders.is_mask_or_result(path))
         candidates += [path.name for path in siblings if path.name not in names]
@@ -555,43 +585,49 @@ def _check_single_layout(folder: Path, layout: VideoLayout, names: list[str]) ->
         )
 
 
-def _is_beside_frames(subfolder: Path, layout: VideoLayout) -> bool:
+def _is_mask_map_or_flow_folder(subfolder: Path, layout: VideoLayout) -> bool:
     """Return whether `subfolder` is named like a video's folder of masks, maps or flow."""
     is_other_kind = folders.guess_kind(subfolder) not in (None, "img")
     return is_other_kind or subfolder.name.startswith(Path(layout.flow).name)
 
 
 def read_video(folder: Path, layout: VideoLayout, name: str, matched: bool = True) -> VideoFiles:
-    """Return the video `name` of the dataset in `folder`, which has `layout`; see `find`.
+    """List the files of one video. Raises DataError if they do not match its frames.
 
-    Raises DataError if its files do not match.
+    Args:
+        folder: The folder of the dataset.
+        layout: The layout of the dataset.
+        name: The name of the video.
+        matched: Whether to pair masks with frames. If not, they are listed in `VideoFiles.masks`.
     """
-    img = folder / layout.img.format(video=name)
-    frames = folders.list_frames(img)
+    frame_folder = folder / layout.img.format(video=name)
+    frames = folders.list_frames(frame_folder)
     if not frames:
-        raise DataError(f"{img}: no frames found. Add them, or remove the folder.")
-    top = layout.img.split("/")[0]
-    auxiliary = (
-        folders.list_maps(img) if top == "{video}" else folders.list_maps(folder / top, name)
+        raise DataError(f"{frame_folder}: no frames found. Add them, or remove the folder.")
+    top_folder = layout.img.split("/")[0]
+    masks_and_maps = (
+        folders.list_maps(frame_folder)
+        if top_folder == "{video}"
+        else folders.list_maps(folder / top_folder, name)
     )
     mask_folder = layout.mask_folder(folder, name)
     masks = list_images(mask_folder) if mask_folder else []
     if matched:
-        auxiliary["gt"] = masks
+        masks_and_maps["gt"] = masks
         masks = []
-    base, inner = layout.flow_place(folder, name)
-    files = _pair_frame_files(frames, auxiliary, _list_flow_files(base / inner))
-    return VideoFiles(name, base, inner, files, masks=tuple(masks))
+    flow_base, flow_inner = layout.flow_place(folder, name)
+    files = _pair_frame_files(frames, masks_and_maps, _list_flow_files(flow_base / flow_inner))
+    return VideoFiles(name, flow_base, flow_inner, files, masks=tuple(masks))
 
 
 def _pair_frame_files(
-    frames: dict[str, Path], auxiliary: dict[str, list[Path]], flows: list[Path]
+    frames: dict[str, Path], masks_and_maps: dict[str, list[Path]], flows: list[Path]
 ) -> tuple[FrameFiles, ...]:
     """Pair the `frames` of a video with their masks, maps and flow images."""
     paired = {"img": frames}
-    for kind, files in (*auxiliary.items(), ("flow", flows)):
-        what = "mask" if kind == "gt" else f"{arrays.get_file_array(kind).key} image"
-        paired[kind] = frame_names.pair_files(frames, files, what)
+    for kind, files in (*masks_and_maps.items(), ("flow", flows)):
+        noun = "mask" if kind == "gt" else f"{arrays.get_file_array(kind).key} image"
+        paired[kind] = frame_names.pair_files(frames, files, noun)
     return tuple(
         FrameFiles.from_files(
             name, {kind: by_frame[name] for kind, by_frame in paired.items() if name in by_frame}

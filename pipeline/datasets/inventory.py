@@ -4,8 +4,8 @@
 `describe_` functions format the result for the terminal.
 """
 
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from vsodpipe.datasets import card as dataset_cards
@@ -17,10 +17,11 @@ from vsodpipe.errors import DataError, counted, shell
 
 @dataclass(frozen=True)
 class DatasetState:
-    """One split of a card, or a dataset without a card, in the data root."""
+    """The found and the expected size of one dataset. All numbers are counts; None is unknown."""
 
     dataset: str
     card: str | None
+    """The key of the dataset's card, such as `davis`; None without a card."""
     state: str
     """present, missing or incomplete."""
     videos: int
@@ -36,10 +37,13 @@ class DatasetState:
 
 
 def inspect_datasets(root: Path, only: str | None = None) -> list[DatasetState]:
-    """Return the state of the splits of all cards, then of datasets without a card.
+    """Return the state of every split of every card, and then of the datasets without a card.
 
-    With `only`, return those of this card, or this dataset. Folders are listed, but files are not
-    opened; the first frame of each video must exist.
+    Files are counted but not opened. Only the first frame of a video is checked for a broken link.
+
+    Args:
+        root: The data root.
+        only: Restricts the result to the card with this key, or to this dataset without a card.
     """
     cards = dataset_cards.load_cards(root)
     states = []
@@ -56,54 +60,72 @@ def inspect_datasets(root: Path, only: str | None = None) -> list[DatasetState]:
 
 
 def _inspect_dataset(root: Path, dataset: str, card: Card | None, split: CardSplit) -> DatasetState:
-    """Count what `dataset` has, and compare it with its `split` of the card."""
-    key = card.key if card else None
-    is_image = card is not None and card.kind == "image"
-    expected_videos = None if is_image else split.count
-    expected_frames = split.count if is_image else split.frames
-    expected_masks = split.masks
+    """Count the videos, frames and masks of a dataset, and compare them with its card's `split`."""
+    has_stills = card is not None and card.kind == "image"
+    state = DatasetState(
+        dataset,
+        card=card.key if card else None,
+        state="missing",
+        videos=0,
+        frames=0,
+        masks=0,
+        expected_videos=None if has_stills else split.count,
+        expected_frames=split.count if has_stills else split.frames,
+    )
     if not (root / dataset).is_dir():
-        return DatasetState(dataset, key, "missing", 0, 0, 0, expected_videos, expected_frames)
+        return state
+
+    expected_masks = split.masks
     try:
         stride = read_stride(root / dataset)
         if card is not None and stride not in (None, card.step):
             # The card's totals hold only for its default stride.
-            counts = [n for n in split.videos.values() if n is not None]
-            are_known = card.step == 1 and counts and len(counts) == len(split.videos)
-            expected_frames = sum(-(-n // (stride or 1)) for n in counts) if are_known else None
+            state = replace(state, expected_frames=_count_strided_frames(card, split, stride or 1))
             expected_masks = None
         videos = catalogue.find(dataset, root).videos
     except DataError as error:
-        return DatasetState(
-            dataset, key, "incomplete", 0, 0, 0, expected_videos, expected_frames, str(error)
-        )
+        return replace(state, state="incomplete", problem=str(error))
+
     frames = [frame for video in videos for frame in video.frames]
-    mask_count = sum(frame.gt is not None for frame in frames)
-    video_count = 0 if is_image else len(videos)
-    video_names = {video.name for video in videos}
-    problem = None
-    if broken := [v.name for v in videos if not v.frames[0].img.exists()]:
-        problem = f"{len(broken)} videos are broken links (first: {broken[0]})"
-    elif missing := [name for name in split.videos if name not in video_names]:
-        problem = f"{len(missing)} of {len(split.videos)} videos are missing"
-    elif expected_videos is not None and video_count < expected_videos:
-        problem = f"{expected_videos - video_count} of {expected_videos} videos are missing"
-    elif expected_frames is not None and len(frames) < expected_frames:
-        problem = f"{expected_frames - len(frames)} of {expected_frames} frames are missing"
-    elif expected_masks is not None and mask_count < expected_masks:
-        problem = f"{expected_masks - mask_count} of {expected_masks} masks are missing"
-    state = "incomplete" if problem else "present"
-    return DatasetState(
-        dataset,
-        key,
+    state = replace(
         state,
-        video_count,
-        len(frames),
-        mask_count,
-        expected_videos,
-        expected_frames,
-        problem,
+        videos=0 if has_stills else len(videos),
+        frames=len(frames),
+        masks=sum(frame.gt is not None for frame in frames),
     )
+    problem = _describe_missing_videos(videos, split) or _describe_shortfall(state, expected_masks)
+    return replace(state, state="incomplete" if problem else "present", problem=problem)
+
+
+def _count_strided_frames(card: Card, split: CardSplit, stride: int) -> int | None:
+    """Return how many frames `import --stride` keeps; None unless all full lengths are known."""
+    lengths = [length for length in split.videos.values() if length is not None]
+    if card.step != 1 or not lengths or len(lengths) != len(split.videos):
+        return None
+    return sum((length + stride - 1) // stride for length in lengths)  # rounded up
+
+
+def _describe_missing_videos(
+    videos: Sequence[catalogue.VideoFiles], split: CardSplit
+) -> str | None:
+    """Describe videos that are broken links, or that the card lists in vain; else return None."""
+    if broken := [video.name for video in videos if not video.frames[0].img.exists()]:
+        return f"{len(broken)} videos are broken links (first: {broken[0]})"
+    if missing := split.videos.keys() - {video.name for video in videos}:
+        return f"{len(missing)} of {len(split.videos)} videos are missing"
+    return None
+
+
+def _describe_shortfall(state: DatasetState, expected_masks: int | None) -> str | None:
+    """Describe the first count that is lower than expected; None if there is none."""
+    for noun, count, expected_count in (
+        ("videos", state.videos, state.expected_videos),
+        ("frames", state.frames, state.expected_frames),
+        ("masks", state.masks, expected_masks),
+    ):
+        if expected_count is not None and count < expected_count:
+            return f"{expected_count - count} of {expected_count} {noun} are missing"
+    return None
 
 
 def describe_own_dataset(state: DatasetState, root: Path) -> str:
@@ -126,7 +148,7 @@ def describe_card(card: Card, root: Path, states: Iterable[DatasetState]) -> str
         "kind": ", ".join((f"{card.kind}s", *card.auxiliary)),
         "masks": card.annotation,
         "mask rule": ", ".join(dict.fromkeys(layout.mask for layout in card.layouts)),
-        "card": card.file and str(card.file),
+        "card": str(card.file) if card.file else None,
         "frame step": None if card.step == 1 else f"{card.step} (import --stride)",
         "protocol": card.protocol,
     }
@@ -146,7 +168,10 @@ def describe_card(card: Card, root: Path, states: Iterable[DatasetState]) -> str
 
 
 def describe_size(kind: str, videos: int | None, frames: int | None) -> str:
-    """Describe the size of a dataset; `frames` is the number of still images, too."""
+    """Format counts as `30 videos, 2079 frames`; a count of None is unknown.
+
+    If the card's `kind` is `image`, `frames` is the number of still images.
+    """
     if kind == "image":
         return "unknown number" if frames is None else counted(frames, "image")
     if videos is None:

@@ -14,21 +14,26 @@ class Removal:
     """The videos that `--remove` names; `*` stands for any text."""
 
     def __init__(self, patterns: Iterable[str]) -> None:
+        # `make_name_key` normalises Unicode, which macOS spells differently.
         self._patterns = {make_name_key(pattern) for pattern in patterns}
+        # Pattern -> its form for fnmatch, in which `[[]` matches a literal bracket.
         self._globs = {p: p.replace("[", "[[]") for p in self._patterns if "*" in p}
         self._used: set[str] = set()
 
     def is_removed(self, name: str) -> bool:
         """Return whether a pattern matches the video `name`, and mark such patterns as used."""
         matches = {pattern for pattern, glob in self._globs.items() if fnmatchcase(name, glob)}
-        matches |= self._patterns & {name}
+        if name in self._patterns:
+            matches.add(name)
         self._used |= matches
         return bool(matches)
 
     def check_used(self, holder: str, names: Sequence[str]) -> None:
-        """Raise UsageError if a pattern has matched no video.
+        """Raise UsageError if a pattern has matched no video in any call of `is_removed`.
 
-        The message names the dataset or store, `holder`, and its videos, `names`.
+        Args:
+            holder: The name of the dataset or store, for the message.
+            names: The names of its videos, which the message suggests.
         """
         unused_patterns = self._patterns - self._used
         if unused_patterns:

@@ -1,4 +1,8 @@
-"""A dataset of synthetic training clips in the data root: `vsodpipe synthetic`."""
+"""Write a dataset of synthetic training clips into the data root, for `vsodpipe synthetic`.
+
+The entry point is `render_dataset`. A clip shows moving textured shapes, or objects from still
+images. Each clip becomes a numbered video folder, such as `000007/RGB` and `000007/GT`.
+"""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -32,9 +36,9 @@ class SyntheticDataset:
 
     folder: Path
     videos: int
-    """Videos in the folder."""
+    """The number of videos in the folder."""
     drawn: int
-    """Videos rendered by this run. The name is a key of the JSON output."""
+    """The number of videos that this call has rendered. The name is a key of the JSON output."""
 
 
 def render_dataset(
@@ -48,52 +52,69 @@ def render_dataset(
     processes: int = 1,
     force: bool = False,
 ) -> SyntheticDataset:
-    """Render `videos` training clips as the dataset `name` in the data root `root`.
+    """Render a dataset of clips, each with three frames and a mask for the middle frame.
 
-    Each clip has three frames, and a mask for the middle one. With `images`, the name of a dataset,
-    its objects move through the clips. `processes` is the number of workers. Existing clips are
-    kept, so the same call continues an interrupted one or adds more. Raises UsageError if the name
-    is taken, and DataError if the folder has other files or, unless `force`, clips of another seed
-    or of other images.
+    Existing clips are kept, so a further call resumes an interrupted one or adds more clips.
+
+    Args:
+        name: The name of the dataset.
+        videos: The number of clips that the dataset should have.
+        root: The data root.
+        reporter: Shows the progress.
+        seed: The random seed.
+        images: A dataset of still images whose objects are animated; None for textured shapes.
+        processes: The number of worker processes.
+        force: Whether to delete the existing clips first.
+
+    Raises:
+        UsageError: If the name is taken.
+        DataError: If the folder has foreign files or, unless `force`, clips of other settings.
     """
     check_name(name, root)
-    source = None if images is None else find_images(images, root)
+    source_images = None if images is None else find_images(images, root)
     settings: dict[str, int | str] = {"seed": seed}
-    if source:
-        settings["images"] = source.fingerprint()
+    if source_images:
+        settings["images"] = source_images.fingerprint()
     folder = root / name
     folder.mkdir(parents=True, exist_ok=True)
     with locks.hold_lock(folder, reporter.say):
-        record = derived.Record("vsodpipe synthetic", settings, {})
-        if (
-            not derived.can_reuse_result(
-                folder / record_files.SYNTHETIC_DATASET, record, force=force
-            )
-            or force
-        ):
+        record = derived.Record("vsodpipe synthetic", settings, inputs={})
+        record_file = folder / record_files.SYNTHETIC_DATASET
+        # This raises for foreign files even with `force`, so that they are never deleted.
+        is_reusable = derived.can_reuse_result(record_file, record, force=force)
+        if force or not is_reusable:
             for path in list_entries(folder):
                 remove_atomically(path)
-            write_bytes(folder / record_files.SYNTHETIC_DATASET, record.dump())
-        existing = {path.name for path in list_entries(folder)}
-        missing = [number for number in range(videos) if f"{number:06d}" not in existing]
+            write_bytes(record_file, record.dump())
+        existing_names = {path.name for path in list_entries(folder)}
+        missing_numbers = [
+            number for number in range(videos) if f"{number:06d}" not in existing_names
+        ]
         with mark_unfinished(folder, force=False):
-            if missing:
+            if missing_numbers:
                 cluster_spec = f"local:{processes}" if processes > 1 else None
                 with (
-                    _prepare_renderer(source, seed, folder, reporter) as render,
-                    reporter.task(f"render {folder.name}", len(missing), "video") as counter,
+                    _prepare_renderer(source_images, seed, folder, reporter) as render,
+                    reporter.task(
+                        f"render {folder.name}", len(missing_numbers), "video"
+                    ) as counter,
                 ):
                     task = partial(_write_video, folder, render)
-                    for _ in cluster.map_unordered(task, missing, cluster_spec, say=reporter.say):
+                    for _ in cluster.map_unordered(
+                        task, missing_numbers, cluster_spec, say=reporter.say
+                    ):
                         counter.advance()
-        return SyntheticDataset(folder, len(list_entries(folder)), len(missing))
+        return SyntheticDataset(folder, len(list_entries(folder)), len(missing_numbers))
 
 
 @contextmanager
 def _prepare_renderer(
     source: SourceImages | None, seed: int, folder: Path, reporter: Reporter
 ) -> Iterator[Callable[[int], Clip]]:
-    """Yield a function that renders the clip of a number, in any process."""
+    """Yield a picklable function `render(clip_number)` for the workers.
+
+    It animates the `source` images, or else shapes, whose textures stay in `folder` meanwhile.
+    """
     if source is not None:
         yield partial(render_clip, source, seed)
         return
@@ -106,10 +127,10 @@ def _render_textures(folder: Path, reporter: Reporter) -> Iterator[Path]:
     """Yield a file with the textures, which all processes share, and remove it afterwards."""
     file = folder / ".textures.partial"
     try:
-        bank = np.lib.format.open_memmap(file, "w+", np.uint8, BANK)
-        reporter.say(f"rendering {len(bank)} textures first")
-        fill_bank(bank)
-        bank.flush()
+        textures = np.lib.format.open_memmap(file, "w+", np.uint8, shape=BANK)
+        reporter.say(f"rendering {len(textures)} textures first")
+        fill_bank(textures)
+        textures.flush()
         yield file.resolve()
     finally:
         remove(file)
@@ -117,11 +138,13 @@ def _render_textures(folder: Path, reporter: Reporter) -> Iterator[Path]:
 
 @cache
 def _load_textures(textures: Path) -> Bank:
+    """Memory-map the file from `_render_textures`, once in each process."""
     bank: Bank = np.load(textures, mmap_mode="r")
     return bank
 
 
 def _render_shapes(textures: Path, seed: int, number: int) -> Clip:
+    """Render the clip with this `number` from shapes with the textures in the file `textures`."""
     return training_clip(seed, number, _load_textures(textures))
 
 

@@ -37,11 +37,14 @@ class SourceImages:
     pairs: tuple[tuple[Path, Path], ...]
     """File of each image and of its mask."""
     reading: mask_decoding.MaskEncoding
+    """How the mask files encode the foreground."""
 
     def fingerprint(self) -> str:
         """Return a hash of the content of all images and masks."""
         files = (file for pair in self.pairs for file in pair)
-        return compute_fingerprints([{str(number): file for number, file in enumerate(files)}])[0]
+        numbered_files = {str(number): file for number, file in enumerate(files)}
+        (fingerprint,) = compute_fingerprints([numbered_files])
+        return fingerprint
 
 
 def find_images(dataset: str, root: Path) -> SourceImages:
@@ -57,13 +60,21 @@ def find_images(dataset: str, root: Path) -> SourceImages:
 def render_clip(
     images: SourceImages, seed: int, number: int
 ) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
-    """Return three frames (3, H, W, 3), and the mask (H, W) of what moves in the middle one.
+    """Render one clip from randomly chosen images. Raises DataError if all objects are too small.
 
-    Raises DataError if no image has an object.
+    Args:
+        images: The images to choose from.
+        seed: The random seed of the dataset.
+        number: The index of the clip. The same seed and index always give the same clip.
+
+    Returns:
+        Three frames (3, H, W, 3), and the mask (H, W) of the moving object in the middle frame.
     """
     objects = []
-    for index in np.random.default_rng([seed, number, 1]).permutation(len(images.pairs)):
-        if cutout := _load_object(*images.pairs[index], images.reading):
+    rng = np.random.default_rng([seed, number, 1])  # the 1 gives this choice its own random stream
+    for index in rng.permutation(len(images.pairs)):
+        image_file, mask_file = images.pairs[index]
+        if cutout := _load_object(image_file, mask_file, images.reading):
             objects.append(cutout)
         if len(objects) == IMAGES_PER_CLIP:
             break
@@ -79,12 +90,13 @@ def render_clip(
 def _load_object(
     image_file: Path, mask_file: Path, encoding: mask_decoding.MaskEncoding
 ) -> photographs.Photo | None:
+    """Load an image and its mask, reduced to `MAX_SIDE`; None if the object is too small."""
     image = read_image(image_file)
     mask = mask_decoding.read_soft_mask(mask_file, encoding)
     check_size(mask_file, mask.shape, image.shape[:2], "like its image", "Replace the mask.")
     scale = MAX_SIDE / max(mask.shape)
     if scale < 1:
-        size = [max(1, round(scale * side)) for side in mask.shape[::-1]]
-        image = np.asarray(cv2.resize(image, size, interpolation=cv2.INTER_AREA), np.uint8)
-        mask = np.asarray(cv2.resize(mask, size, interpolation=cv2.INTER_AREA), np.uint8)
+        width_height = [max(1, round(scale * side)) for side in mask.shape[::-1]]
+        image = np.asarray(cv2.resize(image, width_height, interpolation=cv2.INTER_AREA), np.uint8)
+        mask = np.asarray(cv2.resize(mask, width_height, interpolation=cv2.INTER_AREA), np.uint8)
     return photographs.photo(image, mask)

@@ -2,7 +2,8 @@
 
 The key, such as `edge`, names the array in a sample. The role says what the values mean; see
 `ROLE_WORDS`. Built-in maps, such as depth, have a fixed role. `parse_options` parses the option,
-and `MapName.choose_array` detects a missing role from the files.
+and `MapName.choose_array` detects a missing role from the files. `describe_map` and
+`note_unused_folders` tell the user which maps are read. An *own* map is one that is not built in.
 """
 
 import os
@@ -43,19 +44,26 @@ class MapName:
         """Parse `edge` or `edge:mask`. Raises UsageError if a map cannot have this name or role."""
         key, has_role, role = text.partition(":")
         if key not in arrays.MAP_KINDS:
+            # Called only to raise for a bad key or role. "mask" stands in for an omitted role.
             arrays.name_own_map(key, role if has_role else "mask")
         elif has_role:
             raise UsageError(f"map {key}: is built in, and has its role. Remove :{role}.")
         return cls(key, role or None)
 
     def inherit_role(self, names: Iterable[str]) -> "MapName":
-        """Return a copy that takes a missing role from the array of the same key among `names`."""
+        """Return a copy whose role, if omitted, is that of an existing map with the same key.
+
+        `names` are the names of the existing arrays, such as `img` and `edge.mask`.
+        """
         user_arrays = (array for array in map(arrays.get_array, names) if array.is_own)
         roles = (array.role.name for array in user_arrays if array.key == self.key)
         return MapName(self.key, self.role or next(roles, None))
 
     def choose_array(self, files: Sequence[Path]) -> Array:
-        """Return the array that the `files` of the map hold. Raises DataError for a bad file."""
+        """Return the array definition for this map. An omitted role is detected from its `files`.
+
+        Warns if a built-in map loses precision. Raises DataError for an unreadable file.
+        """
         if self.key in arrays.MAP_KINDS:
             array = arrays.get_file_array(self.key)
             array_files.warn_of_lost_precision(array, files[:1])
@@ -77,7 +85,10 @@ def is_present(source: str) -> bool:
 
 
 def parse_options(texts: Iterable[str]) -> dict[MapName, Path]:
-    """Return the folder or pattern of each map of `--map`. Raises UsageError and DataError."""
+    """Parse the values of `--map`, and return each map's absolute folder or pattern.
+
+    Raises UsageError for a malformed or repeated map, and DataError for a missing folder.
+    """
     maps: dict[MapName, Path] = {}
     for text in texts:
         name, _, source = text.partition("=")
@@ -98,7 +109,14 @@ def make_key(folder: str) -> str:
 
 
 def describe_map(array: Array, files: int, frames: int, is_detected: bool) -> str:
-    """Return how a map is read, and for how many frames there are `files`."""
+    """Return a line for the user, such as `edge: 40 of 50 frames, with the role mask (0 and 1)`.
+
+    Args:
+        array: The definition of the map.
+        files: The number of frames that have the map.
+        frames: The number of all frames.
+        is_detected: Whether the role was guessed. The line then says how to set another.
+    """
     text = f"{array.key}: {files} of {frames} frames"
     if not array.is_own:
         return text

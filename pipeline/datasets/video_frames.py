@@ -1,4 +1,4 @@
-"""The frames of any video: a file, a folder, or images in memory."""
+"""The public `vsodpipe.read_frames`, which reads a video file, a folder, or images in memory."""
 
 import os
 from collections.abc import Iterable, Iterator
@@ -36,9 +36,9 @@ def read_frames(video: Video) -> Iterator[NDArray[np.uint8]]:
     if not isinstance(video, (str, os.PathLike)):
         shape = getattr(video, "shape", None)  # a single frame would be split into rows
         if not isinstance(video, Iterable) or (shape is not None and len(shape) != 4):
-            what = type(video).__name__ if shape is None else f"shape {tuple(shape)}"
+            description = type(video).__name__ if shape is None else f"shape {tuple(shape)}"
             raise UsageError(
-                f"video: expected a file, a folder or several frames, got {what}. "
+                f"video: expected a file, a folder or several frames, got {description}. "
                 "Pass a single frame as [frame]."
             )
         return map(to_rgb, video)

@@ -1,8 +1,12 @@
 """Propose options of `vsodpipe flow` that match the flow that a data root already has.
 
 Flow of different settings cannot share a dataset, and should not be mixed in a training. A record
-is the flow.json beside computed flow. `read_options` turns a record's settings back into options,
-and `propose_options` finds the nearest record for a dataset.
+is the flow.json beside computed flow.
+
+- For a dataset, `propose_settings` finds the nearest record and returns options as a dict.
+  `propose_options` formats that dict for the shell, and `propose_arguments` for HTTP.
+- For a given record, `read_options` returns the options as a dict, and `reproduce_options` for the
+  shell. `read_engine` and `name_engine` cover only the engine.
 """
 
 import re
@@ -40,7 +44,7 @@ OPTIONS = {
 }
 """Options of `vsodpipe flow` that are in a record, with their defaults."""
 FILES = "files"
-"""Key in a record's `made`: the paths that `--engine` and `--weights` had, if they were files."""
+"""The key under which a record's details (`made`) keep the paths of `--engine` and `--weights`."""
 _PUBLISHED_WEIGHTS = re.compile("[A-Z0-9_]+")
 """The name of weights that can be downloaded, such as C_T_V2."""
 VECTOR_FOLDERS = ("_RAW", "_FLO", "_KITTI")
@@ -60,22 +64,26 @@ class RecordedEngine:
 def read_engine(
     fingerprint: Mapping[str, Any], files: Mapping[str, str] | None = None
 ) -> RecordedEngine:
-    """Return the options that give an engine this `fingerprint` again.
+    """Reconstruct the options of the engine that a record describes.
 
-    `files` are the paths that the record has under FILES; those that still exist are used.
+    Args:
+        fingerprint: The entry `engine` of the record's settings.
+        files: Option name -> recorded path, for an engine or weights from the user's files. A path
+            that still exists becomes the value of its option.
     """
     options = {key: fingerprint[key] for key in ENGINE_OPTIONS if fingerprint.get(key) is not None}
-    missing = []
+    file_options = []
+    # An engine from the user's Python file has the entry `source`, or is named after that file.
     if "source" in fingerprint or own_code.parse_file_spec(str(options.get("engine"))):
-        missing.append("engine")
+        file_options.append("engine")
     if "weights" in options and not _PUBLISHED_WEIGHTS.fullmatch(str(options["weights"])):
-        missing.append("weights")
+        file_options.append("weights")
     paths = files.items() if isinstance(files, Mapping) else ()
     existing_files = {
         key: path for key, path in paths if key in options and Path(str(path)).exists()
     }
     return RecordedEngine(
-        options | existing_files, tuple(key for key in missing if key not in existing_files)
+        options | existing_files, tuple(key for key in file_options if key not in existing_files)
     )
 
 
@@ -86,8 +94,8 @@ def propose_settings(dataset: str, root: Path) -> dict[str, Any]:
     dataset. Without any flow, the options suit this machine. `root` may also be a txt list.
     """
     if (record := _find_nearest_record(dataset, root)) is not None:
-        return _select_settings(record.settings, record.made.get(FILES))
-    words = hints.suggest_options("flow")
+        return _read_non_default_options(record.settings, record.made.get(FILES))
+    words = hints.suggest_options("flow")  # flags and values alternate
     flags = (flag.removeprefix("--") for flag in words[::2])
     return dict(zip(flags, words[1::2], strict=True))
 
@@ -119,7 +127,8 @@ def _find_nearest_record(dataset: str, root: Path) -> derived.Record | None:
     if is_list(root):
         with suppress(DataError):  # commands that use this list report it
             return next(_read_records(root), None)
-    group = dataset.rpartition("_")[0] or dataset
+    group = dataset.rpartition("_")[0] or dataset  # DAVIS for DAVIS_train
+    # False sorts first: the dataset itself, then its group, then the rest.
     names = sorted(
         (path.name for path in folders.list_entries(root)),
         key=lambda name: (name != dataset, not name.startswith(f"{group}_"), name),
@@ -146,13 +155,16 @@ def propose_arguments(dataset: str, root: Path) -> dict[str, Any]:
 
 def reproduce_options(settings: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the non-default options that give flow with the `settings` of a record."""
-    return format_settings(_select_settings(settings))
+    return format_settings(_read_non_default_options(settings))
 
 
 def read_options(
     settings: Mapping[str, Any], files: Mapping[str, str] | None = None
 ) -> dict[str, Any]:
-    """Return all options of `vsodpipe flow` in the `settings` of a record; see `read_engine`."""
+    """Return option name -> value for the `settings` of a record, including default values.
+
+    `files` is as in `read_engine`. A lost engine file becomes the placeholder `FILE.py`.
+    """
     values = {key: settings.get(key) for key in OPTIONS if key not in ENGINE_OPTIONS}
     engine = read_engine(settings.get("engine") or {}, files)
     values |= engine.options
@@ -164,9 +176,10 @@ def read_options(
     return options
 
 
-def _select_settings(
+def _read_non_default_options(
     settings: Mapping[str, Any], files: Mapping[str, str] | None = None
 ) -> dict[str, Any]:
+    """Return the result of `read_options` without the options that have their default value."""
     options = read_options(settings, files)
     return {key: value for key, value in options.items() if value != OPTIONS.get(key)}
 
@@ -184,6 +197,7 @@ def _read_records(folder: Path) -> Iterator[derived.Record]:
     """Yield the records of the flow that vsodpipe has computed for the dataset in `folder`."""
     for record in map(derived.read_record, _list_record_files(folder)):
         engine = record.settings.get("engine") if record else None
+        # Flow of another program has the engine "unknown".
         if record and isinstance(engine, dict) and engine.get("engine") != "unknown":
             yield record
 

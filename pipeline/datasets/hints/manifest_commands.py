@@ -4,6 +4,9 @@ A selection (a manifest of `--name`, with some videos or several datasets) recor
 `made_by`, and a manifest of txt lists in `converted_by`. For any other manifest, the command
 follows from its name and root. `list_commands` handles all three cases.
 
+`format_update` and `format_rewrite` join these commands to one shell line. `propose_update` starts
+from datasets instead of a manifest, and `format_conversion` from txt lists.
+
 `flows` needs these hints but may not import `manifest`, so this module reads the JSON itself.
 """
 
@@ -24,7 +27,7 @@ MANIFESTS = Path("manifests")
 """The default folder of manifests."""
 _HEAD_BYTES = 2**15
 """Bytes that are read of a manifest: enough for all fields before `datasets`."""
-_PROGRAM = ["vsodpipe", "manifest"]
+_MANIFEST_COMMAND = ["vsodpipe", "manifest"]
 
 
 ManifestHead = dict[str, Any]
@@ -57,20 +60,20 @@ def split_commands(made_by: object) -> list[list[str]]:
         words = shlex.split(made_by) if isinstance(made_by, str) else []
         groups = groupby(words, lambda word: word == "&&")
         commands = [list(group) for is_separator, group in groups if not is_separator]
-        return commands if all(command[:2] == _PROGRAM for command in commands) else []
+        return commands if all(command[:2] == _MANIFEST_COMMAND for command in commands) else []
     return []
 
 
 def format_rewrite(file: Path) -> str:
-    """Return `list_commands` as one shell line for a selection; empty for other manifests."""
+    """Return the shell line that rewrites a selection; empty if `file` is not a selection."""
     if not split_commands(read_head(file).get("made_by")):
         return ""
-    return " && ".join(_list_commands(file, set()))
+    return " && ".join(list_commands(file))
 
 
 def list_commands(file: Path) -> list[str]:
     """Return the commands that rewrite the input manifests of `file`, and then `file` itself."""
-    return list(_list_commands(file, set()))
+    return list(_walk_commands(file, visited=set()))
 
 
 def format_update(file: Path, root: Path) -> str:
@@ -78,40 +81,51 @@ def format_update(file: Path, root: Path) -> str:
     out_option = list_out_option(file.parent) if file.suffix == ".json" else ()
     if "converted_by" in read_head(file):
         return " && ".join(list_commands(file))
-    return format_rewrite(file) or shell(*_PROGRAM, *out_option, *catalogue.data_option(root))
+    return format_rewrite(file) or shell(
+        *_MANIFEST_COMMAND, *out_option, *catalogue.data_option(root)
+    )
 
 
 def format_conversion(lists: Sequence[Path]) -> str:
-    """Return the command that writes the manifest of `lists`, without replacing them."""
+    """Return the command that converts txt `lists` to a manifest.
+
+    If a list lies in the default output folder, the command writes to a subfolder, so that the list
+    is not overwritten.
+    """
     would_overwrite = any(
         os.path.realpath(file.parent) == os.path.realpath(MANIFESTS) for file in lists
     )
     out_option = ("--out", MANIFESTS / "with_flow") if would_overwrite else ()
-    return shell(*_PROGRAM, *lists, *out_option)
+    return shell(*_MANIFEST_COMMAND, *lists, *out_option)
 
 
-def _list_commands(file: Path, visited: set[str]) -> Iterator[str]:
+def _walk_commands(file: Path, visited: set[str]) -> Iterator[str]:
+    """Yield the commands that rewrite `file`, after those of the manifests that it was made from.
+
+    `visited` collects the real paths of the manifests, so that each is handled only once.
+    """
     if os.path.realpath(file) in visited:
         return
     visited.add(os.path.realpath(file))
     head = read_head(file)
     out_option = list_out_option(file.parent)
-    if "made_by" in head:
+    if "made_by" in head:  # a selection
         for words in split_commands(head["made_by"]):
-            input_names = takewhile(lambda word: not word.startswith("--"), words[2:])
+            arguments = words[len(_MANIFEST_COMMAND) :]
+            input_names = takewhile(lambda word: not word.startswith("--"), arguments)
             for name in input_names:
                 input_file = _find_manifest(name)
                 if input_file is not None:
-                    yield from _list_commands(input_file, visited)
+                    yield from _walk_commands(input_file, visited)
             yield shell(*words, *out_option)
-    elif conversions := split_commands(head.get("converted_by")):
+    elif conversions := split_commands(head.get("converted_by")):  # made from txt lists
         for words in conversions:
             yield shell(*words, *out_option)
-    elif "store" in head:
-        yield shell(*_PROGRAM, _locate_root(file, head), *out_option)
-    elif head:
+    elif "store" in head:  # the manifest of a store, whose root is that store
+        yield shell(*_MANIFEST_COMMAND, _locate_root(file, head), *out_option)
+    elif head:  # the manifest of dataset folders
         data_option = catalogue.data_option(_locate_root(file, head))
-        yield shell(*_PROGRAM, head.get("name"), *out_option, *data_option)
+        yield shell(*_MANIFEST_COMMAND, head.get("name"), *out_option, *data_option)
 
 
 def _find_manifest(name: str) -> Path | None:
@@ -124,6 +138,7 @@ def _find_manifest(name: str) -> Path | None:
 
 
 def _locate_root(file: Path, head: ManifestHead) -> str:
+    """Return the URL or path of a manifest's `root`, which is recorded relative to its `file`."""
     root: str = head["root"]
     return root if "://" in root else str(shorten_path(Path(os.path.realpath(file.parent / root))))
 
@@ -134,16 +149,16 @@ def propose_update(datasets: Collection[str], root: Path) -> str:
     If the newest manifest of these datasets is a selection, the command rewrites that selection,
     since the user is probably working with it.
     """
-    files = []
+    times_and_files = []
     for file in MANIFESTS.glob("*.json"):
         with suppress(OSError):  # a dangling link
-            files.append((file.stat().st_mtime_ns, file))
-    rewrite = ""
-    for _, file in sorted(files, reverse=True):
+            times_and_files.append((file.stat().st_mtime_ns, file))
+    selection_command = ""
+    for _, file in sorted(times_and_files, reverse=True):
         if lists_any(file, datasets, root):
-            rewrite = format_rewrite(file)
+            selection_command = format_rewrite(file)
             break
-    return rewrite or shell(*_PROGRAM, *catalogue.data_option(root))
+    return selection_command or shell(*_MANIFEST_COMMAND, *catalogue.data_option(root))
 
 
 def lists_any(file: Path, datasets: Collection[str], root: Path) -> bool:
@@ -156,5 +171,6 @@ def lists_any(file: Path, datasets: Collection[str], root: Path) -> bool:
         return False
     with suppress(OSError, ValueError, RecursionError, KeyError, TypeError, AttributeError):
         splits = json.loads(file.read_bytes())["datasets"]
+        # A hold-out split has its own name; `origin` is the dataset that has its files.
         return any((split.get("origin") or split["dataset"]) in datasets for split in splits)
     return False

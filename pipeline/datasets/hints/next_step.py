@@ -23,11 +23,18 @@ class DatasetProgress:
 
     name: str
     split: str | None
+    """The split, such as `train` or `test`; None if neither a card nor the name tells it."""
     has_videos: bool
     """False for still images."""
     has_masks: bool
     flow: Literal["none", "vectors", "partial", "images"]
-    """`vectors` are files that only a store can use; `partial` images lack some last frames."""
+    """Which flow exists.
+
+    - none: some videos have no flow.
+    - vectors: vector files only, which have to be packed before a training can read them.
+    - partial: flow images, except for the last frame of some videos.
+    - images: flow images for all videos.
+    """
     root: Path | None = None
     """The data root, if the dataset is a folder there that commands find by `name`."""
     store: str | None = None
@@ -44,11 +51,11 @@ class ManifestProgress:
     """The manifest of the datasets."""
 
     name: str
-    """As --manifest takes it."""
+    """The manifest's name or path, as the value of `--manifest`."""
     command: str = ""
     """The command that rewrites the manifest; empty if unknown."""
     is_selection: bool = False
-    """Whether the manifest is a selection, hold-out or mixture, which commands must name itself."""
+    """Whether it is a selection, hold-out or mixture. `pack` then takes it, not a dataset."""
 
 
 def inspect_folder(name: str, root: Path) -> DatasetProgress:
@@ -57,11 +64,12 @@ def inspect_folder(name: str, root: Path) -> DatasetProgress:
     flow: Literal["none", "vectors", "images"] = "none"
     if all(video.has_flow_images for video in videos):
         flow = "images"
-    elif _has_only_vectors(videos):
+    elif _all_have_vectors(videos):
         flow = "vectors"
+    _, split = catalogue.group_in(catalogue.load_cards(root), name)
     return DatasetProgress(
         name,
-        catalogue.group_in(catalogue.load_cards(root), name)[1],
+        split,
         has_videos=any(len(video.frames) > 1 for video in videos),
         has_masks=any(frame.gt for video in videos for frame in video.frames),
         flow=flow,
@@ -69,7 +77,8 @@ def inspect_folder(name: str, root: Path) -> DatasetProgress:
     )
 
 
-def _has_only_vectors(videos: Sequence[catalogue.VideoFiles]) -> bool:
+def _all_have_vectors(videos: Sequence[catalogue.VideoFiles]) -> bool:
+    """Return whether there is a format of flow vectors for which every video has a folder."""
     return any(
         all(v.flow_beside(suffix).is_dir() for v in videos) for suffix in flow_hints.VECTOR_FOLDERS
     )
@@ -90,26 +99,31 @@ def propose_command(
     Args:
         datasets: The datasets that a command has worked on.
         manifest: Their manifest, if it is known.
-        network: The network and the options of its training, if the user has chosen one.
+        network: The user's arguments for `train`, if any, such as `("dbsnet", "--stage", "debug")`.
         run: The folder of a finished training of `network`.
     """
     if run is not None and manifest is not None:
-        return _propose_test(datasets, manifest, network[0], run)
+        return _propose_test(datasets, manifest, model=network[0], run=run)
     if not network and any(dataset.lacks_flow for dataset in datasets):
         return _propose_missing_flow([d for d in datasets if d.lacks_flow], manifest)
     if manifest is None:
         return _propose_manifest(datasets)
-    network = network or _choose_network(datasets)
+    network = network or _choose_train_arguments(datasets)
     if network:
         return shell("vsodpipe", "train", *network, "--manifest", manifest.name)
-    return next(filter(None, map(_propose_viewing, datasets)), "")
+    for dataset in datasets:  # nothing can be trained
+        if command := _propose_viewing(dataset):
+            return command
+    return ""
 
 
 def _list_data_option(dataset: DatasetProgress) -> tuple[str, ...]:
+    """Return `("--data", ROOT)` if the dataset is in another data root than the default."""
     return () if dataset.root is None else catalogue.data_option(dataset.root)
 
 
 def _propose_manifest(datasets: Sequence[DatasetProgress]) -> str:
+    """Return the `vsodpipe manifest` command that lists the current files of `datasets`."""
     root = datasets[0].root or catalogue.data_root(None)
     return manifest_commands.propose_update([dataset.name for dataset in datasets], root)
 
@@ -119,7 +133,7 @@ def _propose_missing_flow(
 ) -> str:
     """Return the command that gives `datasets` flow that a training can read."""
     first = datasets[0]
-    if first.root is None:
+    if first.root is None:  # `vsodpipe flow` cannot find this dataset by its name
         return _propose_viewing(first)
     if first.flow == "vectors":
         if manifest is not None and manifest.is_selection:
@@ -145,17 +159,20 @@ def _propose_flow(datasets: Sequence[DatasetProgress], root: Path) -> str:
     return shell("vsodpipe", "flow", *dict.fromkeys(names), *options, *_list_data_option(first))
 
 
-def _choose_network(datasets: Sequence[DatasetProgress]) -> tuple[str, ...]:
-    """Return the network and the options of a training that works on `datasets`, if any does."""
-    training = [dataset for dataset in datasets if dataset.split == "train"]
-    training = training or [dataset for dataset in datasets if dataset.split is None]
+def _choose_train_arguments(datasets: Sequence[DatasetProgress]) -> tuple[str, ...]:
+    """Return a network and its options for `vsodpipe train`; empty if `datasets` suit none.
+
+    Data with masks and flow images gets DBSNet. Still images without flow get DPA's pretraining.
+    """
+    train_sets = [dataset for dataset in datasets if dataset.split == "train"]
+    train_sets = train_sets or [dataset for dataset in datasets if dataset.split is None]
     # a network that takes flow leaves still images out
-    training = [dataset for dataset in training if dataset.has_videos] or training
-    if not training or not all(dataset.has_masks for dataset in training):
+    train_sets = [dataset for dataset in train_sets if dataset.has_videos] or train_sets
+    if not train_sets or not all(dataset.has_masks for dataset in train_sets):
         return ()
-    if all(dataset.flow == "images" for dataset in training):
+    if all(dataset.flow == "images" for dataset in train_sets):
         return ("dbsnet",)
-    if any(dataset.has_videos for dataset in training):
+    if any(dataset.has_videos for dataset in train_sets):
         return ()
     # Unlike DBSNet, dpa_pretrain has no stage that is useful on a CPU.
     stage_option = () if hints.has_gpu() else ("--stage", "debug")
@@ -175,9 +192,10 @@ def _propose_viewing(dataset: DatasetProgress) -> str:
 def _propose_test(
     datasets: Sequence[DatasetProgress], manifest: ManifestProgress, model: str, run: Path
 ) -> str:
-    """Return the commands that write the saliency maps of a run, after the flow that they need.
+    """Return the `vsodpipe test` command for a finished run.
 
-    A manifest without test data has only its training videos to show.
+    If test sets lack flow, the commands for flow and manifest come first. Without any test set, the
+    command runs on the first training set.
     """
     test_command = shell(
         "vsodpipe", "test", model, "--checkpoint", run, "--manifest", manifest.name

@@ -243,7 +243,7 @@ def check_name(name: str, root: Path) -> None:
     for card in dataset_cards.load_cards(root).values():
         names = {card.key, card.name, *(card.get_dataset_name(split) for split in card.splits)}
         # Users may have taken the name before vsodpipe had a card for it.
-        is_free = card.key in dataset_cards.LATER_CARDS and card.file is None
+        is_free = card.key in dataset_cards.OVERRIDABLE_CARDS and card.file is None
         if name.lower() in {n.lower() for n in names} and not is_free:
             raise UsageError(
                 f"{name} is a known dataset. Choose another name for your videos, or import the "

@@ -3,6 +3,9 @@
 JPEG leaves noise around an object that is as strong as the contrast of its darkest parts, so no
 threshold separates them. Each pixel is compared with both the frame and the background colour
 instead, and its neighbours decide where these are too similar.
+
+`read_cut_out` returns the mask, for encodings that `is_lossy` accepts. `check_readable` refuses
+hopeless files, and `measure_threshold_iou` tells whether a plain threshold would do.
 """
 
 from collections.abc import Sequence
@@ -42,7 +45,11 @@ class CutOut:
 
 
 def is_lossy(encoding: object) -> bool:
-    """Return whether `encoding` is that of cut-outs in JPEG or WebP files."""
+    """Return whether `encoding` is that of cut-outs in JPEG or WebP files.
+
+    `mask_values.detect_cut_outs` marks these by a foreground colour that is the background colour
+    XOR `CUT_OUT_CONTRAST`.
+    """
     return (
         isinstance(encoding, mask_decoding.MaskEncoding)
         and encoding.by == "colour"
@@ -60,32 +67,50 @@ def read_cut_out(
 def compare_with_frame(
     file: str | Path, image: NDArray[np.uint8], encoding: mask_decoding.MaskEncoding
 ) -> CutOut:
-    """Do the same as `read_cut_out` for a frame that is decoded, as RGB (H, W, 3)."""
+    """Return the mask in the cut-out `file`, given its decoded frame `image`, RGB (H, W, 3)."""
     cut_out = images.read_image(file)
     images.check_size(file, cut_out.shape[:2], image.shape[:2], "like its frame", "Resize it.")
-    background = np.array(list(encoding.background.to_bytes(3)), np.float32)
+    return _infer_mask(_compute_log_odds(cut_out, image, encoding.background))
+
+
+def _compute_log_odds(
+    cut_out: NDArray[np.uint8], image: NDArray[np.uint8], background_colour: int
+) -> NDArray[np.float32]:
+    """Return the log odds (H, W) that a pixel shows the frame, not the background 0xRRGGBB."""
+    background = np.array(list(background_colour.to_bytes(3)), np.float32)
     is_grey = bool((cut_out == cut_out[..., :1]).all())
-    transform = TO_LUMA_CHROMA[: 1 if is_grey else 3].T
+    channel_count = 1 if is_grey else 3  # a grey cut-out is compared by luma alone
+    transform = TO_LUMA_CHROMA[:channel_count].T
     observed = (cut_out - background) @ transform
     expected = (image - background) @ transform
-    to_background = np.square(observed).sum(axis=2)
-    to_frame = np.square(observed - expected).sum(axis=2)
-    noise = 2 * cv2.blur(np.minimum(to_background, to_frame), (7, 7)) + 1
-    log_odds = (to_background - to_frame) / (2 * noise)
+    background_error = np.square(observed).sum(axis=2)
+    frame_error = np.square(observed - expected).sum(axis=2)
+    # Assume Gaussian noise, and estimate its local variance from the smaller of the two errors.
+    variance = 2 * cv2.blur(np.minimum(background_error, frame_error), (7, 7)) + 1
+    return np.asarray((background_error - frame_error) / (2 * variance))
+
+
+def _infer_mask(log_odds: NDArray[np.float32]) -> CutOut:
+    """Turn the log odds of single pixels into a mask, in which neighbours tend to agree."""
+    # The belief ranges from -1 for certain background to 1 for certain foreground.
     belief = np.tanh((log_odds - BACKGROUND_BIAS) / 2)
     for _ in range(ITERATIONS):  # mean-field inference
         neighbours = cv2.blur(belief, (5, 5))
         belief = np.tanh((log_odds - BACKGROUND_BIAS + NEIGHBOUR_WEIGHT * neighbours) / 2)
     mask = belief > 0
-    is_near = cv2.dilate(mask.astype(np.uint8), np.ones((5, 5), np.uint8)) > 0
-    is_uncertain = is_near & (np.abs(log_odds) < 1) & (np.abs(neighbours) < 0.6)
+    # A pixel at the object is uncertain if neither its colour nor its neighbours are decisive.
+    is_near_object = cv2.dilate(mask.astype(np.uint8), np.ones((5, 5), np.uint8)) > 0
+    is_uncertain = is_near_object & (np.abs(log_odds) < 1) & (np.abs(neighbours) < 0.6)
     return CutOut(mask, int(is_uncertain.sum()))
 
 
 def check_readable(
     files: Sequence[str | Path], frames: Sequence[str | Path], encoding: mask_decoding.MaskEncoding
 ) -> None:
-    """Raise DataError if even their `frames` do not tell where the objects in cut-outs end."""
+    """Raise DataError if too many pixels are uncertain in a sample of the cut-outs `files`.
+
+    `frames` has the path of the frame of each cut-out.
+    """
     samples = [read_cut_out(file, frame, encoding) for file, frame in _sample_pairs(files, frames)]
     area = sum(int(sample.mask.sum()) for sample in samples)
     share = sum(sample.uncertain for sample in samples) / max(area, 1)
@@ -100,7 +125,7 @@ def check_readable(
 def measure_threshold_iou(
     files: Sequence[str | Path], frames: Sequence[str | Path], encoding: mask_decoding.MaskEncoding
 ) -> float:
-    """Return the IoU of the masks that `encoding` alone gives with those that use the `frames`."""
+    """Return the IoU between plain thresholding and `read_cut_out`, on a sample of the cut-outs."""
     intersection = union = 0
     for file, frame in _sample_pairs(files, frames):
         rough = mask_decoding.read_mask(file, encoding)
@@ -113,5 +138,6 @@ def measure_threshold_iou(
 def _sample_pairs(
     files: Sequence[str | Path], frames: Sequence[str | Path]
 ) -> Sequence[tuple[str | Path, str | Path]]:
+    """Return a few evenly spaced pairs (cut-out, frame)."""
     positions = images.sample_evenly(range(len(files)), mask_values.CUT_OUT_SAMPLE_SIZE)
     return [(files[position], frames[position]) for position in positions]

@@ -6,6 +6,10 @@
 Masks are stored as black and white, as 0 and 1, as numbers or colours of objects, or in the alpha
 channel. A single file does not show which (255 may be an object or void), so the encoding is
 detected for a whole dataset, saved in its manifest, and used by all commands.
+
+Decoding has three steps. `decode_pixels` gives the file's *pixels*. `extract_values` reduces each
+pixel to one *value*: grey, alpha or colour. `values_to_levels` maps values to *levels*, from 0 for
+background to 255 for foreground. *Void* pixels are unlabelled.
 """
 
 from __future__ import annotations
@@ -32,6 +36,7 @@ _ENCODING_TEXT = re.compile(
     r"(grey|alpha|colour) background=(\w{1,6})(?: foreground=(\w{1,6}))?(?: void=(\w{1,6}))?"
     r"( palettes=vary)?"
 )
+"""Matches an encoding in a manifest, such as `grey background=0 void=255`."""
 
 
 Kind = Literal["grey", "alpha", "colour"]
@@ -45,6 +50,7 @@ class MaskEncoding:
     """
 
     by: Kind
+    """Which property of a pixel holds the mask."""
     background: int = 0
     foreground: int | None = None
     """Values nearer to this than to the background are foreground, with soft edges in between.
@@ -52,7 +58,7 @@ class MaskEncoding:
     void: int | None = None
     """Value of pixels to ignore, which count as background here."""
     has_varying_palettes: bool = False
-    """Whether files give a colour different entries, so that only the colour names an object."""
+    """Whether a colour's palette index differs between files, and so cannot be an object ID."""
 
     def __str__(self) -> str:
         """Return the text used in manifests."""
@@ -88,9 +94,12 @@ WHITE_ON_BLACK = MaskEncoding("grey", 0, 255)
 
 @dataclass(frozen=True, slots=True)
 class Pixels:
-    """A decoded mask: `values`, (H, W) grey or (H, W, 3) RGB, and `alpha` (H, W) if it has any.
+    """The decoded content of a mask file.
 
-    With a palette, `index` is (H, W), and the others have its 256 entries instead of pixels.
+    Attributes:
+        values: Grey (H, W) or RGB (H, W, 3). For a palette image, the palette: (256,) or (256, 3).
+        alpha: The opacity (H, W), or (256,) for a palette image; None without transparency.
+        index: The palette index (H, W) of each pixel; None without a palette.
     """
 
     values: NDArray[Any]
@@ -152,9 +161,11 @@ def decode_pixels(path: str | Path, data: bytes) -> Pixels:
 
 
 def _decode_palette(image: Image.Image) -> Pixels:
+    """Return the indices of a palette image, with the colour and opacity of all 256 entries."""
     index = np.array(image)
+    # A palette may be short. Converting an image of all 256 indices lets Pillow complete it.
     entries = Image.frombytes("P", (256, 1), bytes(range(256)))
-    entries.putpalette((image.getpalette("RGB") or [])[:768])
+    entries.putpalette((image.getpalette("RGB") or [])[: 256 * 3])
     colours = np.array(entries.convert("RGB"))[0]
     transparency = image.info.get("transparency")
     alpha = np.full(256, 255, np.uint8)
@@ -163,7 +174,8 @@ def _decode_palette(image: Image.Image) -> Pixels:
     elif transparency is not None:
         alpha[transparency] = 0
     used_entries = np.flatnonzero(image.histogram())
-    if len(np.unique(np.column_stack([colours, alpha])[used_entries], axis=0)) < len(used_entries):
+    used_rgba = np.column_stack([colours, alpha])[used_entries]
+    if len(np.unique(used_rgba, axis=0)) < len(used_entries):
         # several entries have the same colour, so use their numbers
         return Pixels(np.arange(256, dtype=np.uint8), None, index)
     return Pixels(colours, None if transparency is None else alpha, index)
@@ -171,16 +183,19 @@ def _decode_palette(image: Image.Image) -> Pixels:
 
 def pixels_to_levels(decoded: Pixels, encoding: MaskEncoding) -> NDArray[np.uint8]:
     """Return decoded pixels as uint8 (H, W), 0 on the background and 255 on the object."""
-    table = values_to_levels(extract_values(decoded, encoding.by), encoding)
-    return table if decoded.index is None else table[decoded.index]
+    levels = values_to_levels(extract_values(decoded, encoding.by), encoding)
+    return levels if decoded.index is None else levels[decoded.index]
 
 
 def extract_values(decoded: Pixels, by: str) -> NDArray[Any]:
-    """Return the values that an encoding `by` grey, alpha or colour (0xRRGGBB) compares."""
+    """Return one number for each pixel, or for each palette entry of a palette image.
+
+    `by` chooses the number: `grey`, `alpha` (255 without transparency), or `colour` as 0xRRGGBB.
+    """
     colours = decoded.values
     if by == "colour":
         if not decoded.is_rgb:
-            return np.minimum(colours, 255).astype(np.int32) * 0x010101
+            return np.minimum(colours, 255).astype(np.int32) * 0x010101  # grey as R = G = B
         red, green, blue = (colours[..., channel].astype(np.int32) for channel in range(3))
         return red << 16 | green << 8 | blue
     if by == "alpha" and decoded.alpha is not None:
@@ -207,33 +222,41 @@ def values_to_levels(values: NDArray[Any], encoding: MaskEncoding) -> NDArray[np
 
 
 def _rescale_levels(values: NDArray[Any], encoding: MaskEncoding) -> NDArray[np.uint8]:
-    low = encoding.background
-    high = encoding.foreground
-    if (low, high, encoding.void) == (0, 255, None) and values.dtype == np.uint8:
+    """Map grey or alpha values linearly, so that background is 0 and foreground is 255.
+
+    If the encoding has no foreground value, all values but the background are 255. Void is 0.
+    """
+    background = encoding.background
+    foreground = encoding.foreground
+    if (background, foreground, encoding.void) == (0, 255, None) and values.dtype == np.uint8:
         return values
-    count = 256 if values.dtype == np.uint8 else 2**16
-    has_table = values.size > count  # unlike the few values of a histogram
-    table = np.arange(count) if has_table else values.astype(np.int64)
-    if high is None:
-        scaled = np.where(table == low, 0, 255)
+    possible_count = 256 if values.dtype == np.uint8 else 2**16
+    # For a whole image, it is faster to convert each possible value once, and look the pixels up.
+    uses_lookup = values.size > possible_count
+    inputs = np.arange(possible_count) if uses_lookup else values.astype(np.int64)
+    if foreground is None:
+        scaled = np.where(inputs == background, 0, 255)
     else:
-        scaled = np.clip(np.rint((table - low) * (255 / (high - low))), 0, 255)
+        scaled = np.clip(np.rint((inputs - background) * (255 / (foreground - background))), 0, 255)
     if encoding.void is not None:
-        scaled[table == encoding.void] = 0
+        scaled[inputs == encoding.void] = 0
     levels: NDArray[np.uint8] = scaled.astype(np.uint8)
-    return levels[values] if has_table else levels
+    return levels[values] if uses_lookup else levels
 
 
 def _classify_colours(values: NDArray[np.int32], encoding: MaskEncoding) -> NDArray[np.uint8]:
+    """Return 255 for foreground colours 0xRRGGBB, and 0 for background and void."""
     if encoding.foreground is None:
         is_foreground = values != encoding.background
         if encoding.void is not None:
             is_foreground &= values != encoding.void
     else:  # edges have mixed colours, or compression changed them
-        half = int(compute_colour_distance(np.array(encoding.foreground), encoding.background)) / 2
-        is_foreground = compute_colour_distance(values, encoding.background) > half
+        half_contrast = (
+            int(compute_colour_distance(np.array(encoding.foreground), encoding.background)) / 2
+        )
+        is_foreground = compute_colour_distance(values, encoding.background) > half_contrast
         if encoding.void is not None:
-            is_foreground &= compute_colour_distance(values, encoding.void) > min(half, 16)
+            is_foreground &= compute_colour_distance(values, encoding.void) > min(half_contrast, 16)
     return np.where(is_foreground, np.uint8(255), np.uint8(0))
 
 

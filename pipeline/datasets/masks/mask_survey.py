@@ -5,6 +5,10 @@ thin lines (soft edges), and which value is at the border (the background). If t
 ambiguous, it raises an error that names the option to decide. The entry point is `survey_masks`,
 and `report_surveys` prints its results. Void pixels are unlabelled. A centre is a colour that fills
 areas, around which compression scatters similar colours.
+
+The detection works on histograms. Their `codes` are the distinct values in ascending order, and
+`pixels`, `interior` and `border` count each value: everywhere, among equal neighbours, and at the
+image border. `choice` is always one of `CHOICES`, `DARK_BACKGROUND`, or None to detect everything.
 """
 
 from collections.abc import Sequence
@@ -46,7 +50,7 @@ MOTS_IDS = range(1000, 3000)
 MOTS_VOID = 10000
 """The ID of the ignore region in MOTS."""
 VOC_GREYS = frozenset((38, 75, 113, 15, 53, 90, 128, 19, 57, 94, 133, 34, 72, 109, 147))
-"""Grey levels of the PASCAL VOC colours for void and for the first 15 objects."""
+"""Grey levels of the PASCAL VOC colours of the first 15 objects."""
 MIN_USUAL_FOREGROUND = 0.001
 """Foreground fraction below which a warning is shown."""
 MAX_USUAL_FOREGROUND = 0.6
@@ -76,6 +80,7 @@ class Survey:
     """Result of a survey."""
 
     reading: MaskEncoding
+    """The detected encoding."""
     foreground: float
     """Mean fraction of foreground pixels."""
     frames: int
@@ -96,10 +101,14 @@ def report_surveys(
     *,
     is_known: bool = False,
 ) -> None:
-    """Report how the masks of dataset `name` are read, and their fraction of foreground.
+    """Print how masks are read, and their fraction of foreground. Warn if either is doubtful.
 
-    `surveys` are those of the dataset or of its videos. An unusual fraction is a warning. If the
-    encoding `is_known`, as from an earlier command, only warnings are printed.
+    Args:
+        name: The name of the dataset.
+        surveys: One survey of the dataset, or one for each video.
+        reporter: Receives the message.
+        what: What the message calls the files; `maps` for saliency maps.
+        is_known: Whether the user knows the encoding already, so that only warnings are printed.
     """
     if not surveys:
         return
@@ -125,12 +134,13 @@ def report_surveys(
 
 def _list_encodings(surveys: Sequence[Survey]) -> list[str]:
     """Describe each encoding once, also if its videos have different numbers of objects."""
-    texts_of: dict[str, dict[str, int]] = {}
+    counts_by_method: dict[str, dict[str, int]] = {}
     for survey in surveys:
         text = describe_encoding(survey.reading, survey.objects)
-        texts_of.setdefault(text.rpartition(" by ")[2], {})[text] = survey.objects
+        method = text.rpartition(" by ")[2]  # `colour` for `3 objects by colour`
+        counts_by_method.setdefault(method, {})[text] = survey.objects
     descriptions = []
-    for counts in texts_of.values():
+    for counts in counts_by_method.values():
         text = max(counts, key=counts.__getitem__)  # the description with the most objects
         descriptions.append(f"up to {text}" if len(counts) > 1 else text)
     return descriptions
@@ -209,39 +219,39 @@ def survey_masks(
     stats = [compute_stats(file) for file in images.sample_evenly(files, frames)]
     if len(stats) < len(files) and all(len(file.values.codes) == 1 for file in stats):
         stats = [compute_stats(file) for file in images.sample_evenly(files, 4 * frames)]
-    is_expected = (
+    expected_fits = (
         expected is not None and choice is None and not _find_missed_files(stats, expected)
     )
     encoding = expected or WHITE_ON_BLACK
-    objects = 0
-    # masks have few values
-    is_varied = any(len(file.values.codes) > mask_values.MAX_MASK_COLOURS for file in stats)
-    may_be_cut = image_files and choice is None and is_varied
-    if (
-        not is_expected
-        and may_be_cut
-        and (cut_out_encoding := mask_values.detect_cut_outs(files, image_files))
-    ):
+    object_count = 0
+    has_many_values = any(len(file.values.codes) > mask_values.MAX_MASK_COLOURS for file in stats)
+    cut_out_encoding = None
+    if not expected_fits and image_files and choice is None and has_many_values:
+        # Masks have few values. These files may be frames whose background was painted over.
+        cut_out_encoding = mask_values.detect_cut_outs(files, image_files)
+    if cut_out_encoding:
         encoding = cut_out_encoding
         if cut_outs.is_lossy(cut_out_encoding):
             cut_outs.check_readable(files, image_files, cut_out_encoding)
-    elif not is_expected:
+    elif not expected_fits:
         try:
-            encoding, objects = _detect_encoding(
+            encoding, object_count = _detect_encoding(
                 stats, choice or (DARK_BACKGROUND if official else None), maps
             )
         except UnclearMasksError as error:
             raise UnclearMasksError(f"{Path(files[0]).parent}: the masks {error}") from error
         if not (choice or maps):
             _check_one_encoding(stats, encoding)
-    return _summarise_survey(encoding, stats, len(files), objects, bool(choice or maps))
+    return _summarise_survey(
+        encoding, stats, len(files), object_count, is_settled=bool(choice or maps)
+    )
 
 
 def _check_one_encoding(stats: Sequence[MaskStats], encoding: MaskEncoding) -> None:
     """Raise UnclearMasksError if `encoding` misses the object in many files."""
     missed_files = _find_missed_files(stats, encoding)
     if len(missed_files) > MAX_MISSED_SHARE * len(stats):
-        kind = describe_encoding(*_detect_encoding(missed_files[:1], "white", False))
+        kind = describe_encoding(*_detect_encoding(missed_files[:1], choice="white", maps=False))
         raise UnclearMasksError(
             f"{missed_files[0].file}: this mask is {kind}, but others are "
             f"{describe_encoding(encoding)}. Import each kind as its own dataset: vsodpipe import "
@@ -264,11 +274,16 @@ def measure_masks(
 
 
 def _summarise_survey(
-    encoding: MaskEncoding, stats: Sequence[MaskStats], total: int, objects: int, is_settled: bool
+    encoding: MaskEncoding,
+    stats: Sequence[MaskStats],
+    file_count: int,
+    object_count: int,
+    is_settled: bool,
 ) -> Survey:
+    """Build the Survey from the `stats` of a sample of `file_count` files; see `measure_masks`."""
     share = float(np.mean([file.measure_foreground(encoding) for file in stats]))
     doubtful = () if is_settled else _list_doubtful_levels(encoding, stats)
-    return Survey(encoding, share, len(stats), len(stats) == total, objects, doubtful)
+    return Survey(encoding, share, len(stats), len(stats) == file_count, object_count, doubtful)
 
 
 def _list_doubtful_levels(encoding: MaskEncoding, stats: Sequence[MaskStats]) -> tuple[int, ...]:
@@ -276,7 +291,8 @@ def _list_doubtful_levels(encoding: MaskEncoding, stats: Sequence[MaskStats]) ->
     if encoding != MaskEncoding("grey"):
         return ()
     levels = merge_histograms([file.get_histogram("grey") for file in stats]).codes.tolist()
-    return tuple(level for level in levels[:-1] if level) if levels[-1] == 255 else ()
+    has_white = levels[-1] == 255
+    return tuple(level for level in levels if 0 < level < 255) if has_white else ()
 
 
 def check_choice(choice: str | None) -> None:
@@ -288,14 +304,14 @@ def check_choice(choice: str | None) -> None:
 def _detect_encoding(
     stats: Sequence[MaskStats], choice: str | None, maps: bool
 ) -> tuple[MaskEncoding, int]:
-    """Return the encoding of the files, and the number of different objects."""
+    """Return (encoding, number of objects). `maps` says that the files are saliency maps."""
     alpha = merge_histograms([file.get_histogram("alpha") for file in stats])
     in_alpha = len(alpha.codes) > 1 and not any(file.has_opaque_mask for file in stats)
     by_alpha = choice == "alpha" or (choice in (None, DARK_BACKGROUND) and in_alpha)
     if maps:
         return _detect_map_encoding(stats, by_alpha)
     if by_alpha:
-        return _detect_level_encoding("alpha", stats, None)
+        return _detect_level_encoding("alpha", stats, choice=None)
     if any(file.is_coloured for file in stats):
         return _detect_colour_encoding(stats, choice)
     return _detect_level_encoding("grey", stats, choice)
@@ -306,7 +322,7 @@ def _detect_map_encoding(stats: Sequence[MaskStats], by_alpha: bool) -> tuple[Ma
     if not by_alpha and any(file.is_coloured for file in stats):
         merged = merge_histograms([file.get_histogram("colour") for file in stats])
         centres = _find_colour_centres(merged)
-        is_image = _is_mixed(merged) or _is_crowded(merged, centres)
+        is_image = _has_blended_values(merged) or _has_many_similar_colours(merged, centres)
         if is_image or 0 not in merged.codes:  # a colour map such as viridis has no black
             coloured = next(file.file for file in stats if file.is_coloured)
             raise DataError(
@@ -352,24 +368,28 @@ def _detect_level_encoding(
             f"{photo.file}: looks like a photograph, not a mask. Check the folder of masks. If it "
             "is a mask, use --masks-as white."
         )
+
+    # Each object may have a level of its own: an exact ID, or a level with soft edges.
     if choice in (None, DARK_BACKGROUND, "objects"):
-        if not _is_mixed(merged):
+        if not _has_blended_values(merged):
             is_voc = set(merged.codes.tolist()) - {0, VOID_GREY} <= VOC_GREYS
-            has_several = len(merged.codes) > 2 and _fills_areas(merged)
-            has_several = has_several or any(file.is_numbered for file in stats)
-            if choice == "objects" or high <= MAX_OBJECT_ID or is_voc or has_several:
+            has_several_objects = len(merged.codes) > 2 and _fills_areas(merged)
+            has_several_objects = has_several_objects or any(file.is_numbered for file in stats)
+            if choice == "objects" or high <= MAX_OBJECT_ID or is_voc or has_several_objects:
                 return _detect_id_encoding(by, histograms, choice)
         elif high <= 255:
             centres = _find_colour_centres(merged)
             if len(centres) > 2:
                 return _detect_soft_objects(by, histograms, centres, choice)
+
+    # Otherwise the mask is binary. Round to the two extremes, and decide which is the background.
     if low <= NOISE_LEVELS and 255 - NOISE_LEVELS <= high <= 255:
         low, high = 0, 255
-    halves = [
+    binarised = [
         histogram.regroup(np.where(histogram.codes * 2 > low + high, high, low))
         for histogram in histograms
     ]
-    background = _find_background(halves, low, choice)
+    background = _find_background(binarised, low, choice)
     return MaskEncoding(by, background, low + high - background), 0
 
 
@@ -400,9 +420,9 @@ def _find_natural_image(
         codes = histogram.codes
         total = histogram.pixels.sum()
         margin = (codes[-1] - codes[0]) / 16
-        ends = (codes <= codes[0] + margin) | (codes >= codes[-1] - margin)
+        is_extreme = (codes <= codes[0] + margin) | (codes >= codes[-1] - margin)
         is_textured = histogram.interior.sum() < MAX_PHOTO_INTERIOR_SHARE * total
-        if is_textured and histogram.pixels[ends].sum() < MAX_PHOTO_EXTREME_SHARE * total:
+        if is_textured and histogram.pixels[is_extreme].sum() < MAX_PHOTO_EXTREME_SHARE * total:
             return file
     return None
 
@@ -413,18 +433,19 @@ def _detect_id_encoding(
     """Return the encoding of masks whose levels are object IDs, and the number of objects."""
     merged = merge_histograms(histograms)
     background = _find_background(histograms, int(merged.codes[0]), choice)
-    objects = set(merged.codes.tolist()) - {background}
+    ids = set(merged.codes.tolist()) - {background}
     void = None
     if choice != "objects":
-        last = 2**16 - 1 if 2**16 - 1 in objects else 255
-        if objects - {last} and max(objects - {last}) <= MAX_OBJECT_ID:
-            void = last
-        elif objects - {VOID_GREY} and objects - {VOID_GREY} <= VOC_GREYS:
+        # Three conventions mark void: white beside small IDs, PASCAL VOC's grey, and MOTS's ID.
+        white = 2**16 - 1 if 2**16 - 1 in ids else 255
+        if ids - {white} and max(ids - {white}) <= MAX_OBJECT_ID:
+            void = white
+        elif ids - {VOID_GREY} and ids - {VOID_GREY} <= VOC_GREYS:
             void = VOID_GREY
-        elif objects - {MOTS_VOID} and all(n in MOTS_IDS for n in objects - {MOTS_VOID}):
+        elif ids - {MOTS_VOID} and all(n in MOTS_IDS for n in ids - {MOTS_VOID}):
             void = MOTS_VOID
     encoding = MaskEncoding(by, background, None, void if void != background else None)
-    return encoding, len(objects - {void})
+    return encoding, len(ids - {void})
 
 
 def _detect_colour_encoding(
@@ -432,10 +453,10 @@ def _detect_colour_encoding(
 ) -> tuple[MaskEncoding, int]:
     """Return the encoding of colour masks, and the number of objects."""
     histograms = [file.get_histogram("colour") for file in stats]
-    merged = shades = merge_histograms(histograms)
+    merged = unsnapped = merge_histograms(histograms)
     centres = _find_colour_centres(merged)
-    is_mixed = _is_mixed(merged) or _is_crowded(merged, centres)
-    if is_mixed:
+    is_noisy = _has_blended_values(merged) or _has_many_similar_colours(merged, centres)
+    if is_noisy:
         if not 0 < len(centres) <= MAX_CENTRES:
             raise _make_natural_image_error(stats)
         histograms = [
@@ -444,31 +465,41 @@ def _detect_colour_encoding(
         ]
         merged = merge_histograms(histograms)
     background = _find_background(histograms, 0, choice)
-    first_entries = {file.palette[0] for file in stats if 0 in file.palette}
-    if background not in merged.codes and len(first_entries) == 1 and not is_mixed:
-        (background,) = first_entries  # number 0 need not be black
+    colours_of_entry_0 = {file.palette[0] for file in stats if 0 in file.palette}
+    if background not in merged.codes and len(colours_of_entry_0) == 1 and not is_noisy:
+        (background,) = colours_of_entry_0  # number 0 need not be black
     # the background of a mask has one colour, that of a natural image many
     has_flat_background = (
-        shades.pixels[shades.codes == background].sum() > MIN_BACKGROUND_SHARE * shades.pixels.sum()
+        unsnapped.pixels[unsnapped.codes == background].sum()
+        > MIN_BACKGROUND_SHARE * unsnapped.pixels.sum()
     )
-    if is_mixed and choice in (None, DARK_BACKGROUND) and not has_flat_background:
+    if is_noisy and choice in (None, DARK_BACKGROUND) and not has_flat_background:
         raise _make_natural_image_error(stats)
-    objects = set(merged.codes.tolist()) - {background}
+    object_colours = set(merged.codes.tolist()) - {background}
     void = None
     if choice != "objects":
-        numbers = {number for file in stats for number in file.palette} - {0, 255}
-        last = max(file.palette.get(255, 0) for file in stats)
-        void = last if last and numbers and max(numbers) <= MAX_OBJECT_ID else VOID
-        void = void if objects - {void} and void != background else None
-    objects -= {void}
+        void_colour = _choose_void_colour(stats)
+        if object_colours - {void_colour} and void_colour != background:  # an object must remain
+            void = void_colour
+    object_colours -= {void}
     nearest = min(
-        objects,
+        object_colours,
         key=lambda c: int(mask_decoding.compute_colour_distance(np.array(c), background)),
         default=None,
     )
-    if is_mixed:
-        return MaskEncoding("colour", background, nearest, void), len(objects)
-    return MaskEncoding("colour", background, None, void, _do_palettes_vary(stats)), len(objects)
+    if is_noisy:
+        return MaskEncoding("colour", background, nearest, void), len(object_colours)
+    return MaskEncoding("colour", background, None, void, _do_palettes_vary(stats)), len(
+        object_colours
+    )
+
+
+def _choose_void_colour(stats: Sequence[MaskStats]) -> int:
+    """Return the colour of palette entry 255 if all other IDs are small, else PASCAL VOC's void."""
+    object_ids = {number for file in stats for number in file.palette} - {0, 255}
+    last_colour = max(file.palette.get(255, 0) for file in stats)
+    has_small_ids = bool(object_ids) and max(object_ids) <= MAX_OBJECT_ID
+    return last_colour if last_colour and has_small_ids else VOID
 
 
 def _do_palettes_vary(stats: Sequence[MaskStats]) -> bool:
@@ -477,8 +508,10 @@ def _do_palettes_vary(stats: Sequence[MaskStats]) -> bool:
     Programs that make PNG files smaller give each file a palette of its own.
     """
     entries = {entry for file in stats for entry in file.palette.items()}
-    is_mixed = any(file.is_coloured and not file.palette for file in stats)
-    return bool(entries) and (is_mixed or len({colour for _, colour in entries}) < len(entries))
+    some_lack_palette = any(file.is_coloured and not file.palette for file in stats)
+    return bool(entries) and (
+        some_lack_palette or len({colour for _, colour in entries}) < len(entries)
+    )
 
 
 def _make_natural_image_error(stats: Sequence[MaskStats]) -> DataError:
@@ -487,13 +520,13 @@ def _make_natural_image_error(stats: Sequence[MaskStats]) -> DataError:
     )
 
 
-def _is_mixed(histogram: Histogram) -> bool:
+def _has_blended_values(histogram: Histogram) -> bool:
     """Return whether most colours are only in thin lines, from soft edges or compression."""
     thin = int((histogram.interior < MAX_THIN_INTERIOR_SHARE * histogram.pixels).sum())
     return thin > max(3, len(histogram.codes) - thin)
 
 
-def _is_crowded(histogram: Histogram, centres: NDArray[np.int64]) -> bool:
+def _has_many_similar_colours(histogram: Histogram, centres: NDArray[np.int64]) -> bool:
     """Return whether many colours are nearly equal, as in natural images and after compression."""
     return len(histogram.codes) > 4 * len(centres) + 4
 
@@ -542,6 +575,7 @@ def _find_background(histograms: Sequence[Histogram], default: int, choice: str 
     ]
     if default not in merged.codes:
         return light_value if np.mean([share for share, _ in border_shares]) > 0.5 else default
+    # Each file that shows both values votes, by how much of its border is light.
     voting_shares = [share for share, is_both in border_shares if is_both]
     if not voting_shares:
         return default
@@ -569,7 +603,10 @@ def _measure_border_share(histogram: Histogram, default: int, candidate: int) ->
 
 
 def _find_missed_files(stats: Sequence[MaskStats], encoding: MaskEncoding) -> list[MaskStats]:
-    """Return the files with an object in which `encoding` finds no foreground."""
+    """Return the files that seem to have an object, but in which `encoding` finds no foreground.
+
+    A file seems to have an object if it has two to four values, and none is the void colour.
+    """
     with_objects = [file for file in stats if 1 < len(file.get_histogram(encoding.by).codes) <= 4]
     without_void = [f for f in with_objects if not (f.is_coloured and VOID in f.values.codes)]
     return [file for file in without_void if not file.measure_foreground(encoding)]

@@ -7,6 +7,7 @@ objects has one colour.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -27,7 +28,7 @@ VOID = 0xE0E0C0
 CUT_OUT_NOISE_LEVELS = 24
 """Largest difference between a cut-out and its frame, as the cut-out is compressed once more."""
 CUT_OUT_CONTRAST = 0x202020
-"""In cut-outs, difference of the foreground from the background; what is nearer is noise."""
+"""XORed with the background of lossy cut-outs, it gives a foreground colour 32 levels away."""
 CUT_OUT_SAMPLE_SIZE = 6
 """Number of cut-outs to compare with their frames."""
 MAX_MASK_COLOURS = 32
@@ -46,16 +47,21 @@ class Histogram(NamedTuple):
     """A histogram: the n distinct values of an image, and their pixel counts; all are (n,)."""
 
     codes: NDArray[np.int64]
+    """The distinct values in ascending order: grey levels, alpha levels, or colours 0xRRGGBB."""
     pixels: NDArray[np.float64]
+    """Number of all pixels with each value."""
     interior: NDArray[np.float64]
     """Number of pixels whose neighbours have the same value."""
     border: NDArray[np.float64]
     """Number of pixels at the border of the image."""
 
     def regroup(self, codes: NDArray[Any]) -> Histogram:
-        """Replace the values by `codes` (n,), and merge equal ones."""
+        """Return a histogram in which value i becomes `codes[i]`; counts of equal values add up."""
         unique, inverse = np.unique(codes, return_inverse=True)
-        counts = (np.bincount(inverse, column, len(unique)) for column in self[1:])
+        counts = (
+            np.bincount(inverse, column, len(unique))
+            for column in (self.pixels, self.interior, self.border)
+        )
         return Histogram(unique, *(column.astype(np.float64) for column in counts))
 
 
@@ -68,12 +74,13 @@ class MaskStats:
     is_numbered: bool
     """Whether it has a palette in which colours repeat, so that only the numbers matter."""
     values: Histogram
+    """The histogram of the colours if the file `is_coloured`, else of the grey levels."""
     alpha: Histogram | None
     has_opaque_mask: bool
     """Whether the mask is in the colours, not in alpha: the opaque part has both background
     (black or void) and other values."""
     has_steps: bool
-    """Whether levels above 1 are next to 0, as for object numbers, but not for dim maps."""
+    """Whether values jump from 0 to 2 or more. Object IDs do, but dim saliency maps fade out."""
     palette: dict[int, int]
     """The colour of each entry of the palette that is used."""
 
@@ -101,24 +108,24 @@ def compute_stats(file: str | Path) -> MaskStats:
     """Read a mask file and return its statistics."""
     pixels = mask_decoding.decode_pixels(file, read_bytes(file))
     is_coloured = _is_coloured(pixels)
-    plane, codes = _index_values(pixels, is_coloured)
+    index_image, codes = _index_values(pixels, is_coloured)
     if is_coloured and pixels.index is None:  # compression adds noise to a colour image
         interior = _find_interior(pixels.values, NOISE_LEVELS)
     else:
-        interior = _find_interior(plane, 0)
-    histogram = _build_histogram(plane, codes, interior)
+        interior = _find_interior(index_image, 0)
+    histogram = _build_histogram(index_image, codes, interior)
     alpha = None
     has_opaque_mask = False
     if pixels.alpha is not None:
         opacity = pixels.alpha if pixels.index is None else pixels.alpha[pixels.index]
         alpha = _build_histogram(opacity, np.arange(256), _find_interior(opacity, 0))
-        opaque = np.bincount(plane[opacity > mask_decoding.THRESHOLD], minlength=len(codes))
+        opaque = np.bincount(index_image[opacity > mask_decoding.THRESHOLD], minlength=len(codes))
         opaque_background = opaque[np.isin(codes, (0, VOID))].sum()
         has_opaque_mask = len(histogram.codes) <= 256 and bool(0 < opaque_background < opaque.sum())
     palette = {}
     if pixels.index is not None:
         colours = mask_decoding.extract_values(pixels, "colour")
-        palette = {number: int(colours[number]) for number in np.unique(plane).tolist()}
+        palette = {number: int(colours[number]) for number in np.unique(index_image).tolist()}
     return MaskStats(
         file=str(file),
         is_coloured=is_coloured,
@@ -126,7 +133,7 @@ def compute_stats(file: str | Path) -> MaskStats:
         values=histogram,
         alpha=alpha,
         has_opaque_mask=has_opaque_mask,
-        has_steps=not is_coloured and _has_steps(plane, interior),
+        has_steps=not is_coloured and _has_steps(index_image, interior),
         palette=palette,
     )
 
@@ -144,7 +151,7 @@ def _is_coloured(pixels: mask_decoding.Pixels) -> bool:
 def _index_values(
     pixels: mask_decoding.Pixels, is_coloured: bool
 ) -> tuple[NDArray[Any], NDArray[Any]]:
-    """Return a plane (H, W) and `codes`, so that n in the plane stands for the value `codes[n]`."""
+    """Return (index image (H, W), table of values), so that `table[index]` is a pixel's value."""
     values = mask_decoding.extract_values(pixels, "colour" if is_coloured else "grey")
     if pixels.index is not None:
         return pixels.index, values
@@ -157,10 +164,10 @@ def _index_values(
     return indices.reshape(pixels.values.shape[:2]).astype(np.uint16), codes
 
 
-def _has_steps(plane: NDArray[Any], interior: NDArray[np.bool_]) -> bool:
-    """Return whether levels above 1 are often next to 0."""
-    edge = (plane > 1) & ~interior
-    is_next_to_zero = cv2.erode(plane, np.ones((3, 3), np.uint8)) == 0
+def _has_steps(index_image: NDArray[Any], interior: NDArray[np.bool_]) -> bool:
+    """Return whether many edge pixels jump from 0 to 2 or more; see `MaskStats.has_steps`."""
+    edge = (index_image > 1) & ~interior
+    is_next_to_zero = cv2.erode(index_image, np.ones((3, 3), np.uint8)) == 0
     return bool((edge & is_next_to_zero).sum() > MIN_STEP_SHARE * edge.sum())
 
 
@@ -173,11 +180,13 @@ def _find_interior(image: NDArray[Any], noise: int) -> NDArray[np.bool_]:
 
 
 def _build_histogram(
-    plane: NDArray[Any], codes: NDArray[Any], is_interior: NDArray[np.bool_]
+    index_image: NDArray[Any], codes: NDArray[Any], is_interior: NDArray[np.bool_]
 ) -> Histogram:
-    """Return the histogram of `plane` (H, W), in which n stands for the value `codes[n]`."""
-    border = np.concatenate([plane[0], plane[-1], plane[1:-1, 0], plane[1:-1, -1]])
-    parts = (plane.reshape(-1), plane[is_interior], border)
+    """Count the values `codes[index_image]` in the whole image, its interior and its border."""
+    border = np.concatenate(
+        [index_image[0], index_image[-1], index_image[1:-1, 0], index_image[1:-1, -1]]
+    )
+    parts = (index_image.reshape(-1), index_image[is_interior], border)
     counts = [np.bincount(part, minlength=len(codes)).astype(np.float64) for part in parts]
     is_used = counts[0] > 0
     histogram = Histogram(codes[is_used].astype(np.int64), *(column[is_used] for column in counts))
@@ -193,48 +202,57 @@ def merge_histograms(histograms: Sequence[Histogram]) -> Histogram:
 def detect_cut_outs(
     files: Sequence[str | Path], frames: Sequence[str | Path]
 ) -> mask_decoding.MaskEncoding | None:
-    """Return how to read `files` if they are cut-outs from `frames`, None if they are not."""
+    """Return the encoding of mask `files` that are cut-outs of their `frames`, else None.
+
+    All sampled files that have an object must be cut-outs with the same background colour.
+    """
     is_lossy = str(files[0]).lower().endswith((*images.JPEG_SUFFIXES, ".webp"))
     backgrounds = set()
-    for position in range(0, len(files), -(-len(files) // CUT_OUT_SAMPLE_SIZE)):
+    step = math.ceil(len(files) / CUT_OUT_SAMPLE_SIZE)
+    for position in range(0, len(files), step):
         candidate = images.read_image(files[position])
-        frame_image = images.read_image(frames[position])
-        if candidate.shape != frame_image.shape:
+        frame = images.read_image(frames[position])
+        if candidate.shape != frame.shape:
             return None
         if (candidate == candidate[0, 0]).all():  # no object in this frame
             continue
-        is_grey = (candidate == candidate[..., :1]).all()
-        if is_grey:  # a grey copy lies between the frame's darkest and brightest channel
-            frame_image = np.clip(
-                candidate, frame_image.min(axis=2)[..., None], frame_image.max(axis=2)[..., None]
-            )
-        is_equal = (
-            np.abs(candidate.astype(np.int16) - frame_image).max(axis=2) <= CUT_OUT_NOISE_LEVELS
-        )
-        codes = mask_decoding.extract_values(mask_decoding.Pixels(candidate), "colour")
-        surroundings = codes[~is_equal]
-        if not len(surroundings):
-            return None
-        colours, counts = np.unique(surroundings, return_counts=True)
-        background = int(colours[np.argmax(counts)])
-        is_background = (
-            mask_decoding.compute_colour_distance(codes, background) <= CUT_OUT_NOISE_LEVELS
-        )
-        if is_lossy:  # compression spares the brightness more than the colours
-            brightness = (
-                cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (candidate, frame_image)
-            )
-            is_equal = cv2.absdiff(*brightness) <= CUT_OUT_NOISE_LEVELS
-        is_mask = len(np.unique(codes[~is_background])) < MAX_MASK_COLOURS
-        min_explained = MIN_EXPLAINED_SHARE_LOSSY if is_lossy else MIN_EXPLAINED_SHARE
-        if is_mask or np.mean(is_equal | is_background) < min_explained:
-            return None
-        if np.mean(is_equal[~is_background]) < MIN_EQUAL_OBJECT_SHARE:  # a small, noisy mask
+        background = _find_cut_out_background(candidate, frame, is_lossy)
+        if background is None:
             return None
         backgrounds.add(background)
     if len(backgrounds) != 1:
         return None
     (background,) = backgrounds
-    return mask_decoding.MaskEncoding(
-        "colour", background, background ^ CUT_OUT_CONTRAST if is_lossy else None
-    )
+    # Without compression noise, every other colour is foreground, which None stands for.
+    foreground = background ^ CUT_OUT_CONTRAST if is_lossy else None
+    return mask_decoding.MaskEncoding("colour", background, foreground)
+
+
+def _find_cut_out_background(
+    candidate: NDArray[np.uint8], frame: NDArray[np.uint8], is_lossy: bool
+) -> int | None:
+    """Return the background colour 0xRRGGBB if `candidate` is a cut-out of `frame`, else None."""
+    is_grey = (candidate == candidate[..., :1]).all()
+    if is_grey:  # a grey copy lies between the frame's darkest and brightest channel
+        frame = np.clip(candidate, frame.min(axis=2)[..., None], frame.max(axis=2)[..., None])
+    equals_frame = np.abs(candidate.astype(np.int16) - frame).max(axis=2) <= CUT_OUT_NOISE_LEVELS
+    if equals_frame.all():
+        return None
+
+    # The background is the most frequent colour among the pixels that differ from the frame.
+    codes = mask_decoding.extract_values(mask_decoding.Pixels(candidate), "colour")
+    colours, counts = np.unique(codes[~equals_frame], return_counts=True)
+    background = int(colours[np.argmax(counts)])
+    is_background = mask_decoding.compute_colour_distance(codes, background) <= CUT_OUT_NOISE_LEVELS
+
+    # The remaining pixels must have many colours, and show the frame.
+    if is_lossy:  # compression spares the brightness more than the colours
+        brightness = (cv2.cvtColor(image, cv2.COLOR_RGB2GRAY) for image in (candidate, frame))
+        equals_frame = cv2.absdiff(*brightness) <= CUT_OUT_NOISE_LEVELS
+    is_plain_mask = len(np.unique(codes[~is_background])) < MAX_MASK_COLOURS
+    min_explained = MIN_EXPLAINED_SHARE_LOSSY if is_lossy else MIN_EXPLAINED_SHARE
+    if is_plain_mask or np.mean(equals_frame | is_background) < min_explained:
+        return None
+    if np.mean(equals_frame[~is_background]) < MIN_EQUAL_OBJECT_SHARE:  # a small, noisy mask
+        return None
+    return background

@@ -34,15 +34,23 @@ FIRST_COLOUR_ID = 256
 
 
 def _make_palette() -> NDArray[np.uint8]:
-    """Return the colours of PASCAL VOC and DAVIS, which deal the bits of an ID to the channels."""
-    ids = np.arange(256)[:, None]
-    planes = (((ids >> 3 * step + np.arange(3)) & 1) << 7 - step for step in range(3))
-    return np.sum(list(planes), axis=0).astype(np.uint8)
+    """Return the palette (256, 3) of PASCAL VOC and DAVIS.
+
+    Bits 0, 1 and 2 of an ID become the highest bit of red, green and blue, bits 3 to 5 the second
+    highest, and so on. So ID 1 is (128, 0, 0), and ID 2 is (0, 128, 0).
+    """
+    ids = np.arange(256)
+    palette = np.zeros((256, 3), np.int64)
+    for bit in range(8):
+        rank, channel = divmod(bit, 3)
+        palette[:, channel] += ((ids >> bit) & 1) * (128 >> rank)
+    return palette.astype(np.uint8)
 
 
 PALETTE = _make_palette()
 """The RGB colour of the IDs 0 to 255."""
 _PALETTE_IDS = {int(r) << 16 | int(g) << 8 | int(b): n for n, (r, g, b) in enumerate(PALETTE)}
+"""Colour 0xRRGGBB -> its ID in `PALETTE`."""
 
 
 class Objects(NamedTuple):
@@ -72,6 +80,8 @@ def decode_objects(path: str | Path, data: bytes, encoding: MaskEncoding) -> Obj
     if encoding.foreground is not None:
         mask = mask_decoding.pixels_to_levels(pixels, encoding) > mask_decoding.THRESHOLD
         return Objects(mask.astype(np.uint16), np.zeros(mask.shape, np.uint8))
+
+    # Treat every file like a palette image: `values` is a table, and `index` has each pixel's row.
     values = mask_decoding.extract_values(pixels, encoding.by)
     index: NDArray[Any] | None = pixels.index
     if index is None and encoding.by == "colour":
@@ -80,16 +90,17 @@ def decode_objects(path: str | Path, data: bytes, encoding: MaskEncoding) -> Obj
         index, values = values, np.arange(np.iinfo(values.dtype).max + 1)
     is_void = values == encoding.void
     is_object = (values != encoding.background) & ~is_void
+
+    # Give each row of the table an ID.
     if encoding.by != "colour":
-        numbers = values
+        numbers = values  # the grey or alpha level
     elif pixels.index is not None and not encoding.has_varying_palettes:
-        numbers = np.arange(len(values))
+        numbers = np.arange(len(values))  # the palette index
     else:
         numbers = _number_colours(path, values)
     if is_object[numbers == 0].any():  # an object has the number 0, so it takes the background's
-        numbers = np.where(
-            numbers == 0, numbers[~is_object & ~is_void].min(initial=MAX_ID), numbers
-        )
+        background_number = numbers[~is_object & ~is_void].min(initial=MAX_ID)
+        numbers = np.where(numbers == 0, background_number, numbers)
     ids = np.where(is_object, numbers, 0).astype(np.uint16)
     return Objects(ids[index], is_void.view(np.uint8)[index])
 
@@ -97,12 +108,16 @@ def decode_objects(path: str | Path, data: bytes, encoding: MaskEncoding) -> Obj
 def _index_colours(colours: NDArray[Any]) -> tuple[NDArray[Any], NDArray[np.intp]]:
     """Return the distinct colours of an image, and each pixel's index into these colours."""
     pixels = colours.ravel()
-    distinct = np.unique(pixels[np.diff(pixels, prepend=-1) != 0])  # the first of each run
+    differs_from_previous = np.diff(pixels, prepend=-1) != 0  # leaves far fewer pixels to sort
+    distinct = np.unique(pixels[differs_from_previous])
     return distinct, np.searchsorted(distinct, colours)
 
 
 def _number_colours(path: str | Path, colours: NDArray[Any]) -> NDArray[np.int64]:
-    """Return the ID of each colour 0xRRGGBB: its place in the palette, or else a remainder."""
+    """Return the ID of each colour 0xRRGGBB: its index in `PALETTE`, or else a hash of the colour.
+
+    Warns, naming the file `path`, if two colours get the same ID.
+    """
     free_id_count = MAX_ID - FIRST_COLOUR_ID
     ids = {c: _PALETTE_IDS.get(c, FIRST_COLOUR_ID + c % free_id_count) for c in colours.tolist()}
     if len(set(ids.values())) < len(ids):
@@ -117,16 +132,22 @@ def decode_labels(path: str | Path, data: bytes) -> IDs:
         return pixels.index.astype(np.uint16)
     if not pixels.is_rgb:
         return pixels.values.astype(np.uint16)
-    if not np.ptp(pixels.values, axis=2).any():
+    if not np.ptp(pixels.values, axis=2).any():  # grey, saved as RGB
         return pixels.values[..., 0].astype(np.uint16)
     return decode_objects(path, data, MaskEncoding("colour")).object_ids
 
 
 def number_files(frames: Iterable[Sequence[P]]) -> dict[P, int]:
-    """Return mask -> object ID for a video with a file for each object; else an empty dict.
+    """Assign object IDs to the masks of a video that has a separate file for each object.
 
-    `frames` has the masks of each frame. The parts of name and folder that differ between the
-    masks of one frame name the object. If that name is a number, it is the ID, counted from 1.
+    The parts of folder and name that differ within a frame name the object: `cat` and `dog` for
+    `cat/007.png` and `dog/007.png`. `number_names` turns these names into IDs.
+
+    Args:
+        frames: The mask files of each frame.
+
+    Returns:
+        Mask file -> object ID; empty if no frame has several masks.
     """
     parts_of: dict[P, tuple[str, ...]] = {}
     varying_positions = set()
@@ -147,7 +168,11 @@ def number_files(frames: Iterable[Sequence[P]]) -> dict[P, int]:
 
 
 def number_names(names: Iterable[str]) -> dict[str, int]:
-    """Return the ID of each name of an object: its number, or else its place in natural order."""
+    """Return object name -> ID.
+
+    Distinct numbers are kept (`2`, `5` -> 2, 5), plus one if they start at 0. Any other names are
+    counted in natural order (`cat`, `dog` -> 1, 2).
+    """
     distinct = sorted(set(names), key=images.natural_key)
     numbers = [int(name) for name in distinct if name.isascii() and name.isdigit()]
     if len(set(numbers)) < len(distinct) or max(numbers) >= MAX_ID:
@@ -162,7 +187,8 @@ def paint_objects(regions: Iterable[tuple[int, Region]], size: tuple[int, ...]) 
     Where objects overlap, the smaller one keeps its pixels, so that a shirt survives its wearer.
     """
     ids = np.zeros(size, np.uint16)
-    for object_id, region in sorted(regions, key=lambda pair: (-len(pair[1]), pair[0])):
+    largest_first = sorted(regions, key=lambda pair: (-len(pair[1]), pair[0]))  # ties by ID
+    for object_id, region in largest_first:
         ids.put(region, object_id)
     return ids
 
@@ -178,9 +204,12 @@ def describe_overlap(names: Sequence[str]) -> str:
 
 
 def join_objects(files: Mapping[Any, int], encoding: MaskEncoding) -> Objects:
-    """Return the objects in the masks of one frame, given the ID of the object in each file.
+    """Merge the mask files of one frame into one annotation.
 
-    The ID 0 stands for the IDs in the file itself. See `paint_objects` for overlaps.
+    Args:
+        files: Mask file -> the ID of its object; see `paint_objects` for overlaps. If any ID is 0,
+            the IDs within the files are used instead, and the highest wins.
+        encoding: The encoding of the files.
     """
     parts = [read_objects(file, encoding) for file in files]
     if all(files.values()):
@@ -188,9 +217,11 @@ def join_objects(files: Mapping[Any, int], encoding: MaskEncoding) -> Objects:
         ids = paint_objects(zip(files.values(), regions, strict=True), parts[0].object_ids.shape)
     else:
         ids = np.max([part.object_ids for part in parts], axis=0)
-    return Objects(ids, np.max([part.ignore for part in parts], axis=0) * (ids == 0))
+    void_in_any_file = np.max([part.ignore for part in parts], axis=0)
+    return Objects(ids, ignore=void_in_any_file * (ids == 0))  # an object's pixel is never void
 
 
 def colour_objects(ids: NDArray[Any]) -> NDArray[np.uint8]:
     """Return an RGB image (H, W, 3) with a colour for each ID; the background is black."""
+    # Objects cycle through the entries 1 to 254, since 0 is the background and 255 is void.
     return PALETTE[np.where(ids > 0, (ids - 1) % 254 + 1, 0)]

@@ -16,18 +16,24 @@ _MONTH = re.compile(
     rf"(?<![a-z])({'|'.join(_MONTHS)})(?:uary|ruary|ch|il|e|y|ust|tember|ober|ember)?(?![a-z]),?",
     re.IGNORECASE,
 )
-_DATE = re.compile(  # not the time `10-05-22 PM`
-    r"(?<![0-9])(?:([0-9]{1,4})([-._ ])([0-9]{1,2})\2([0-9]{1,4})|([0-9]{8}))(?![0-9])(?!\s?[ap]m)",
+"""An English month, short or in full. Group 1 has its first three letters."""
+_DATE = re.compile(
+    r"(?<![0-9])(?:"
+    r"(?P<first>[0-9]{1,4})(?P<sep>[-._ ])(?P<second>[0-9]{1,2})(?P=sep)(?P<third>[0-9]{1,4})"
+    r"|(?P<compact>[0-9]{8})"
+    r")(?![0-9])"
+    r"(?!\s?[ap]m)",  # not the time `10-05-22 PM`
     re.IGNORECASE,
 )
-"""A date. Groups: 1, 3 and 4 its numbers and 2 their separator, or else 5 its eight digits."""
+"""A date of three numbers, as `31-12-2025`, or a compact one, as `20251231`."""
 _CLOCK = re.compile(
-    r"(?<![0-9])([0-9]{1,2})((?:([-.:_h ]?)[0-5][0-9](?:\3[0-5][0-9])?)?)"
-    r"[\s._-]*([ap])\.?\s?m(?![a-z])",
+    r"(?<![0-9])(?P<hour>[0-9]{1,2})"
+    r"(?P<minutes_seconds>(?:(?P<sep>[-.:_h ]?)[0-5][0-9](?:(?P=sep)[0-5][0-9])?)?)"  # optional
+    r"[\s._-]*(?P<a_or_p>[ap])\.?\s?m(?![a-z])",
     re.IGNORECASE,
 )
-"""A 12-hour time. Groups: 1 the hour, 2 minutes and seconds, 3 their separator, 4 `a` or `p`."""
-_LEADING_AM_PM = re.compile("(?:(上午|午前|오전)|下午|午後|오후) ?([0-9][-.:0-9]*)")
+"""A 12-hour time, such as `3pm`, `1:05 a.m.` or `1.05.12 PM`."""
+_LEADING_AM_PM = re.compile("(?:(?P<am>上午|午前|오전)|下午|午後|오후) ?(?P<time>[0-9][-.:0-9]*)")
 """AM and PM before the time, as in Chinese, Japanese and Korean screenshot names."""
 
 
@@ -43,23 +49,31 @@ class _Timeline:
 
 
 def make_sortable(names: Sequence[str]) -> dict[str, str]:
-    """Map each name to one that starts with its date, as YYYYMMDD, and has a 24-hour time.
+    """Return frame name -> sort key, which starts with the date (YYYYMMDD) and has a 24-hour time.
 
     Dates or times that only some names have are left alone. Dates may start with the year, month or
     day: the order with the shortest time between the first and the last frame is used. Raises
     DataError if two such orders would sort the frames differently.
     """
-    texts = {
-        name: _LEADING_AM_PM.sub(lambda m: f"{m[2]} {'AM' if m[1] else 'PM'}", name)
-        for name in names
-    }
-    for name, text in texts.items():
-        texts[name] = _MONTH.sub(lambda m: f"{_MONTHS.index(m[1].lower()) + 1:02d}", text)
+    texts = {name: _normalise_words(name) for name in names}
     return _convert_to_24_hours(_move_dates_to_front(texts))
 
 
+def _normalise_words(name: str) -> str:
+    """Rewrite the words of dates and times: `Dec` becomes `12`, and `下午1.05` `1.05 PM`."""
+
+    def append_am_pm(match: re.Match[str]) -> str:
+        return match["time"] + (" AM" if match["am"] else " PM")
+
+    def number_month(match: re.Match[str]) -> str:
+        month = _MONTHS.index(match[1].lower()) + 1
+        return f"{month:02d}"
+
+    return _MONTH.sub(number_month, _LEADING_AM_PM.sub(append_am_pm, name))
+
+
 def _move_dates_to_front(texts: dict[str, str]) -> dict[str, str]:
-    """Move the date of each text to its start, as YYYYMMDD, if all texts have one."""
+    """Move the date to the start of each sort key in `texts` (name -> key), if all have a date."""
     matches = {name: match for name, text in texts.items() if (match := _find_date(text))}
     if len(matches) < len(texts):
         return texts
@@ -84,21 +98,23 @@ def _move_dates_to_front(texts: dict[str, str]) -> dict[str, str]:
 
 def _find_date(text: str) -> re.Match[str] | None:
     """Return the part that may be a date; if there are several, one with a four-digit year."""
-    dates = _DATE.finditer(text)
-    return max(
-        dates, key=lambda match: max(len(part or "") for part in match.groups()), default=None
-    )
+
+    def measure_longest_number(match: re.Match[str]) -> int:
+        return max(map(len, match.groups(default="")))
+
+    return max(_DATE.finditer(text), key=measure_longest_number, default=None)
 
 
 def _remove_match(match: re.Match[str]) -> str:
+    """Return the searched text with `|` in place of the match, which keeps nearby numbers apart."""
     return f"{match.string[: match.start()]}|{match.string[match.end() :]}"
 
 
 def _parse_date(match: re.Match[str], order: str) -> date | None:
-    """Return the date, with year, month and day in this order; None if it is not valid."""
-    digits = match[5]  # eight digits without separators
+    """Read a match of `_DATE` in an `order` such as `dmy`; None if that gives no plausible date."""
+    digits = match["compact"]  # eight digits without separators
     first_width = 4 if order == "ymd" else 2
-    parts = (match[1], match[3], match[4])
+    parts = (match["first"], match["second"], match["third"])
     if digits:
         parts = (
             digits[:first_width],
@@ -119,15 +135,16 @@ def _convert_to_24_hours(texts: dict[str, str]) -> dict[str, str]:
     """Convert 12-hour times to 24-hour times, if all texts have one."""
     clocks = [clock for text in texts.values() if (clock := _CLOCK.search(text))]
     # `take 3 pm` is only a time if other names have `am`
-    has_both = len({clock[4].lower() for clock in clocks}) == 2
-    are_clocks = has_both or all(clock[2] for clock in clocks)
-    if len(clocks) < len(texts) or not are_clocks or any(not 1 <= int(c[1]) <= 12 for c in clocks):
+    has_am_and_pm = len({clock["a_or_p"].lower() for clock in clocks}) == 2
+    are_clocks = has_am_and_pm or all(clock["minutes_seconds"] for clock in clocks)
+    has_valid_hours = all(1 <= int(clock["hour"]) <= 12 for clock in clocks)
+    if len(clocks) < len(texts) or not are_clocks or not has_valid_hours:
         return texts
 
     def convert_clock(clock: re.Match[str]) -> str:
-        hour = int(clock[1]) % 12
-        if clock[4] in "pP":
+        hour = int(clock["hour"]) % 12
+        if clock["a_or_p"] in "pP":
             hour += 12
-        return f"{hour:02d}{clock[2]}"
+        return f"{hour:02d}{clock['minutes_seconds']}"
 
     return {name: _CLOCK.sub(convert_clock, text, count=1) for name, text in texts.items()}

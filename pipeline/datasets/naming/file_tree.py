@@ -15,7 +15,7 @@ from vsodpipe.io import images
 from vsodpipe.io.files import make_read_error, make_relative
 
 Tree = dict[str, list[str]]
-"""Folder, such as `JPEGImages/bear/` (at the top: empty) -> names of its files; all in order."""
+"""Folder -> its file names in natural order: `{"": ["README"], "RGB/bear/": ["0.jpg"]}`."""
 
 MAX_DEPTH = 16
 """Deeper folders are ignored; no dataset needs them."""
@@ -35,7 +35,8 @@ def scan_folder(folder: Path) -> Tree:
         path = make_relative(current, folder) + "/"
         tree["" if path == "./" else path] = _sort_visible(files)
         real_path = Path(os.path.realpath(current))
-        subfolders[:] = [  # without links to a folder above
+        # Keep `os.walk` from going too deep, and from following a link to an ancestor in circles.
+        subfolders[:] = [
             name
             for name in _sort_visible(subfolders)
             if path.count("/") < MAX_DEPTH
@@ -49,7 +50,10 @@ def _sort_visible(names: Iterable[str]) -> list[str]:
 
 
 def build_tree(names: Iterable[str]) -> Tree:
-    """Return the files of an archive, given their paths with forward slashes."""
+    """Return the Tree of an archive, given the paths of its files with forward slashes.
+
+    Raises DataError if a path is both a file and a folder.
+    """
     tree: Tree = {}
     paths = sorted(names, key=images.natural_key)
     for path in paths:
@@ -67,11 +71,18 @@ def build_tree(names: Iterable[str]) -> Tree:
 def match_pattern(
     tree: Tree, pattern: str, fixed_values: Mapping[str, str], start: str = ""
 ) -> Iterator[tuple[dict[str, str], str]]:
-    """Yield the values of the placeholders and the path of every file that matches `pattern`.
+    """Find the files of a tree that match a pattern.
 
-    A repeated placeholder has the same value everywhere, and `fixed_values` prescribes some values.
-    `.*` at the end matches any image extension, `*` any single folder; the case of extensions is
-    ignored. The pattern begins at the folder `start`.
+    Args:
+        tree: The files to search.
+        pattern: A path with placeholders. A repeated placeholder has the same value everywhere. `*`
+            matches any text without a slash, and a final `.*` any image extension. The case of
+            extensions is ignored.
+        fixed_values: The values that some placeholders must have.
+        start: The folder of the tree to which the pattern is relative, with a final slash.
+
+    Yields:
+        (placeholder values, path), such as `({"video": "bear", "frame": "0"}, "bear/0.jpg")`.
     """
     folder_pattern = pattern[: pattern.rfind("/") + 1]
     folder_regex = re.compile(re.escape(start) + pattern_to_regex(folder_pattern, fixed_values))
@@ -98,24 +109,33 @@ def pattern_to_regex(
     is_lazy: bool = False,
     any_extension: str = _ANY_IMAGE,
 ) -> str:
-    """Return the regular expression for a pattern; see `match_pattern`.
+    """Translate a path pattern to a regular expression with a named group for each placeholder.
 
-    The placeholders in `numeric` match whole numbers. Others, and `*`, take the longest text, or
-    the shortest if `is_lazy`. `any_extension` is the expression for `.*` at the end.
+    Args:
+        pattern: A pattern as for `match_pattern`.
+        fixed_values: Placeholders that match only the given text, and get no group.
+        numeric: The names of the placeholders that match only digits.
+        is_lazy: Whether placeholders and `*` match the shortest text instead of the longest.
+        any_extension: The regular expression for the extension in a final `.*`.
     """
     stem, extension = split_extension(pattern)
     laziness = "?" if is_lazy else ""
     parts = []
     group_names = set()
+    # The split alternates between literal text, which may be empty, and a `{name}` or `*`.
     for position, part in enumerate(re.split(r"(\{\w+\}|\*)", stem)):
-        name = part[1:-1]
-        if position % 2 == 0:
-            parts.append(re.escape(part) or (_OUTSIDE_NUMBER if numeric else ""))
+        is_literal = position % 2 == 0
+        name = part[1:-1]  # without the braces
+        if is_literal:
+            if part:
+                parts.append(re.escape(part))
+            elif numeric:  # adjacent placeholders must not split a number between them
+                parts.append(_OUTSIDE_NUMBER)
         elif part == "*":
             parts.append(f"[^/]*{laziness}")
         elif name in fixed_values:
             parts.append(re.escape(fixed_values[name]))
-        elif name in group_names:
+        elif name in group_names:  # a repeated placeholder
             parts.append(f"(?P={name})")
         else:
             characters = "[0-9]" if name in numeric else "[^/]"

@@ -1,9 +1,12 @@
-"""The flat layout, in which DPA and SMCF train: all videos share one folder of each kind.
+"""Recognise and list datasets in the flat layout, where all videos share one folder of each kind.
 
-DAVIS_train/RGB/bear_00000.jpg
-DAVIS_train/GT/bear_00000.png
-DAVIS_train/FLOW/bear_00000.jpg
-DAVIS_train/FLOW/bear.flow.json     the provenance of the flow of this video
+    DAVIS_train/RGB/bear_00000.jpg
+    DAVIS_train/GT/bear_00000.png
+    DAVIS_train/FLOW/bear_00000.jpg
+    DAVIS_train/FLOW/bear.flow.json     the record of the flow of this video
+
+The networks DPA and SMCF train on this layout. `find_frame_folder` detects it. `list_frames` then
+returns the frames of each video, and `list_files` its masks or maps.
 """
 
 import re
@@ -23,12 +26,13 @@ def find_frame_folder(folder: Path) -> Path | None:
     One video in `VIDEO/RGB` looks the same, so the names of the files decide.
     """
     candidates = folders.list_folders_of_kind(folder, "img")
+    # Only a single video has FLOW/flow.json; a flat dataset has FLOW/VIDEO.flow.json.
     if len(candidates) != 1 or (folder / "FLOW" / record_files.FLOW).is_file():
         return None
     videos = group_by_video(folders.list_images(candidates[0]))
     if not are_frames(videos):
         return None
-    videos.pop("", None)
+    videos.pop("", None)  # the files that are not named VIDEO_NUMBER
     is_flat = is_split_name(folder.name) or are_several_videos(videos)
     return candidates[0] if is_flat else None
 
@@ -45,31 +49,47 @@ def has_several_videos(folder: Path) -> bool:
 
 
 def are_frames(videos: Mapping[str, list[Path]]) -> bool:
-    """Return whether most files, grouped by `group_by_video`, are in videos of several frames."""
-    frames = sum(len(files) for name, files in videos.items() if name and len(files) > 1)
-    return 2 * frames > sum(map(len, videos.values()))
+    """Return whether the groups from `group_by_video` look like videos, not like still images.
+
+    More than half of the files must share their video name with another file.
+    """
+    frame_count = sum(len(files) for name, files in videos.items() if name and len(files) > 1)
+    file_count = sum(map(len, videos.values()))
+    return frame_count > file_count / 2
 
 
 def are_several_videos(videos: Mapping[str, list[Path]]) -> bool:
-    """Return whether the prefixes of the file names are separate videos, not times in one video."""
-    if len({re.sub(r"\d+", "", name) for name in videos}) > 1:
+    """Return whether the groups from `group_by_video` are separate videos.
+
+    `bear` and `camel` are. Names that differ only in digits may be times within one video, as in
+    `1205_58.jpg` and `1206_03.jpg`. They count as videos if all start at frame 0, or all at 1.
+    """
+    names_without_digits = {re.sub(r"\d+", "", name) for name in videos}
+    if len(names_without_digits) > 1:
         return True
-    first_numbers = {
-        min(int(re.split(r"\D", file.stem)[-1]) for file in files) for files in videos.values()
-    }
+    first_numbers = {min(map(_parse_final_number, files)) for files in videos.values()}
     return len(videos) > 1 and first_numbers in ({0}, {1})
 
 
+def _parse_final_number(file: Path) -> int:
+    """Return 7 for `bear_00007.jpg`."""
+    return int(re.split(r"\D", file.stem)[-1])
+
+
 def strip_number(stem: str) -> str:
-    """Return `bear` for `bear_00000`, and also for `bear-00000` and `bear00000`; else nothing."""
-    match = re.fullmatch(r"(.+)[_-]\d+|(.*[^\W\d])\d+", stem)
-    return (match[1] or match[2]) if match else ""
+    """Return `bear` for `bear_00000`, `bear-00000` and `bear00000`; empty for other forms."""
+    # The number follows a separator, or else a letter (`[^\W\d]`).
+    match = re.fullmatch(r"(.+)[_-]\d+", stem) or re.fullmatch(r"(.*[^\W\d])\d+", stem)
+    return match[1] if match else ""
 
 
 def group_by_video(
     files: Iterable[Path], name_video: Callable[[str], str] = frame_names.parse_video_name
 ) -> dict[str, list[Path]]:
-    """Return the files of each video, in natural order; those of no video have the key ""."""
+    """Return video name -> its files, with the videos in natural order.
+
+    `name_video` extracts the video name from a file's stem. Files without one get the key "".
+    """
     videos: dict[str, list[Path]] = {}
     for file in files:
         videos.setdefault(make_name_key(name_video(file.stem)), []).append(file)
@@ -88,9 +108,10 @@ def list_frames(folder: Path) -> dict[str, list[Path]]:
 
 
 def list_files(folder: Path, kind: str, videos: Iterable[str]) -> dict[str, list[Path]]:
-    """Return the images of a `kind`, such as gt, of the flat dataset in `folder`, by video.
+    """Return video name -> its masks or maps, for the flat dataset in `folder`.
 
-    Raises DataError if several folders have them, and for an image of none of the `videos`.
+    `kind` is `gt` or a map such as `depth`, and `videos` are the names of the dataset's videos.
+    Raises DataError if several folders have this kind, or if a file belongs to no video.
     """
     kind_folders = [p for p in folders.list_folders_of_kind(folder, kind) if folders.list_images(p)]
     if len(kind_folders) > 1:

@@ -33,7 +33,7 @@ INPUT_FOLDER = "input"
 _PROXY_SUFFIXES = (".lrv", ".thm")
 """Suffixes of the proxies and thumbnails that GoPro cameras save beside a video."""
 _FLOW_NAME = re.compile(r"(?i:flow(?!er)|^of$|^of[_-]|(^|[_-])raft|^optical)")
-"""Part of the name of a folder with optical flow."""
+"""Matches names of flow folders: `flow` (not `flower`), `OF`, `OF_x`, `raft`, `optical...`."""
 _OWN_FLOW_SUFFIX = re.compile(r"_(BACKWARD|COLOUR|FLO|KITTI|OCCLUSION|RAW)$")
 """End of the name of a folder with another format or direction of the flow beside it."""
 OVERLAY_SUFFIX = ".vsod.mp4"
@@ -41,7 +41,7 @@ OVERLAY_SUFFIX = ".vsod.mp4"
 
 
 def find_run_folder(maps: Path) -> Path | None:
-    """Return the run folder if `maps` is its folder of maps, else None."""
+    """Return RUN if `maps` is `RUN/maps`, the saliency maps of a training run; else None."""
     is_in_run = maps.name == "maps" and (maps.parent / record_files.RUN).is_file()
     return maps.parent if is_in_run else None
 
@@ -69,13 +69,21 @@ def list_folders_of_kind(folder: Path, kind: str) -> list[Path]:
 
 
 def find_frame_folder(folder: Path) -> Path | None:
-    """Return the folder with the frames of a video: `folder`, or its `RGB` or similar."""
+    """Return the folder with the frames of the video in `folder`; None if missing or ambiguous.
+
+    The candidates are, in this order:
+
+    1. `folder` itself, if it has images, and no fewer than its subfolder `input`.
+    2. `input`, if it lies beside masks and there is no `RGB` or similar, as in CDnet.
+    3. `folder` itself, if it has any images.
+    4. The only subfolder that is named like frames, such as `RGB`.
+    """
     direct_images = list_images(folder)
     if direct_images and len(direct_images) >= len(list_images(folder / INPUT_FOLDER)):
         return folder
     image_folders = [path for path in list_folders_of_kind(folder, "img") if list_images(path)]
-    has_input = list_images(folder / INPUT_FOLDER) and list_folders_of_kind(folder, "gt")
-    if has_input and not image_folders:
+    is_like_cdnet = list_images(folder / INPUT_FOLDER) and list_folders_of_kind(folder, "gt")
+    if is_like_cdnet and not image_folders:
         return folder / INPUT_FOLDER
     if direct_images:
         return folder
@@ -94,16 +102,20 @@ def list_map_folders(folder: Path) -> list[tuple[str, Path]]:
 
 
 def list_unknown_folders(frames: Path) -> list[Path]:
-    """Return the folders of images beside a folder of `frames`, such as RGB, that are not read."""
+    """Return the image folders beside the frame folder `frames` whose content is unknown.
+
+    These are neither masks, known maps, flow nor results, such as `bear/edges` beside `bear/RGB`.
+    """
     siblings = sorted(list_entries(frames.parent)) if guess_kind(frames) == "img" else []
     candidates = (p for p in siblings if guess_kind(p) is None and not _FLOW_NAME.search(p.name))
     return [path for path in candidates if list_images(path) and not has_record(path)]
 
 
 def list_maps(frames: Path, video: str = "") -> dict[str, list[Path]]:
-    """Return the maps, such as depth images, in the folders beside `frames`, by kind.
+    """Return kind -> files for the maps, such as depth, beside the frame folder `frames`.
 
-    If these have a folder for each video, `video` names the one to read.
+    For `bear/RGB`, this lists `bear/depth`. For `JPEGImages` with the `video` bear, it lists
+    `depth/bear`.
     """
     if guess_kind(frames) != "img":
         return {}
@@ -117,7 +129,7 @@ def is_mask_or_result(path: Path) -> bool:
 
 
 def find_proxies(paths: Collection[Path]) -> set[Path]:
-    """Return the GoPro proxies and thumbnails of videos that are among `paths`, too."""
+    """Return the GoPro previews and thumbnails in `paths` whose full video is also in `paths`."""
 
     def get_recording(path: Path) -> Path:  # GL010001.LRV is a copy of GX010001.MP4 or GH010001.MP4
         return path.with_name(re.sub(r"^G[HLX](?=\w\w\d{4}$)", "", path.stem.upper()))
@@ -128,15 +140,18 @@ def find_proxies(paths: Collection[Path]) -> set[Path]:
 
 
 def make_unique_names(names: list[str], paths: Sequence[Path]) -> list[str]:
-    """Return the video `names`; duplicates become the last parts of their `paths`, as `a-clip`."""
-    for length in range(1, max(len(path.parts) for path in paths) + 1):
+    """Rename videos that share a name, using as many final parts of their `paths` as needed.
+
+    Two videos `clip` at `a/clip` and `b/clip` become `a-clip` and `b-clip`. Unique names stay.
+    """
+    for part_count in range(1, max(len(path.parts) for path in paths) + 1):
         counts = Counter(names)
         if max(counts.values()) == 1:
             break
         names = list(names)
         for index, (name, path) in enumerate(zip(names, paths, strict=True)):
             if counts[name] > 1:
-                names[index] = "-".join(part.strip("/\\") for part in path.parts[-length:])
+                names[index] = "-".join(part.strip("/\\") for part in path.parts[-part_count:])
     return names
 
 
@@ -147,13 +162,13 @@ def name_flow_beside(video: Path) -> Path:
 
 
 def locate_flow_record(folder: Path, video: str = "") -> Path:
-    """Return the record of the flow of `video` in `folder`, which other videos may share."""
+    """Return `folder/VIDEO.flow.json` if it exists (shared folders), else `folder/flow.json`."""
     video_record = folder / f"{video}.{record_files.FLOW}"
     return video_record if video and os.path.isfile(video_record) else folder / record_files.FLOW
 
 
 def list_other_flow_folders(folder: Path) -> list[Path]:
-    """Return the folders in `folder` that `is_flow_name` accepts."""
+    """Return the subfolders that are named like flow of any program; see `is_flow_name`."""
     return sorted(p for p in list_entries(folder) if is_flow_name(p.name) and is_folder(p))
 
 
@@ -171,7 +186,7 @@ def is_store(path: Path) -> bool:
 
 
 def has_record(folder: Path) -> bool:
-    """Return whether `folder` has flow or maps made by vsodpipe."""
+    """Return whether `folder` has the record of flow or saliency maps that vsodpipe has written."""
     return any((folder / name).is_file() for name in (record_files.FLOW, record_files.MAPS))
 
 

@@ -2,15 +2,19 @@
 
 A frame has the name of its image, without the extension. `parse_frame_numbers` puts the frames of a
 video in order, `match_names` finds the frames that other files belong to. Both need all names of a
-video, as a single one does not show which of its digits are the frame number.
+video, as a single one does not show which of its digits are the frame number. `sort_frames` and
+`match_files` do the same for paths, and `pair_files` also raises unless each file has its frame.
+
+A *group* is a sequence of digits: `cam3_0007` has the groups `3` and `0007`. A *column* is the
+group at the same position in all names.
 """
 
 import re
-from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import PurePath
+from statistics import multimode
 from typing import Generic, TypeVar
 
 from vsodpipe.datasets.naming import dated_names
@@ -82,6 +86,7 @@ def parse_frame_numbers(names: Iterable[str]) -> dict[str, int]:
     """
     normalised = _pad_decimals(dated_names.make_sortable(list(dict.fromkeys(names))))
     groups_of = _extract_varying_groups(normalised.values())
+    # Pad each column to one width before joining the groups, so that `1_9` precedes `1_10`.
     widths = [max(map(len, column)) for column in zip(*groups_of.values(), strict=True)]
     numbered = {
         name: int("".join(map(str.zfill, groups_of[text], widths)))
@@ -104,7 +109,8 @@ def are_times(names: Iterable[str]) -> bool:
     seconds since 1970.
     """
     return any(
-        len(g) > 1 or int(g[0]) >= _MIN_TIMESTAMP for g in _extract_varying_groups(names).values()
+        len(groups) > 1 or int(groups[0]) >= _MIN_TIMESTAMP
+        for groups in _extract_varying_groups(names).values()
     )
 
 
@@ -118,25 +124,29 @@ def find_series_boundary(names: Sequence[str]) -> tuple[str, str] | None:
     columns = [set(map(int, column)) for column in zip(*groups_of.values(), strict=True)]
     if len(columns) != 2 or len(groups_of) < len(names) or all(map(_SECONDS.fullmatch, names)):
         return None
-    firsts, lasts = columns
-    if len(firsts) * len(lasts) != len(names):
+    series_numbers, frame_numbers = columns
+    if len(series_numbers) * len(frame_numbers) != len(names):
         return None
     ordered = list(parse_frame_numbers(names))
-    return ordered[len(lasts) - 1], ordered[len(lasts)]
+    return ordered[len(frame_numbers) - 1], ordered[len(frame_numbers)]
 
 
 def find_step_and_gaps(names: Sequence[str], usual: int = 1) -> tuple[int, list[tuple[str, str]]]:
-    """Return the usual distance between frame numbers, and the pairs of neighbours that differ.
+    """Find the regular step between the frame numbers of a video, and where frames are missing.
 
-    Frames are missing between these pairs. For a single frame or for times, the result is `usual`
-    and no pairs.
+    Args:
+        names: The frames, in order.
+        usual: The step to return if the names show none, as for a single frame or for times.
+
+    Returns:
+        The most frequent step, and the neighbours with another distance. The frames 0, 5, 10 and 20
+        give `(5, [("10", "20")])`.
     """
     number_of = parse_frame_numbers(names)
     if are_times(names) or len(number_of) < len(names):
         return usual, []
     jumps = {(a, b): number_of[b] - number_of[a] for a, b in pairwise(names)}
-    counts = Counter(jumps.values()).most_common()
-    step = min((jump for jump, count in counts if count == counts[0][1]), default=usual)
+    step = min(multimode(jumps.values()), default=usual)
     return step, [pair for pair, jump in jumps.items() if jump != step]
 
 
@@ -148,31 +158,30 @@ def _extract_digit_groups(names: Iterable[str]) -> dict[str, list[str]]:
     """
     # text at even indices, digits at odd ones
     parts = {name: _PARTS.split(name) for name in names if _DIGITS.search(name)}
-    count = min(map(len, parts.values()), default=0) // 2
+    texts_of_names = [pieces[::2] for pieces in parts.values()]  # group i follows text i
+    groups_of = {name: pieces[1::2] for name, pieces in parts.items()}
+    group_count = min(map(len, groups_of.values()), default=0)
+    first_char, last_char = slice(1), slice(-1, None)
 
-    def is_common(index: int, part: slice = slice(None)) -> bool:
-        return len({pieces[index][part] for pieces in parts.values()}) == 1
+    def is_common(index: int, chars: slice = slice(None)) -> bool:
+        """Return whether all names agree in these characters of their text number `index`."""
+        return len({texts[index][chars] for texts in texts_of_names}) == 1
 
     # Count the groups at the start and at the end whose surrounding text is the same in all names.
     head = tail = 0
-    while head < count and is_common(2 * head) and is_common(2 * head + 2, slice(1)):
+    while head < group_count and is_common(head) and is_common(head + 1, first_char):
         head += 1
-    while (
-        head + tail < count
-        and is_common(-2 * tail - 1)
-        and is_common(-2 * tail - 3, slice(-1, None))
-    ):
+    while head + tail < group_count and is_common(-tail - 1) and is_common(-tail - 2, last_char):
         tail += 1
-    if not head + tail:
-        return {name: pieces[1::2] for name, pieces in parts.items()}
+    if head == tail == 0:
+        return groups_of
     return {
-        name: pieces[1 : 2 * head : 2] + pieces[len(pieces) - 2 * tail :: 2]
-        for name, pieces in parts.items()
+        name: groups[:head] + groups[len(groups) - tail :] for name, groups in groups_of.items()
     }
 
 
 def _find_varying_columns(groups: Collection[Sequence[str]]) -> list[int]:
-    """Return the groups of digits that differ, as negative indices; the last group if none does."""
+    """Return the negative indices of the columns whose numbers differ; [-1] if none does."""
     columns = range(-min(map(len, groups)), 0)
     return [c for c in columns if len({int(digits[c]) for digits in groups}) > 1] or [-1]
 
@@ -195,7 +204,8 @@ def _pad_decimals(texts: dict[str, str]) -> dict[str, str]:
     if len(decimals) < len(texts) or len(widths) < 2:
         return texts
     values = {int(text) for text in decimals if text}
-    if 0 not in widths and max(values) - min(values) < len(values):
+    are_counters = 0 not in widths and max(values) - min(values) < len(values)
+    if are_counters:
         return texts
     width = max(widths)
     padded_texts = {}
@@ -281,7 +291,10 @@ def _rank_match(matches: Mapping[str, str]) -> tuple[int, int]:
 
 
 def _match_by_text(frames: Collection[str], names: Sequence[str]) -> dict[str, str]:
-    """Match names that equal those of the frames, up to a common prefix and suffix."""
+    """Return name -> frame for names like `PREFIX + frame + SUFFIX`, with the same affixes in
+    all.
+    """
+    # Find possible (prefix, suffix) pairs: try every substring of a few names as a frame name.
     affixes: dict[tuple[str, str], None] = {}
     for name in names[:3]:  # one of them may be a stray file
         ends = range(len(name) + 1)
@@ -303,38 +316,46 @@ def _match_by_text(frames: Collection[str], names: Sequence[str]) -> dict[str, s
 
 
 def _match_by_number(frames: Collection[str], names: Sequence[str]) -> dict[str, str]:
-    """Match names by number: a group of digits, or several adjacent ones for times."""
-    groups = _extract_digit_groups(frames)
-    if not groups:
+    """Return name -> frame for names that contain their frame's number, as `mask_7` for `007`.
+
+    The number is one group of digits, or several adjacent groups for times. Each position in the
+    names is tried. The result is empty if the match is ambiguous.
+    """
+    frame_groups = _extract_digit_groups(frames)
+    if not frame_groups:
         return {}
-    columns = _find_varying_columns(groups.values())
-    first = columns[0]
-    last = columns[-1] + 1 or None
-    by_number = {tuple(map(int, digits[first:last])): frame for frame, digits in groups.items()}
-    if len(by_number) < len(groups):
+    columns = _find_varying_columns(frame_groups.values())
+    number_columns = slice(columns[0], columns[-1] + 1 or None)  # None: up to the last column
+    by_number = {
+        tuple(map(int, digits[number_columns])): frame for frame, digits in frame_groups.items()
+    }
+    if len(by_number) < len(frame_groups):  # two frames have the same number
         return {}
-    length = columns[-1] + 1 - columns[0]
+    column_count = columns[-1] + 1 - columns[0]
     name_groups = _extract_digit_groups(names)
     candidates = []
-    for end in range(max(map(len, name_groups.values()), default=0)):
-        keys = {
-            name: tuple(
-                map(int, name_digits[len(name_digits) - end - length : len(name_digits) - end])
-            )
-            for name, name_digits in name_groups.items()
-            if len(name_digits) >= end + length
-        }
-        candidates.append({n: by_number[key] for n, key in keys.items() if key in by_number})
+    max_group_count = max(map(len, name_groups.values()), default=0)
+    for groups_after_number in range(max_group_count):
+        matches = {}
+        for name, digits in name_groups.items():
+            stop = len(digits) - groups_after_number
+            if stop >= column_count:
+                number = tuple(map(int, digits[stop - column_count : stop]))
+                if number in by_number:
+                    matches[name] = by_number[number]
+        candidates.append(matches)
     best = _choose_unique_best(candidates)
     if len(set(best.values())) == len(frames):
         return best
     # In `00000_1` and `00000_2`, the second numbers would fit more frames, but are of objects.
+    # So prefer the position whose digits are spelled as in the frames, with the same leading zeros.
     same_spelling = [
         matches
         for matches in candidates
         if len(matches) >= max(1, len(best))
         and all(
-            set(groups[frame][first:last]) <= set(name_groups[n]) for n, frame in matches.items()
+            set(frame_groups[frame][number_columns]) <= set(name_groups[n])
+            for n, frame in matches.items()
         )
     ]
     return same_spelling[0] if len(same_spelling) == 1 else best

@@ -15,7 +15,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
-from itertools import islice
 from typing import NamedTuple
 
 import numpy as np
@@ -95,7 +94,12 @@ class Finding(NamedTuple):
 
 
 class _SampledVideo:
-    """A video with the frames that have been decoded."""
+    """A video of which a few frames are decoded on demand, at a reduced size.
+
+    Attributes:
+        probes: The indices of up to `PROBES` evenly spaced frames, with masks if enough have one.
+        positions: The indices of the probes and of their two neighbours.
+    """
 
     def __init__(self, files: CheckedVideo) -> None:
         self.files = files
@@ -111,6 +115,7 @@ class _SampledVideo:
 
     @property
     def cost(self) -> int:
+        """How much of `PIXEL_BUDGET` it takes to decode the sampled frames."""
         is_jpeg = self.files.frames[0].lower().endswith(images.JPEG_SUFFIXES)
         height, width = self.files.size
         return len(self.positions) * height * width * (1 if is_jpeg else LOSSLESS_COST)
@@ -160,6 +165,7 @@ class _SampledVideo:
 
     @cached_property
     def has_two_levels(self) -> bool:
+        """Whether the probed frames look like masks: black and one other colour."""
         counts = set()
         for position in self.probes:
             counts.add(pixel_measures.count_levels(self.read_frame(position)))
@@ -197,7 +203,8 @@ def judge_each_video(count: int, open_video: Callable[[int], CheckedVideo]) -> I
     """Yield what the pixels show about each video; see `warn_of_dataset`. Raises DataError."""
     for start in range(0, count, SAMPLED_VIDEOS):
         # the last group overlaps the one before, so that its videos have others to compare with
-        numbers = range(count)[: start + SAMPLED_VIDEOS][-SAMPLED_VIDEOS:]
+        stop = min(start + SAMPLED_VIDEOS, count)
+        numbers = range(max(0, stop - SAMPLED_VIDEOS), stop)
         group = [_SampledVideo(open_video(number)) for number in numbers]
         new_names = {video.name for video in group[start - numbers[0] :]}
         findings = _judge_videos(group, by_vote=False)
@@ -205,10 +212,17 @@ def judge_each_video(count: int, open_video: Callable[[int], CheckedVideo]) -> I
 
 
 def _choose_sample(count: int, open_video: Callable[[int], CheckedVideo]) -> list[_SampledVideo]:
-    """Return two runs of consecutive videos, as masks mostly stray to a neighbour by name."""
-    run = SAMPLED_VIDEOS // 2
-    starts = (0, run) if count <= SAMPLED_VIDEOS else (max(0, count // 3 - run), count // 2)
-    numbers = [n for start in starts for n in range(start, min(start + run, count))]
+    """Return up to `SAMPLED_VIDEOS` of the `count` videos, within `PIXEL_BUDGET`.
+
+    They form two groups of consecutive videos, since masks are mostly swapped between neighbours.
+    """
+    group_size = SAMPLED_VIDEOS // 2
+    starts = (
+        (0, group_size)
+        if count <= SAMPLED_VIDEOS
+        else (max(0, count // 3 - group_size), count // 2)
+    )
+    numbers = [n for start in starts for n in range(start, min(start + group_size, count))]
     sample = []
     budget = PIXEL_BUDGET
     for number in numbers:
@@ -220,32 +234,45 @@ def _choose_sample(count: int, open_video: Callable[[int], CheckedVideo]) -> lis
 
 
 def _judge_videos(videos: Sequence[_SampledVideo], by_vote: bool) -> Iterator[Finding]:
-    """Yield the findings in `videos`: one of each kind if they vote, else one for each video."""
-    yield from _join_findings(list(_find_mask_videos(videos)), 1, by_vote)
+    """Look for four faults: masks taken for a video, wrong order, shifted and swapped masks.
+
+    With `by_vote`, a fault gives one finding, and only if enough videos show it. Otherwise each
+    affected video gets its own finding.
+    """
+    yield from _apply_quorum(list(_find_mask_videos(videos)), quorum=1, by_vote=by_vote)
     long_videos = [video for video in videos if video.length >= MIN_FRAMES]
-    order_findings = list(filter(None, map(_judge_order, long_videos)))
-    yield from _join_findings(order_findings, len(long_videos) / 2, by_vote)
+    order_findings = [finding for video in long_videos if (finding := _judge_order(video))]
+    yield from _apply_quorum(order_findings, quorum=len(long_videos) / 2, by_vote=by_vote)
     masked_videos = [video for video in long_videos if video.contours]
-    has_voters = by_vote and len(masked_videos) >= MIN_VOTERS
+    yield from _judge_shifts(masked_videos, by_vote)
+    yield from _judge_swaps(masked_videos, by_vote)
+
+
+def _judge_shifts(videos: Sequence[_SampledVideo], by_vote: bool) -> Iterator[Finding]:
+    """Yield findings for masks that fit the previous or the next frame better than their own."""
+    has_voters = by_vote and len(videos) >= MIN_VOTERS
     lead = MIN_VOTE_LEAD if has_voters else MIN_SINGLE_LEAD
     # a video with little motion fits all three frames alike, and abstains
-    votes_against = sum(_fits_best(video, 0, MIN_VOTE_LEAD) for video in masked_videos)
+    votes_against = sum(_fits_best_at_offset(video, 0, MIN_VOTE_LEAD) for video in videos)
+    quorum = max(len(videos) / 2, 2 * votes_against)
     for offset in (-1, 1):
-        shift_findings = [
-            _describe_shift(v, offset) for v in masked_videos if _fits_best(v, offset, lead)
-        ]
-        yield from _join_findings(
-            shift_findings, max(len(masked_videos) / 2, 2 * votes_against), by_vote
-        )
-    suspects = sorted(
-        filter(_fits_no_frame, masked_videos), key=lambda v: _compute_alignment(v.fits[0])
-    )
-    top_suspects = islice(suspects, MAX_SUSPECTS if by_vote else None)
-    swap_findings = [finding for video in top_suspects if (finding := _find_owner(video, suspects))]
-    yield from _join_findings(swap_findings, 2, by_vote)
+        shifted_videos = [video for video in videos if _fits_best_at_offset(video, offset, lead)]
+        findings = [_describe_shift(video, offset) for video in shifted_videos]
+        yield from _apply_quorum(findings, quorum, by_vote)
 
 
-def _join_findings(findings: list[Finding], quorum: float, by_vote: bool) -> list[Finding]:
+def _judge_swaps(videos: Sequence[_SampledVideo], by_vote: bool) -> list[Finding]:
+    """Return findings for masks that fit the frames of another video instead of their own."""
+    suspects = [video for video in videos if _fits_no_frame(video)]
+    suspects.sort(key=lambda video: _compute_alignment(video.fits[0]))  # the worst fit first
+    top_suspects = suspects[:MAX_SUSPECTS] if by_vote else suspects
+    findings = [
+        finding for video in top_suspects if (finding := _find_swapped_masks(video, suspects))
+    ]
+    return _apply_quorum(findings, quorum=2, by_vote=by_vote)
+
+
+def _apply_quorum(findings: list[Finding], quorum: float, by_vote: bool) -> list[Finding]:
     """In a vote, merge the findings into one if they reach `quorum`, and else drop them."""
     if not by_vote or not findings:
         return findings
@@ -269,6 +296,7 @@ def _find_mask_videos(videos: Sequence[_SampledVideo]) -> Iterator[Finding]:
 
 
 def _judge_order(video: _SampledVideo) -> Finding | None:
+    """Return a finding if consecutive frames differ like distant ones, while others are alike."""
     order = pixel_measures.measure_order({n: video.read_frame(n) for n in video.positions})
     is_far = order.neighbours >= max(MIN_DIFFERENCE, MIN_NEIGHBOUR_RATIO * order.distant)
     if not is_far or order.nearest > MAX_NEAREST_RATIO * order.neighbours:
@@ -283,11 +311,15 @@ def _judge_order(video: _SampledVideo) -> Finding | None:
 
 
 def _compute_alignment(fit: Fit) -> float:
+    """Return the gradient across a contour relative to that along it, which is high on an edge."""
     return fit.across / max(fit.along, 1.0)
 
 
-def _fits_best(video: _SampledVideo, offset: int, lead: float) -> bool:
-    """Return whether the masks lie on edges at `offset`, `lead` times more than elsewhere."""
+def _fits_best_at_offset(video: _SampledVideo, offset: int, lead: float) -> bool:
+    """Return whether mask n lies on edges of frame n + `offset`.
+
+    These edges must be stronger, by the factor `lead`, than those at the other two offsets.
+    """
     best = video.fits[offset]
     # a dilated mask fits both neighbours better than its own frame
     runner_up = max(
@@ -308,11 +340,12 @@ def _describe_shift(video: _SampledVideo, offset: int) -> Finding:
 
 
 def _fits_no_frame(video: _SampledVideo) -> bool:
+    """Return whether the masks lie on edges of neither their own frames nor the adjacent ones."""
     return max(map(_compute_alignment, video.fits.values())) < MAX_CHANCE_ALIGNMENT
 
 
-def _find_owner(video: _SampledVideo, suspects: Sequence[_SampledVideo]) -> Finding | None:
-    """Return a finding if the masks of `video` fit another one, whose own masks do not."""
+def _find_swapped_masks(video: _SampledVideo, suspects: Sequence[_SampledVideo]) -> Finding | None:
+    """Return a finding if the masks of `video` fit the frames of one of the other `suspects`."""
     probes = list(video.contours)[:MIN_CONTOURS]
     baseline_fit = video.measure_fit(video, probes)
     for candidate in suspects:
@@ -351,13 +384,10 @@ def _hash_sample(sample: Sequence[_SampledVideo]) -> str:
 
 
 def _read_cached(name: str, key: str) -> list[str] | None:
+    """Return the warnings in the cache file `name`; None unless it has the sample's hash `key`."""
     with suppress(OSError, RuntimeError, ValueError, KeyError, TypeError):
-        return list(
-            map(
-                str,
-                json.loads((locate_cache() / record_files.PIXEL_CACHE / name).read_bytes())[key],
-            )
-        )
+        file = locate_cache() / record_files.PIXEL_CACHE / name
+        return [str(text) for text in json.loads(file.read_bytes())[key]]
     return None
 
 

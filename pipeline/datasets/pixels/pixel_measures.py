@@ -24,7 +24,7 @@ WORKING_SIDE = 427
 THUMBNAIL_SIZE = (32, 18)
 """Width and height at which frames are compared with each other."""
 MIN_CONTOUR_PIXELS = 100
-"""A shorter contour, in pixels of the working size on both of its sides, shows nothing."""
+"""Contours with fewer pixels are too short to judge. Pixels on both sides of the edge count."""
 MIN_TWO_LEVEL_SHARE = 0.95
 """Fraction of the pixels of a mask that are black or have its other level."""
 LEVEL_NOISE = 24
@@ -37,7 +37,7 @@ class OrderMeasure(NamedTuple):
     neighbours: float
     """Between frames that follow each other."""
     distant: float
-    """Between all others."""
+    """Between frames that are more than two positions apart."""
     nearest: float
     """Between a frame and the one that is most like it."""
 
@@ -46,10 +46,11 @@ class Contour(NamedTuple):
     """The n pixels on the contour of a mask."""
 
     shape: tuple[int, ...]
+    """The (height, width) of the mask."""
     rows: NDArray[np.intp]
     columns: NDArray[np.intp]
     normals: NDArray[np.float32]
-    """(2, n, 1): x and y of the direction across it."""
+    """The unit normal (x, y) at each pixel, as (2, n, 1) to broadcast over colour channels."""
 
 
 class Fit(NamedTuple):
@@ -62,7 +63,8 @@ class Fit(NamedTuple):
 def read_reduced(path: str) -> Image:
     """Return a frame as RGB, no larger than WORKING_SIDE. Raises DataError if it is damaged."""
     data = read_bytes(path)
-    size = images.jpeg_size(data) if data.startswith(b"\xff\xd8\xff") else None
+    is_jpeg = data.startswith(b"\xff\xd8\xff")  # JPEG decodes faster at a reduced size
+    size = images.jpeg_size(data) if is_jpeg else None
     if size is None:
         return reduce_image(images.decode_image(path, data))
     images.check_pixels(path, *size)
@@ -79,57 +81,65 @@ def reduce_image(image: Image) -> Image:
 
 
 def _choose_size(shape: Sequence[int]) -> tuple[int, int]:
+    """Return OpenCV's (width, height) that fits a `shape` (height, width) into `WORKING_SIDE`."""
     scale = min(1.0, WORKING_SIDE / max(shape))
     return max(1, round(shape[1] * scale)), max(1, round(shape[0] * scale))
 
 
 def measure_order(frames: dict[int, Image]) -> OrderMeasure:
-    """Return the differences between some frames of a video, by position; some are neighbours."""
+    """Measure how much consecutive, distant and most similar frames differ.
+
+    `frames` maps an index in the video to its image. It must have consecutive and distant indices.
+    """
     positions = sorted(frames)
     small = [cv2.resize(frames[n], THUMBNAIL_SIZE, interpolation=cv2.INTER_AREA) for n in positions]
     thumbnails = np.array(small, np.float32)
-    # Under flickering light, the frames of a fixed camera would be more like distant ones.
+    # Equalise the brightness, or flickering light would look like a wrong order.
     brightness = np.maximum(thumbnails.mean(axis=(1, 2), keepdims=True), 1)
     rows = (thumbnails * (brightness.mean(axis=0) / brightness)).reshape(len(small), -1)
-    differences = np.array([np.abs(rows - row).mean(axis=1) for row in rows])
+    differences = np.array([np.abs(rows - row).mean(axis=1) for row in rows])  # (n, n)
     is_next = np.array([second == first + 1 for first, second in pairwise(positions)])
     is_distant = np.abs(np.subtract.outer(positions, positions)) > 2
     return OrderMeasure(
         neighbours=float(np.diagonal(differences, 1)[is_next].mean()),
         distant=float(differences[is_distant].mean()),
-        nearest=float(np.sort(differences, axis=1)[:, 1].mean()),
+        nearest=float(np.sort(differences, axis=1)[:, 1].mean()),  # column 0 is the frame itself
     )
 
 
 def trace_contour(mask: Image) -> Contour | None:
     """Return the contour of a mask of 0 to 255 at the working size; None if it is too short."""
-    x = cv2.Sobel(mask, cv2.CV_32F, 1, 0)
-    y = cv2.Sobel(mask, cv2.CV_32F, 0, 1)
-    rows, columns = np.nonzero(cv2.magnitude(x, y) > 255)
+    gradient_x = cv2.Sobel(mask, cv2.CV_32F, 1, 0)
+    gradient_y = cv2.Sobel(mask, cv2.CV_32F, 0, 1)
+    rows, columns = np.nonzero(cv2.magnitude(gradient_x, gradient_y) > 255)
     if len(rows) < MIN_CONTOUR_PIXELS:
         return None
-    normals = np.array([x[rows, columns], y[rows, columns]], np.float32)[..., None]
+    normals = np.array([gradient_x[rows, columns], gradient_y[rows, columns]], np.float32)[
+        ..., None
+    ]
     return Contour(mask.shape, rows, columns, normals / np.hypot(*normals))
 
 
 def measure_fit(contour: Contour, frame: Image) -> Fit:
     """Return the mean gradients of `frame` on `contour`. On an edge, `across` exceeds `along`."""
     resized = cv2.resize(frame, contour.shape[::-1])
-    x, y = (
-        cv2.Sobel(resized, cv2.CV_16S, dx, 1 - dx)[contour.rows, contour.columns] for dx in (1, 0)
-    )
+    gradient_x = cv2.Sobel(resized, cv2.CV_16S, 1, 0)[contour.rows, contour.columns]
+    gradient_y = cv2.Sobel(resized, cv2.CV_16S, 0, 1)[contour.rows, contour.columns]
     normal_x, normal_y = contour.normals
-    across = np.abs(x * normal_x + y * normal_y).max(axis=1)
-    along = np.abs(y * normal_x - x * normal_y).max(axis=1)
+    across = np.abs(gradient_x * normal_x + gradient_y * normal_y).max(axis=1)
+    along = np.abs(gradient_y * normal_x - gradient_x * normal_y).max(axis=1)
     return Fit(float(across.mean()), float(along.mean()))
 
 
 def count_levels(frame: Image) -> int | None:
     """Return 1 for a black frame, 2 for black and one other colour, and None for any other."""
     pixels = frame[::2, ::2].reshape(-1, 3).astype(np.int16)
-    lit = pixels[pixels.max(axis=1) > LEVEL_NOISE]
-    if not len(lit):
+    non_black = pixels[pixels.max(axis=1) > LEVEL_NOISE]
+    if not len(non_black):
         return 1
-    is_other = np.abs(lit - np.median(lit, axis=0)).max(axis=1) > LEVEL_NOISE
-    is_flat = is_other.mean() < 0.5 and is_other.sum() <= (1 - MIN_TWO_LEVEL_SHARE) * len(pixels)
-    return 2 if is_flat and len(lit) < len(pixels) else None
+    # In a mask, nearly all pixels that are not black have the same colour.
+    is_outlier = np.abs(non_black - np.median(non_black, axis=0)).max(axis=1) > LEVEL_NOISE
+    max_outliers = (1 - MIN_TWO_LEVEL_SHARE) * len(pixels)
+    has_one_colour = is_outlier.mean() < 0.5 and is_outlier.sum() <= max_outliers
+    has_black = len(non_black) < len(pixels)
+    return 2 if has_one_colour and has_black else None
