@@ -512,7 +512,7 @@ def _merge_object_layers(
     """Return one frame's mask from an array (H, W), or (N, H, W) with a layer for each object."""
     if layers.ndim == 2:
         return NamedMask(file, name, layers)
-    if len(layers) == 1 and layers.max() not in (0, 1, 255):  # the values are object IDs
+    if len(layers) == 1 and layers.max() > 1 and layers.max() != 255:  # the values are object IDs
         return NamedMask(file, name, layers[0])
     threshold = mask_decoding.THRESHOLD if layers.max(initial=0) > mask_decoding.THRESHOLD else 0
     regions = [np.flatnonzero(layer > threshold) for layer in layers]
