@@ -22,7 +22,7 @@ from torch.utils._pytree import tree_leaves, tree_map_only
 
 from vsodpipe import models
 from vsodpipe.models import recipe
-from vsodpipe.stream.loader import fed
+from vsodpipe.stream.loader import to_network_input
 from vsodpipe.train.optimisation import multiscale, optimisers
 from vsodpipe.train.optimisation.gradient_checkpointing import CheckpointedBlocks
 
@@ -110,7 +110,7 @@ def count_peak_gibibytes(name: str, stage: recipe.Stage, *, is_checkpointing: bo
         CheckpointedBlocks(network).enable() if is_checkpointing else nullcontext(),
         PeakMemory() as memory,
     ):
-        batch = fed(name, make_batch(stage))
+        batch = to_network_input(name, make_batch(stage))
         model.loss(network(*(batch[key] for key in stage.data.inputs)), batch).backward()
     return memory.peak / 2**30
 

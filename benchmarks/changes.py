@@ -103,7 +103,7 @@ def measure_project(rounds: int) -> Iterator[tuple[str, str]]:
     dataset = Path("datasets/clips")
     dataset.mkdir(parents=True)
     source_record.scan_and_record(dataset, filter(os.path.isdir, ["clips", "masks"]))
-    check_import = partial(changes.compare_dataset, dataset)
+    check_import = partial(changes.find_dataset_change, dataset)
     check_store = partial(changes.find_earliest_change, Store(str(STORE)))
     yield "import", measure_check(check_import, rounds, is_cached=True)
     yield "store, no cache", measure_check(check_store, rounds, is_cached=False)

@@ -50,8 +50,8 @@ from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream.loader import loader
 from vsodpipe.train import loop as train_loop
 from vsodpipe.train.inputs import stage_data as train_data
-from vsodpipe.train.outputs.run_folder import Job
 from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train.settings import Job
 
 QUIET = Reporter(quiet=True)
 SPLIT = "MADE_train"

@@ -68,7 +68,7 @@ def enlarge_store(seed: Path, out: Path, videos: int, length: int) -> None:
     sizes = {array: [group.bytes[array][0]] * group.shards for array in parts.about.arrays}
     tables = _repeat_tables(parts.tables, videos, length, group.shard)
     names = [f"video{number:07d}" for number in range(videos)]
-    attributes = json.loads((seed / zarr_format.ROOT).read_bytes())["attributes"]
+    attributes = json.loads((seed / zarr_format.METADATA_FILE).read_bytes())["attributes"]
     attributes |= {"videos": names, "groups": [{**group.model_dump(mode="json"), "bytes": sizes}]}
     content = {k: v for k, v in attributes.items() if k not in ("fingerprint", "skipped")}
     attributes["fingerprint"] = metadata._hash_content(content, tables)

@@ -4,9 +4,9 @@ The colour wheel of Baker et al., "A Database and Evaluation Methodology for Opt
 2011), computed as in Princeton's RAFT and torchvision, but normalised per frame. torchvision
 normalises per batch, so its colours depend on the batch.
 
-`flow_to_picture` renders flow (H, W, 2), and `longest_motion` measures it. `render_components` and
-`measure_longest` do the same for planar flow (2, H, W) in any unit. `turned` recolours a flow image
-after a flip or rotation.
+`flow_to_picture` renders flow (H, W, 2), and `measure_largest_motion` measures it.
+`render_components` and `measure_longest` do the same for planar flow (2, H, W) in any unit.
+`turned` recolours a flow image after a flip or rotation.
 
 Colours come from a lookup table of the unit disc in steps of 1/512 of its radius. They differ from
 the formula by at most 2 of 255 levels (1 in all measurements), and this is six times as fast.
@@ -98,7 +98,7 @@ def flow_to_picture(flow: Flow, radius: float | None = None, longest: float | No
     Args:
         flow: (H, W, 2) in pixels.
         radius: Magnitude in pixels at which colours saturate; by default the largest of `flow`.
-        longest: The result of `longest_motion`, if you already have it.
+        longest: The result of `measure_largest_motion`, if you already have it.
 
     Returns:
         The flow image in the Middlebury colour wheel, where white means no motion.
@@ -210,7 +210,7 @@ def _locate_hues() -> tuple[NDArray[Any], NDArray[np.float64]]:
     return wheel_hues, np.interp(steps, wheel_hues, np.arange(len(wheel_hues)))
 
 
-def longest_motion(flow: Flow) -> float:
+def measure_largest_motion(flow: Flow) -> float:
     """Return the largest motion of `flow`, (H, W, 2), in pixels. Raises DataError for NaN."""
     return measure_longest(_split_components(flow))
 
@@ -257,3 +257,7 @@ def _make_lookup_table() -> NDArray[np.float32]:
         ink = _INK[channel][hue] + fraction * _INK_TO_NEXT[channel][hue]
         table[..., channel] = 255 - length * ink
     return table.view(np.float32)[..., 0]
+
+
+# The name under which this function was released.
+longest_motion = measure_largest_motion

@@ -133,7 +133,7 @@ def write_kitti(path: str | Path, flow: Flow, where: str = "") -> None:
 
     Raises DataError for motion outside the 16-bit range. `where` replaces the path in that message.
     """
-    steps = to_steps(flow, where or str(path))
+    steps = quantise_flow(flow, where or str(path))
     bgr = np.empty((*flow.shape[:2], 3), np.uint16)
     bgr[..., 0] = 1
     # int16 to uint16 with zero in the middle: the highest bit changes
@@ -144,7 +144,7 @@ def write_kitti(path: str | Path, flow: Flow, where: str = "") -> None:
     write_bytes(Path(path), encoded.tobytes())
 
 
-def to_steps(flow: Flow, where: str) -> NDArray[np.int16]:
+def quantise_flow(flow: Flow, where: str) -> NDArray[np.int16]:
     """Quantise `flow`, (H, W, 2) in pixels, to int16 in steps of 1/64 px.
 
     Raises DataError for values outside [-512, 512) px. `where` starts that message, as in "video
@@ -166,3 +166,7 @@ def to_steps(flow: Flow, where: str) -> NDArray[np.int16]:
             f"{low / STEPS:.0f} to {high / STEPS:.0f} px. Save it as .flo."
         )
     return steps.astype(np.int16)
+
+
+# The name under which this function was released.
+to_steps = quantise_flow

@@ -12,7 +12,7 @@ VECTORS = "vectors"
 """What users call the format that has the key `raw`."""
 
 
-def name_format(key: str) -> str:
+def get_display_name(key: str) -> str:
     """Return what help and messages call the format with this `key`."""
     return VECTORS if key == "raw" else key
 
@@ -38,8 +38,8 @@ class FlowOptions:
     def __post_init__(self) -> None:
         keys = tuple("raw" if form == VECTORS else form for form in self.formats)
         object.__setattr__(self, "formats", keys)
-        names = [name_format(form) for form in keys]
-        known_names = [name_format(form) for form in FLOW_FORMATS]
+        names = [get_display_name(form) for form in keys]
+        known_names = [get_display_name(form) for form in FLOW_FORMATS]
         if self.tail not in get_args(flow_pairs.Tail):
             raise unknown("tail rule", self.tail, get_args(flow_pairs.Tail))
         if self.direction not in DIRECTIONS:

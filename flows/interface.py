@@ -1,8 +1,8 @@
 """`Engine`, the interface of flow engines, and helpers to implement it.
 
 `pairwise` implements `Engine.clip` with a function of two frames. Other engines can use its steps:
-`check_clip` validates the arguments, `checked` validates the frames, `padded` pads a frame, and
-`cropped` removes that padding from the flow.
+`check_clip` validates the arguments, `validate_frames` validates the frames, `pad_frame` pads a
+frame, and `crop_flow` removes that padding from the flow.
 """
 
 from collections import deque
@@ -165,23 +165,23 @@ def pairwise(
 
     def compute_pairs() -> Iterator[Any]:
         recent_frames: deque[Image] = deque(maxlen=gap)
-        for frame in checked(frames):
-            current, window = padded(frame, least, multiple)
+        for frame in validate_frames(frames):
+            current, window = pad_frame(frame, least, multiple)
             if len(recent_frames) == gap:
                 forward = (recent_frames[0], current)
                 backward = (current, recent_frames[0])
                 if direction == "both":
-                    yield cropped(flow(*forward), window), cropped(flow(*backward), window)
+                    yield crop_flow(flow(*forward), window), crop_flow(flow(*backward), window)
                 elif direction == "forward":
-                    yield cropped(flow(*forward), window)
+                    yield crop_flow(flow(*forward), window)
                 else:
-                    yield cropped(flow(*backward), window)
+                    yield crop_flow(flow(*backward), window)
             recent_frames.append(current)
 
     return compute_pairs()
 
 
-def checked(frames: Iterable[Image]) -> Iterator[Image]:
+def validate_frames(frames: Iterable[Image]) -> Iterator[Image]:
     """Yield `frames`. Raises DataError unless they are uint8 RGB and all of one size."""
     first_shape: tuple[int, ...] | None = None
     for number, frame in enumerate(frames):
@@ -201,7 +201,7 @@ def checked(frames: Iterable[Image]) -> Iterator[Image]:
         yield frame
 
 
-def padded(frame: Image, least: int, multiple: int) -> tuple[Image, tuple[slice, slice]]:
+def pad_frame(frame: Image, least: int, multiple: int) -> tuple[Image, tuple[slice, slice]]:
     """Return a centred, padded copy of `frame`, and the window of the frame in it.
 
     Borders are replicated until each side has `least` pixels and divides by `multiple`.
@@ -217,8 +217,8 @@ def padded(frame: Image, least: int, multiple: int) -> tuple[Image, tuple[slice,
     return np.pad(frame, (*borders, (0, 0)), mode="edge"), (window[0], window[1])
 
 
-def cropped(flow: Flow, window: tuple[slice, slice]) -> Flow:
-    """Crop `flow` to the `window` from `padded`. Raises VsodpipeError for NaN or infinity."""
+def crop_flow(flow: Flow, window: tuple[slice, slice]) -> Flow:
+    """Crop `flow` to the `window` from `pad_frame`. Raises VsodpipeError for NaN or infinity."""
     flow = np.ascontiguousarray(flow[window])
     if not np.isfinite(flow).all():
         raise VsodpipeError(

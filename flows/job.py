@@ -189,10 +189,10 @@ def compute_dataset_flow(
     """
     started = time.monotonic()
     tasks = plan_tasks(dataset, engine, options, force=force, say=reporter.say)
-    unfinished_tasks = [task for task in tasks if task.todo]
+    unfinished_tasks = [task for task in tasks if task.pending_outputs]
     warn_of_gaps([task.video for task in unfinished_tasks], reporter)
-    total_entries = sum(task.entries for task in tasks)
-    missing_entries = sum(task.entries for task in unfinished_tasks)
+    total_entries = sum(task.entry_count for task in tasks)
+    missing_entries = sum(task.entry_count for task in unfinished_tasks)
     process_video: Callable[..., WrittenFlow] = partial(
         compute_video_flow, engine, options, reporter.say
     )
@@ -204,7 +204,9 @@ def compute_dataset_flow(
     if where is not None:
         assert spec is not None
         process_video = partial(_compute_on_worker, spec, dict(engine.fingerprint), options)
-        unfinished_tasks.sort(key=lambda task: -task.entries)  # longest first, to balance the load
+        unfinished_tasks.sort(
+            key=lambda task: -task.entry_count
+        )  # longest first, to balance the load
     with reporter.task(
         f"flow {dataset.name}", total_entries, "frame", total_entries - missing_entries
     ) as counter:
@@ -230,10 +232,10 @@ def _summarise_job(
     tasks: Sequence[FlowTask], written_flows: Sequence[WrittenFlow], seconds: float
 ) -> FlowSummary:
     """Add up the results. `written_flows` has an item for each task that was unfinished."""
-    earlier_entries = sum(task.entries for task in tasks if not task.todo)
-    computed_here = [video for video in written_flows if not video.kept]
-    computed_frames = sum(video.entries - video.resumed for video in computed_here)
-    still_frames = sum(video.still for video in computed_here)
+    earlier_entries = sum(task.entry_count for task in tasks if not task.pending_outputs)
+    computed_here = [video for video in written_flows if not video.was_up_to_date]
+    computed_frames = sum(video.entry_count - video.resumed_count for video in computed_here)
+    still_frames = sum(video.still_count for video in computed_here)
     cuts = dict(sorted(item for video in written_flows for item in video.cuts.items()))
     tallies = [video.iterations for video in written_flows]
     flow_fields = sum(field_count for field_count, _ in tallies)
@@ -241,12 +243,12 @@ def _summarise_job(
     return FlowSummary(
         videos=len(tasks),
         # count what was written: a video file's header only estimates its length
-        frames=earlier_entries + sum(video.entries for video in written_flows),
+        frames=earlier_entries + sum(video.entry_count for video in written_flows),
         computed=computed_frames,
         kept=len(tasks) - len(computed_here),
         folders=tuple(dict.fromkeys(output.folder for task in tasks for output in task.outputs)),
-        record=tasks[0].outputs[0].record,
-        largest=max((video.largest for video in written_flows), default=0.0),
+        record=tasks[0].outputs[0].metadata,
+        largest=max((video.largest_motion for video in written_flows), default=0.0),
         still=still_frames,
         seconds=seconds,
         iterations=iterations / flow_fields if flow_fields else None,

@@ -60,7 +60,7 @@ def find_flow_images(dataset: Dataset, engine: Engine, options: FlowOptions) -> 
     sources = []
     for video in dataset.videos:
         for output in list_outputs(video, engine.fingerprint, options):
-            if OUTPUT_FORMATS[output.form].is_flow_image:
+            if OUTPUT_FORMATS[output.format_name].is_flow_image:
                 sources.append(VideoWithFlow(video, output.folder))
                 break
     return sources

@@ -1,46 +1,37 @@
 """Compute the flow of one video, and write it to its output folders (`compute_video_flow`).
 
-There is an output folder per file format (`form`) and direction (`way`), with an *entry* per frame.
+There is an output folder per file format and direction (`way`), with an *entry* per frame.
 Each folder is written as a temporary *draft*, and appears only when complete. A journal in the
 draft has checkpoints, at which an interrupted run resumes. The *tail rule* decides the flow of
 frames without a target frame, such as the last frame.
 """
 
 import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain, groupby
-from pathlib import Path
 
-from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import VideoFiles
-from vsodpipe.datasets.hints import flow_hints
-from vsodpipe.errors import DataError, VsodpipeError
+from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows import Engine, IterationTally, shots
-from vsodpipe.flows.colour import longest_motion
+from vsodpipe.flows.colour import measure_largest_motion
 from vsodpipe.flows.compute import pairs as flow_pairs
+from vsodpipe.flows.compute.drafts import OpenOutput, open_drafts
 from vsodpipe.flows.compute.video_plan import (
     FlowTask,
-    Output,
     check_length,
     count_entries,
-    hash_sources,
-    is_intact,
-    list_flow_files,
+    index_video_flow_files,
 )
 from vsodpipe.flows.engines.resized import unwrap_engine
 from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.flows.output import shared_folder
-from vsodpipe.flows.output.formats import OCCLUSION, SIXTEEN_BIT_FORMATS, Entry, FlowWriter
+from vsodpipe.flows.output.formats import OCCLUSION, SIXTEEN_BIT_FORMATS, Entry
 from vsodpipe.flows.output.motion_limit import MotionLimiter
-from vsodpipe.flows.output.writers import create_writer
 from vsodpipe.flows.records import integrity
-from vsodpipe.flows.records import record as flow_record
-from vsodpipe.flows.records.journal import Checkpoint, Journal
-from vsodpipe.io import derived
-from vsodpipe.io.files import remove
+from vsodpipe.flows.records.cuts import CUTS
+from vsodpipe.flows.records.journal import Checkpoint
 from vsodpipe.io.fingerprints import read_fingerprint
 from vsodpipe.io.images import MAX_PIXELS
 from vsodpipe.io.video.thumbnails import Change
@@ -62,41 +53,22 @@ MIN_MOTION = 1.0
 class WrittenFlow:
     """Result of `compute_video_flow`."""
 
-    entries: int
+    entry_count: int
     """Entries per folder."""
-    largest: float
+    largest_motion: float
     """The largest motion of any frame, in pixels."""
-    still: int
+    still_count: int
     """Frames with less than 1 px of motion, which colour rule `frame` turns into noise."""
     damage: str = ""
     """Description of corrupt parts of the video file."""
-    kept: bool = False
+    was_up_to_date: bool = False
     """Whether another process had already written all folders."""
-    resumed: int = 0
+    resumed_count: int = 0
     """Entries that an interrupted run had computed."""
     cuts: Mapping[str, list[str]] = field(default_factory=dict)
     """The name of the video -> the names of the frames that begin a new shot, if there are any."""
     iterations: tuple[int, int] = (0, 0)
     """(flow fields, total iterations) that an iterative engine such as RAFT has computed."""
-
-
-@dataclass(frozen=True)
-class _OpenOutput:
-    """An output folder that this process writes."""
-
-    output: Output
-    draft: Path
-    """Where its files are until it is complete."""
-    record: derived.Record
-    journal: Journal
-    writer: FlowWriter
-    start: Checkpoint
-    """The checkpoint that an interrupted run has left; empty for a new folder."""
-
-    def needs(self, result: flow_pairs.FrameFlow) -> bool:
-        """Return whether `result` has to be written to this folder."""
-        is_new = result.pair is None or result.pair >= self.start.pairs
-        return is_new and result.way == self.output.way
 
 
 def compute_video_flow(
@@ -124,9 +96,11 @@ def compute_video_flow(
         VsodpipeError: If entries are missing at the end.
     """
     with ExitStack() as stack:
-        open_outputs = _open_outputs(task.video, options, task.todo, stack, say)
+        open_outputs = open_drafts(task.video, options, task.pending_outputs, stack, say)
         if not open_outputs:
-            return WrittenFlow(task.entries, largest=0.0, still=0, kept=True)
+            return WrittenFlow(
+                task.entry_count, largest_motion=0.0, still_count=0, was_up_to_date=True
+            )
         unfinished_outputs = [folder for folder in open_outputs if folder.start.entries is None]
         if unfinished_outputs:
             written_flow = _fill_outputs(
@@ -134,7 +108,7 @@ def compute_video_flow(
             )
         else:  # an interrupted run has written all entries, but has not published the folders
             written_flow = _summarise_finished_draft(task.video, open_outputs[0].start)
-            for _ in range(written_flow.entries):
+            for _ in range(written_flow.entry_count):
                 advance()
         for folder in open_outputs:
             _complete_record(folder, task.video, written_flow)
@@ -147,17 +121,22 @@ def _summarise_finished_draft(video: VideoFiles, checkpoint: Checkpoint) -> Writ
     cut_frames = find_video_cuts(video)
     cuts = {video.name: cut_frames} if cut_frames else {}
     return WrittenFlow(
-        count, largest=0.0, still=0, damage=checkpoint.damage, resumed=count, cuts=cuts
+        count,
+        largest_motion=0.0,
+        still_count=0,
+        damage=checkpoint.damage,
+        resumed_count=count,
+        cuts=cuts,
     )
 
 
-def _complete_record(folder: _OpenOutput, video: VideoFiles, written_flow: WrittenFlow) -> None:
+def _complete_record(folder: OpenOutput, video: VideoFiles, written_flow: WrittenFlow) -> None:
     """Add the number of entries, the cuts and a hash of the files to the folder's flow.json."""
     facts = folder.record.made
-    if written_flow.entries:
-        facts["entries"] = written_flow.entries
-    facts[flow_record.CUTS] = written_flow.cuts.get(video.name, [])
-    files = list_flow_files(video, folder.output.form, folder.draft)
+    if written_flow.entry_count:
+        facts["entries"] = written_flow.entry_count
+    facts[CUTS] = written_flow.cuts.get(video.name, [])
+    files = index_video_flow_files(video, folder.output.format_name, folder.draft)
     facts[integrity.CONTENT] = read_fingerprint(files)
 
 
@@ -166,14 +145,14 @@ def find_video_cuts(video: VideoFiles) -> list[str]:
     changes: list[Change] = []
     for _ in shots.record_changes(video.images(lambda _: None), changes):
         pass
-    return [_name_frame(video, frame) for frame in shots.find_cuts(changes)]
+    return [_get_frame_name(video, frame) for frame in shots.find_cuts(changes)]
 
 
 def _fill_outputs(
     engine: Engine,
     options: FlowOptions,
     video: VideoFiles,
-    open_outputs: Sequence[_OpenOutput],
+    open_outputs: Sequence[OpenOutput],
     say: Callable[[str], None],
     advance: Callable[[], None],
 ) -> WrittenFlow:
@@ -188,7 +167,7 @@ def _fill_outputs(
     damage: list[str] = []
     changes: list[Change] = []
     limiter = MotionLimiter(video.name)
-    has_16_bits = any(folder.output.form in SIXTEEN_BIT_FORMATS for folder in open_outputs)
+    has_16_bits = any(folder.output.format_name in SIXTEEN_BIT_FORMATS for folder in open_outputs)
     frame_count = 0
     pixel_count = 0
 
@@ -200,8 +179,8 @@ def _fill_outputs(
     def write_entry(result: flow_pairs.FrameFlow) -> None:
         """Pass the flow of one frame to each folder that needs it. Runs in a writing thread."""
         frame = result.frame
-        name = _name_frame(video, frame)
-        motion = longest_motion(result.flow)
+        name = _get_frame_name(video, frame)
+        motion = measure_largest_motion(result.flow)
         if result.way == counted_way:
             motions[frame] = motion
         number = frame
@@ -213,7 +192,7 @@ def _fill_outputs(
         for folder in open_outputs:
             if folder.needs(result):
                 folder.writer.put(
-                    limited_entry if folder.output.form in SIXTEEN_BIT_FORMATS else entry
+                    limited_entry if folder.output.format_name in SIXTEEN_BIT_FORMATS else entry
                 )
 
     if first_pair:
@@ -230,7 +209,7 @@ def _fill_outputs(
             options.gap,
             options.tail,
             check_frame_count,
-            with_reverse=any(folder.output.form == OCCLUSION for folder in open_outputs),
+            with_reverse=any(folder.output.format_name == OCCLUSION for folder in open_outputs),
             first_pair=first_pair,
         )
         # A section is the flow between two checkpoints. Its writing threads finish before the next
@@ -255,19 +234,19 @@ def _fill_outputs(
         motions = {frame: motion for frame, motion in motions.items() if first <= frame < last}
     still_count = sum(motion < MIN_MOTION for motion in motions.values())
     largest = max(motions.values(), default=0.0)
-    cuts = [_name_frame(video, frame) for frame in shots.find_cuts(changes)]
+    cuts = [_get_frame_name(video, frame) for frame in shots.find_cuts(changes)]
     return WrittenFlow(
         entry_count,
         largest,
         still_count,
         "".join(damage),
-        resumed=resumed_count,
+        resumed_count=resumed_count,
         cuts={video.name: cuts} if cuts else {},
         iterations=_take_iterations(engine),
     )
 
 
-def _name_frame(video: VideoFiles, frame: int) -> str:
+def _get_frame_name(video: VideoFiles, frame: int) -> str:
     return video.frames[frame].name if video.frames else f"{frame:05d}"
 
 
@@ -282,7 +261,7 @@ def _find_last_checkpoint(result: flow_pairs.FrameFlow) -> int | None:
     return None if result.pair is None else result.pair - result.pair % CHECKPOINT_PAIRS
 
 
-def _save_checkpoints(open_outputs: Sequence[_OpenOutput], pairs_done: int) -> None:
+def _save_checkpoints(open_outputs: Sequence[OpenOutput], pairs_done: int) -> None:
     """Save a checkpoint in each folder, unless an earlier run had already got this far."""
     for folder in open_outputs:
         if pairs_done > folder.start.pairs:
@@ -296,7 +275,7 @@ def _start_writers(pixel_count: int) -> AbstractContextManager[Submit]:
 
 
 def _finish_outputs(
-    open_outputs: Sequence[_OpenOutput], entry_count: int, damage: str, pixel_count: int
+    open_outputs: Sequence[OpenOutput], entry_count: int, damage: str, pixel_count: int
 ) -> None:
     """Write the rest and mark the folders complete. Raises VsodpipeError for missing entries."""
     with _start_writers(pixel_count) as submit:
@@ -310,75 +289,3 @@ def _finish_outputs(
             )
     for folder in open_outputs:
         folder.journal.commit(Checkpoint(entries=entry_count, damage=damage))
-
-
-def _open_outputs(
-    video: VideoFiles,
-    options: FlowOptions,
-    todo: Sequence[Output],
-    stack: ExitStack,
-    say: Callable[[str], None],
-) -> list[_OpenOutput]:
-    """Open a draft of each folder still to be written. Closing `stack` publishes the drafts."""
-    source_digests = hash_sources(video)
-    open_outputs = []
-    # in the same order in all processes, or they could deadlock
-    for output in sorted(todo, key=lambda output: output.folder):
-        record = flow_record.make_derived_record({**output.record, "source": source_digests})
-        if options.engine_files:
-            record.made[flow_hints.FILES] = options.engine_files
-        hash_inputs = partial(hash_sources, video)
-        is_whole = partial(is_intact, video, output, force=True)
-        record_file = output.record_file
-        if output.shared_as:  # all videos have their flow images in one folder
-            draft_context = shared_folder.build_result(
-                record_file, output.shared_as, record, hash_inputs, is_whole, say
-            )
-        else:  # with force, since `plan_tasks` has checked the existing flow
-            draft_context = derived.build_result(
-                record_file,
-                record,
-                hash_inputs,
-                force=True,
-                resume=True,
-                is_whole=is_whole,
-                say=say,
-            )
-        draft = stack.enter_context(draft_context)
-        if draft is None:  # the folder is already complete
-            continue
-        stack.enter_context(_remove_unless_resumable(draft))
-        journal = Journal(draft)
-        if damaged_file := journal.restore():
-            say(
-                f"{output.folder}: starting again, as {damaged_file} of the interrupted run is "
-                "damaged."
-            )
-        relation = f"t -> t{'+' if output.way == 'forward' else '-'}{options.gap}"
-        writer = create_writer(
-            output.form,
-            draft,
-            options.colour,
-            options.parse_radius(),
-            relation,
-            options.tail,
-            journal,
-        )
-        if journal.last.pairs:
-            writer.load_state(journal.last.state)
-        open_outputs.append(_OpenOutput(output, draft, record, journal, writer, journal.last))
-    return open_outputs
-
-
-@contextmanager
-def _remove_unless_resumable(folder: Path) -> Iterator[None]:
-    """Delete an unfinished folder after an error before its first checkpoint."""
-    try:
-        yield
-    except DataError:  # `derived.build_result` deletes it
-        raise
-    except BaseException:
-        with suppress(OSError):  # after two Ctrl-C, threads may still write
-            if not (folder / record_files.JOURNAL).exists():
-                remove(folder)
-        raise

@@ -19,7 +19,7 @@ import numpy as np
 
 from vsodpipe.flows import Engine, Flow, Image
 from vsodpipe.flows.engines.resized import bypass_upscaling, unwrap_engine
-from vsodpipe.flows.interface import checked
+from vsodpipe.flows.interface import validate_frames
 from vsodpipe.runtime.background import map_ahead
 from vsodpipe.runtime.cores import choose_threads
 
@@ -237,7 +237,7 @@ def _compute_pairs_in_threads(
     engine: Engine, frames: Iterable[Image], direction: str, gap: int
 ) -> Iterator[Any]:
     """Yield what `engine.clip` would, but compute each pair as a clip of its own, in a thread."""
-    frames = checked(frames)
+    frames = validate_frames(frames)
     first = next(frames, None)
     if first is None:
         return

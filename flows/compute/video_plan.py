@@ -1,6 +1,6 @@
 """Plan `vsodpipe flow`: list the output folders of each video, and find those still to compute.
 
-`plan_tasks` returns a `FlowTask` per video. A folder has one file format (`form`) and direction
+`plan_tasks` returns a `FlowTask` per video. A folder has one file format and direction
 (`way`), and an *entry* per frame. The folder is done if its *record*, `flow.json`, has the
 requested settings and the hashes of the current frames, and if its files are intact.
 The *tail rule* decides the flow of frames without a target frame, such as the last frame.
@@ -33,17 +33,17 @@ from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints, read
 class Output:
     """One flow folder of a video: one format and direction, with its record."""
 
-    form: str
+    format_name: str
     way: flow_pairs.Way
     folder: Path
-    record: dict[str, Any]
-    shared_as: str = ""
+    metadata: dict[str, Any]
+    shared_video_name: str = ""
     """The name of the video if all videos share the folder; otherwise empty."""
 
     @property
     def record_file(self) -> Path:
         """The file with the provenance of the flow, which appears when that is complete."""
-        prefix = f"{self.shared_as}." if self.shared_as else ""
+        prefix = f"{self.shared_video_name}." if self.shared_video_name else ""
         return self.folder / f"{prefix}{record_files.FLOW}"
 
 
@@ -53,9 +53,9 @@ class FlowTask:
 
     video: VideoFiles
     outputs: tuple[Output, ...]
-    todo: tuple[Output, ...]
+    pending_outputs: tuple[Output, ...]
     """The outputs that still have to be written."""
-    entries: int
+    entry_count: int
     """The number of flow fields per folder; only an estimate for a video file."""
 
 
@@ -73,14 +73,16 @@ def list_outputs(
                 "gap": options.gap,
                 "tail": options.tail,
                 "colour": options.colour,
-                "format": OUTPUT_FORMATS[form].words,
+                "format": OUTPUT_FORMATS[form].description,
             }
             if not OUTPUT_FORMATS[form].is_flow_image:
                 del settings["colour"]
-            suffix = ("_BACKWARD" if way == "backward" else "") + OUTPUT_FORMATS[form].folder
+            suffix = ("_BACKWARD" if way == "backward" else "") + OUTPUT_FORMATS[form].folder_suffix
             record = flow_record.add_fingerprint(settings)
-            shared_as = video.flow_inner if video.is_flat and not suffix else ""
-            folders_to_write.append(Output(form, way, video.flow_beside(suffix), record, shared_as))
+            shared_video_name = video.flow_inner if video.is_flat and not suffix else ""
+            folders_to_write.append(
+                Output(form, way, video.flow_beside(suffix), record, shared_video_name)
+            )
     return tuple(folders_to_write)
 
 
@@ -166,14 +168,16 @@ def plan_tasks(
         frames = video_files.length(video.file) if video.file else len(video.frames)
         tasks.append(FlowTask(video, all_outputs, todo, count_entries(frames, options)))
     for task in tasks:
-        if task.todo and task.video.file is None:  # only reading a video file tells its length
+        if (
+            task.pending_outputs and task.video.file is None
+        ):  # only reading a video file tells its length
             check_length(task.video, len(task.video.frames), options)
     return tasks
 
 
 def _has_leftovers(output: Output) -> bool:
     """Return whether a killed run has completed an output, but left its temporary files."""
-    path = output.record_file if output.shared_as else output.folder
+    path = output.record_file if output.shared_video_name else output.folder
     return is_being_made(path) and os.access(path.parent, os.W_OK)
 
 
@@ -195,12 +199,12 @@ def is_done(
         say: Prints why existing flow is not reused.
     """
     made_from = hash_sources(video) if made_from is None else made_from
-    if output.shared_as and not output.record_file.is_file():
-        shared_folder.check_is_free(output.record_file, output.shared_as)
+    if output.shared_video_name and not output.record_file.is_file():
+        shared_folder.check_is_free(output.record_file, output.shared_video_name)
         return False
     return derived.can_reuse_result(
         output.record_file,
-        flow_record.make_derived_record({**output.record, "source": made_from}),
+        flow_record.make_derived_record({**output.metadata, "source": made_from}),
         force=force,
         chosen=video.flow_is_elsewhere,
         is_whole=partial(is_intact, video, output, force=force, say=say),
@@ -223,36 +227,38 @@ def is_intact(
     """
     if not _has_all_entries(video, output, record):
         return False
-    files = list_flow_files(video, output.form, output.folder)
+    files = index_video_flow_files(video, output.format_name, output.folder)
     recorded_hash = record.made.get(integrity.CONTENT)
     if recorded_hash is None:  # the record has no hash of the files
         if force or any(file.stat().st_size == 0 for file in files.values()):
-            return integrity.is_decodable(output.folder, output.form, files)
+            return integrity.is_decodable(output.folder, output.format_name, files)
         return True
     if force:
         return read_fingerprint(files) == recorded_hash
     if compute_fingerprints([files]) != [recorded_hash]:
-        if not integrity.is_decodable(output.folder, output.form, files):
+        if not integrity.is_decodable(output.folder, output.format_name, files):
             return False
         say(f"note: the flow of {video.name} was edited or damaged; --force computes it again.")
     return True
 
 
-def list_flow_files(video: VideoFiles, form: str, folder: Path) -> dict[str, Path]:
+def index_video_flow_files(video: VideoFiles, form: str, folder: Path) -> dict[str, Path]:
     """Return the files that `folder` has of the flow of `video`, by name."""
-    return integrity.list_files(folder, form, [frame.name for frame in video.frames])
+    return integrity.index_flow_files(folder, form, [frame.name for frame in video.frames])
 
 
 def _has_all_entries(video: VideoFiles, output: Output, record: derived.Record) -> bool:
     """Return whether the folder of `output`, whose flow.json is `record`, has all its entries."""
-    if output.form == "raw" and record.made:
+    if output.format_name == "raw" and record.made:
         from vsodpipe.flows.output import raw
 
         return raw.is_complete(output.folder)
-    stems = {file.stem for file in output.folder.glob(f"*{OUTPUT_FORMATS[output.form].suffix}")}
+    stems = {
+        file.stem for file in output.folder.glob(f"*{OUTPUT_FORMATS[output.format_name].extension}")
+    }
     if video.file:
         return len(stems) >= record.made.get("entries", 0)
     first, last = flow_pairs.get_frame_range(
-        len(video.frames), output.way, output.record["gap"], output.record["tail"]
+        len(video.frames), output.way, output.metadata["gap"], output.metadata["tail"]
     )
     return {frame.name for frame in video.frames[first:last]} <= stems

@@ -24,7 +24,7 @@ class EngineSpec:
     options: Mapping[str, Any] = field(default_factory=dict)
     threads: int | None = None
     """Threads per engine; None for the default of its libraries."""
-    sharing: int = 1
+    workers_per_machine: int = 1
     """Workers per machine, which share the memory of its CPU or GPUs."""
 
 
@@ -57,7 +57,9 @@ def _create_engine(spec: EngineSpec) -> tuple[flows.Engine, str | None]:
         cv2.setNumThreads(spec.threads)
     if "device" in settings:
         settings["device"] = choose_device(str(settings["device"]), spec.threads)
-        sharers = _count_sharers(str(spec.options["device"]), settings["device"], spec.sharing)
+        sharers = _count_sharers(
+            str(spec.options["device"]), settings["device"], spec.workers_per_machine
+        )
         if sharers > 1 and "memory" in flows.options(spec.name):
             # otherwise each would plan with all free memory
             settings.setdefault("memory", _get_memory_budget(settings["device"]) / sharers)

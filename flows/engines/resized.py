@@ -12,7 +12,7 @@ import cv2
 import numpy as np
 
 from vsodpipe.errors import check_whole
-from vsodpipe.flows.interface import Engine, Flow, Image, MemoryPlan, checked
+from vsodpipe.flows.interface import Engine, Flow, Image, MemoryPlan, validate_frames
 
 MIN_SIDE = 32
 """Minimum of `max_side` in pixels; engines fail on smaller frames."""
@@ -59,7 +59,7 @@ class Resized:
 
     def downscale_frames(self, frames: Iterable[Image]) -> Iterator[Image]:
         """Yield the frames as `engine` gets them."""
-        for frame in checked(frames):
+        for frame in validate_frames(frames):
             height, width = frame.shape[:2]
             yield _resize(frame, fit_size(height, width, self._max_side), cv2.INTER_AREA)
 

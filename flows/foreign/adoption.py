@@ -41,7 +41,7 @@ class FoundFlow:
     dataset: Dataset
     records: dict[str, dict[str, Any] | None]
     """Video name -> the metadata of its flow; None if the video has no flow."""
-    repeated: int
+    repeating_video_count: int
     """Number of videos with N - 1 flows for N frames, where one frame reuses its neighbour's."""
 
 
@@ -94,7 +94,7 @@ def _adopt_alternative_folder(dataset: Dataset, name: str, reporter: Reporter) -
         flow = _attach_flow(dataset, dict(records), _collect_files_by_video(videos), reporter)
     except DataError as error:
         reporter.warn(f"{dataset.name}: the flow in {name} is not used: {error}")
-        return FoundFlow(dataset, records, repeated=0)
+        return FoundFlow(dataset, records, repeating_video_count=0)
     reporter.say(f"note: {dataset.name}: using the flow in {name}")
     return flow
 
@@ -134,7 +134,7 @@ def _attach_flow(
         reporter: Receives progress and notes.
     """
     if not foreign_files:
-        return FoundFlow(dataset, records, repeated=0)
+        return FoundFlow(dataset, records, repeating_video_count=0)
     without_flow = [
         v.name for v in dataset.videos if not (records[v.name] or v.name in foreign_files)
     ]
@@ -255,7 +255,7 @@ def _convert_to_images(
     if not detect_format(first) and not needs_fitting:
         counter.advance(len(flows))
         # Our own flow can have a record elsewhere: behind an export's links, or after a rename.
-        return flows, flow_record.read_beside(first) or UNKNOWN_METADATA
+        return flows, flow_record.read_metadata_of_image(first) or UNKNOWN_METADATA
     record_file = video.flow_beside("_COLOUR") / record_files.FLOW
     size = images.image_size(video.frames[0].img)
     return conversion.convert_flow(flows, size, record_file, counter, say)

@@ -156,13 +156,17 @@ def detect_direction(video: VideoFlow) -> Direction | None:
             field = foreign_size.fit_flow(files[number], field, first.shape[:2])
         if not field.shape[:2] == first.shape[:2] == second.shape[:2]:
             return None  # reported by the caller's check of sizes
-        compare = _compare_warps if video.read_vectors else _compare_colours
+        compare = (
+            _detect_direction_by_warping if video.read_vectors else _detect_direction_by_colours
+        )
         if direction := compare(first, second, field):
             return direction
     return None
 
 
-def _compare_warps(first: Image, second: Image, flow: NDArray[np.generic]) -> Direction | None:
+def _detect_direction_by_warping(
+    first: Image, second: Image, flow: NDArray[np.generic]
+) -> Direction | None:
     """Return the direction in which the flow warps one frame onto the other."""
     vectors = flow.astype(np.float32)
     targets = warping.make_pixel_grid(*flow.shape[:2]) + vectors
@@ -182,7 +186,9 @@ def _compare_warps(first: Image, second: Image, flow: NDArray[np.generic]) -> Di
     return "forward" if forward_error < backward_error else "backward"
 
 
-def _compare_colours(first: Image, second: Image, image: NDArray[np.generic]) -> Direction | None:
+def _detect_direction_by_colours(
+    first: Image, second: Image, image: NDArray[np.generic]
+) -> Direction | None:
     """Estimate the flow both ways with DIS; return the direction that resembles the flow `image`.
 
     Returns None if neither direction is clearly more similar.

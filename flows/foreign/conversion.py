@@ -102,7 +102,7 @@ def convert_flow(
         "engine": {"engine": "unknown"},
         "made_from": vector_format or "images",
         **({"colour": "frame"} if vector_format else {}),
-        "format": FLOW_FORMATS[suffix].words,
+        "format": FLOW_FORMATS[suffix].description,
     }
 
     def hash_sources() -> dict[str, str]:

@@ -15,17 +15,17 @@ JPEG_QUALITY = 95
 class FlowFormat:
     """Name and location of a file format."""
 
-    folder: str
+    folder_suffix: str
     """Suffix of the FLOW folder; empty for flow images."""
-    suffix: str
+    extension: str
     """File extension; empty if all frames are in one store."""
-    words: str
+    description: str
     """The description of the format that is saved in flow.json."""
 
     @property
     def is_flow_image(self) -> bool:
         """Whether the format stores flow images, not vectors."""
-        return not self.folder
+        return not self.folder_suffix
 
 
 FLOW_FORMATS = {
@@ -55,7 +55,7 @@ class Entry:
     name: str
     """The name of the frame, which becomes the file stem."""
     flow: Flow
-    longest: float
+    largest_motion: float
     """Its largest motion in pixels."""
     where: str
     """Video and frame, for errors."""

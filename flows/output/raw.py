@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 from zarr.codecs import BloscCodec
 
 from vsodpipe.errors import DataError
-from vsodpipe.flows.files import STEPS, to_steps
+from vsodpipe.flows.files import STEPS, quantise_flow
 from vsodpipe.flows.output.formats import Entry, FlowWriter
 from vsodpipe.flows.records.journal import Journal
 from vsodpipe.io import numpy_files
@@ -82,7 +82,7 @@ class RawFlowWriter(FlowWriter):
 
         Raises DataError for flow beyond ±512 px.
         """
-        quantised_flow = to_steps(entry.flow, entry.where).transpose(2, 0, 1)
+        quantised_flow = quantise_flow(entry.flow, entry.where).transpose(2, 0, 1)
         with self._lock:
             if self._array is None:
                 self._create_array(*quantised_flow.shape[1:])

@@ -51,7 +51,7 @@ class _FrameFileWriter(FlowWriter):
 
     def __init__(self, form: str, folder: Path, radius: float | None, journal: Journal) -> None:
         self._form = form
-        self._suffix = OUTPUT_FORMATS[form].suffix
+        self._suffix = OUTPUT_FORMATS[form].extension
         self._folder = folder
         self._radius = radius
         self._journal = journal
@@ -67,7 +67,7 @@ class _FrameFileWriter(FlowWriter):
             is_occluded = find_occlusion(entry.flow, entry.reverse)
             target.write_bytes(images.encode_png(is_occluded * np.uint8(255)))
         else:
-            target.write_bytes(self._encode_flow_image(entry.flow, entry.longest))
+            target.write_bytes(self._encode_flow_image(entry.flow, entry.largest_motion))
         self._journal.add(target)
 
     def _encode_flow_image(self, flow: Flow, longest: float | None = None) -> bytes:
@@ -94,7 +94,7 @@ class _SpoolingWriter(_FrameFileWriter):
         file = self._folder / f"{entry.name}.npy"
         np.save(file, entry.flow)
         self._journal.add(file)
-        self._magnitudes.append(entry.longest)
+        self._magnitudes.append(entry.largest_motion)
 
     def save_state(self) -> dict[str, Any]:
         self._magnitudes = [max(self._magnitudes)]

@@ -16,13 +16,13 @@ CONTENT = "content"
 """Key of the hash of the flow files, in the section `made` of flow.json. It may be missing."""
 
 
-def list_files(folder: Path, form: str, frame_names: Collection[str]) -> dict[str, Path]:
+def index_flow_files(folder: Path, form: str, frame_names: Collection[str]) -> dict[str, Path]:
     """Return the existing flow files of a video, by their path relative to `folder`.
 
     `frame_names` is empty for a video file; then all numbered files are listed. The format "raw" is
     a zarr store, of which all files but hidden ones are listed.
     """
-    suffix = OUTPUT_FORMATS[form].suffix
+    suffix = OUTPUT_FORMATS[form].extension
     if form == "raw":
         paths = list(folder.glob("*.zarr/**/[!.]*"))
     elif frame_names:

@@ -1,9 +1,9 @@
 """Estimate how long RAFT will take for a job of `flow` or `pack`, and find faster settings.
 
-`advise` times the engine on a few of the user's frames, and `announce_duration` prints the result.
-For a long job, `advise` also runs *trials* of other settings. Some should give the *same flow*
-(precision, tolerance), which the end-point error (EPE) verifies. The rest give *other flow*
-(another engine, smaller frames). No setting is ever applied.
+`estimate_and_advise` times the engine on a few of the user's frames, and `announce_duration` prints
+the result. For a long job, `estimate_and_advise` also runs *trials* of other settings. Some should
+give the *same flow* (precision, tolerance), which the end-point error (EPE) verifies. The rest give
+*other flow* (another engine, smaller frames). No setting is ever applied.
 
 `propose_max_side` and `time_proposal` suggest smaller frames if a store downscales the flow anyway.
 """
@@ -11,7 +11,7 @@ For a long job, `advise` also runs *trials* of other settings. Some should give 
 import math
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
@@ -20,25 +20,22 @@ from vsodpipe.errors import VsodpipeError
 from vsodpipe.flows import Engine, Image
 from vsodpipe.flows.engines.resized import Resized, fit_size, unwrap_engine
 from vsodpipe.flows.timing import trials
+from vsodpipe.flows.timing.advice_text import (
+    LONG_SECONDS,
+    Advice,
+    SizeProposal,
+    Trial,
+)
 from vsodpipe.flows.timing.trials import Measurement, Workload
 from vsodpipe.io.files import summarise_error
 from vsodpipe.runtime import hints
-from vsodpipe.runtime.progress import format_duration
 
 if TYPE_CHECKING:
     from vsodpipe.flows.engines.raft.engine import Raft
 
 RAFT_ENGINES = ("raft_large", "raft_small")
-LONG_SECONDS = 600
-"""Duration of a job above which other settings are tried."""
 MAX_COST = 0.03
 """Share of a job's time that measuring may take, except in a dry run."""
-MAX_MEAN_ERROR = 0.1
-"""Mean EPE in pixels up to which the flow of another setting counts as the same."""
-MIN_FACTOR = 1.1
-"""Minimum speed-up to recommend a setting with the same flow; less may be noise."""
-MIN_OTHER_FLOW_FACTOR = 1.5
-"""Minimum speed-up to recommend a setting with other flow."""
 TOLERANCE = 0.1
 """The value of `--tolerance` that is tried."""
 CPU_RAFT_ITERATIONS = 9
@@ -55,107 +52,6 @@ MIN_SAVING = 0.4
 """Share of the pixels that a `--max-side` has to save."""
 
 
-@dataclass(frozen=True)
-class Trial:
-    """What a job would take with other options."""
-
-    options: str
-    """The command-line options that were tried, such as "--precision fp16"."""
-    seconds: float | None = None
-    """The estimated duration of the whole job; None if the trial has failed."""
-    factor: float = 0.0
-    """The speed-up over the job's current settings."""
-    keeps_flow: bool = False
-    """Whether it is meant to give the same flow."""
-    mean_error: float | None = None
-    """EPE in pixels against the flow of the job; None if that was not compared."""
-    largest_error: float | None = None
-    failure: str = ""
-
-    @property
-    def is_accurate(self) -> bool:
-        """Whether its flow counts as that of the job."""
-        return self.mean_error is not None and self.mean_error <= MAX_MEAN_ERROR
-
-    def format_line(self) -> str:
-        """Return the trial as a line of a dry run."""
-        if self.seconds is None:
-            return f"{self.options}: fails ({self.failure})"
-        line = f"{self.options}: {format_duration(self.seconds)}, {self.factor:.1f} times as fast"
-        if self.mean_error is not None:
-            return f"{line}; {self.format_errors()}"
-        unknown = "its error is unknown until the weights are downloaded"
-        return f"{line}; {unknown if self.keeps_flow else 'other flow'}"
-
-    def format_errors(self) -> str:
-        """Return how its flow differs."""
-        return (
-            f"the flow differs by {self.mean_error:.3f} px on average and "
-            f"{self.largest_error:.2f} px at most"
-        )
-
-
-@dataclass(frozen=True)
-class SizeProposal:
-    """A `--max-side` that suits a store."""
-
-    max_side: int
-    saving: float
-    """The share of pixels that RAFT is spared. Its work falls at least as much."""
-    seconds: float | None = None
-    """The estimate for the flow with it; None if it was not measured."""
-
-    def format_line(self) -> str:
-        """Return the proposal as a line of the plan."""
-        line = (
-            f"plan: RAFT computes far more vectors than the store keeps. --max-side "
-            f"{self.max_side} suits it, and saves {100 * self.saving:.0f} % or more of RAFT's work"
-        )
-        if self.seconds is None:
-            return line
-        return f"{line}: the pack then takes {format_duration(self.seconds)}"
-
-
-@dataclass(frozen=True)
-class Advice:
-    """The duration of a job, and what would shorten it."""
-
-    subject: str
-    """The engine and its device."""
-    frames: int
-    seconds: float
-    measured: int
-    """Pairs that were timed."""
-    trials: list[Trial] = field(default_factory=list)
-    gpus: str = ""
-    """A sentence on GPUs that the job leaves idle."""
-
-    def format_line(self) -> str:
-        """Return the duration, the fastest setting with the same flow, and other faster ways."""
-        duration = format_duration(self.seconds)
-        sentences = [f"{self.subject} will take about {duration} for {self.frames} frames."]
-        accurate_trials = [trial for trial in self.trials if trial.is_accurate]
-        best = max(accurate_trials, key=lambda trial: trial.factor, default=None)
-        if best is not None and best.factor >= MIN_FACTOR:
-            sentences.append(
-                f"{best.options} is {best.factor:.1f} times as fast; on some of these frames, "
-                f"{best.format_errors()}."
-            )
-        for trial in self.trials:
-            if trial.seconds is not None and not trial.keeps_flow:
-                if trial.factor >= MIN_OTHER_FLOW_FACTOR:
-                    verb = "needs no download, and takes" if "dis" in trial.options else "takes"
-                    duration = format_duration(trial.seconds)
-                    sentences.append(f"{trial.options} {verb} about {duration}.")
-        return " ".join(filter(None, [*sentences, self.gpus]))
-
-    def format_lines(self) -> list[str]:
-        """Return the lines of a dry run, with every trial; none for a short job."""
-        if self.seconds <= LONG_SECONDS:
-            return []
-        return [self.format_line(), *(f"  {trial.format_line()}" for trial in self.trials)]
-
-
 def is_raft(engine: Engine) -> bool:
     """Return whether `engine` is the built-in RAFT. DIS is fast with any setting."""
     is_named = engine.fingerprint.get("engine") in RAFT_ENGINES
@@ -170,12 +66,12 @@ def announce_duration(
     `workers` is the number of processes on this machine. Nothing is printed if the job is too short
     to measure.
     """
-    advice = advise(engine, work, workers=workers)
+    advice = estimate_and_advise(engine, work, workers=workers)
     if advice is not None and (advice.seconds > LONG_SECONDS or _get_raft(engine).device == "cpu"):
         say(advice.format_line())
 
 
-def advise(
+def estimate_and_advise(
     engine: Engine, work: Workload, *, workers: int = 1, is_dry_run: bool = False
 ) -> Advice | None:
     """Estimate the duration of a job. For a long job of RAFT, also try other settings.
@@ -205,7 +101,7 @@ def advise(
         return None
     baseline = trials.measure_engine(engine, clips, work)
     seconds = baseline.pair_seconds * work.count_pairs() / used_gpus
-    subject = f"{engine.fingerprint.get('engine')} on {_name_device(device, used_gpus)}"
+    subject = f"{engine.fingerprint.get('engine')} on {_describe_device(device, used_gpus)}"
     advice = Advice(
         subject, round(sum(work.pending_counts.values())), seconds, baseline.timed_pairs
     )
@@ -377,7 +273,7 @@ def _count_gpus(device: str) -> int:
     return count_devices("cuda")
 
 
-def _name_device(device: str, count: int) -> str:
+def _describe_device(device: str, count: int) -> str:
     if device == "cpu":
         return "this CPU"
     return "this GPU" if count == 1 else f"{count} GPUs"

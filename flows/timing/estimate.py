@@ -1,8 +1,9 @@
 """`vsodpipe flow --dry-run`: estimate the files, bytes, memory and time of a job.
 
 `estimate_job` makes the estimate, and `format_estimate` turns it into text. `describe_workload`
-prepares the timing, also for a real run. A `FlowTask` is one video: `entries` is its number of flow
-fields, and `todo` lists its unfinished folders, each of one format (`form`) and direction (`way`).
+prepares the timing, also for a real run. A `FlowTask` is one video: `entry_count` is its number of
+flow fields, and `pending_outputs` lists its unfinished folders, each of one format and direction
+(`way`).
 """
 
 import math
@@ -18,10 +19,11 @@ from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import counted
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute.video_plan import FlowTask, list_outputs, plan_tasks
-from vsodpipe.flows.flow_options import FlowOptions, name_format
+from vsodpipe.flows.flow_options import FlowOptions, get_display_name
 from vsodpipe.flows.records import record
 from vsodpipe.flows.timing import trials
-from vsodpipe.flows.timing.advice import Advice, advise, is_raft
+from vsodpipe.flows.timing.advice import estimate_and_advise, is_raft
+from vsodpipe.flows.timing.advice_text import Advice
 from vsodpipe.flows.timing.trials import Workload
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
@@ -87,16 +89,20 @@ def estimate_job(
     """
     _complete_weights_hash(engine.fingerprint, dataset, options)
     tasks = plan_tasks(dataset, engine, options, force=force)
-    todo = [task for task in tasks if task.todo]
+    todo = [task for task in tasks if task.pending_outputs]
     sizes = {task.video.name: _read_frame_size(task.video) for task in todo}
     direction = _get_engine_direction(options)
     memory_plans = [engine.plan(*size, direction, options.gap) for size in set(sizes.values())]
     largest_plan = max(memory_plans, key=lambda plan: plan.bytes, default=None)
-    timing = advise(engine, describe_workload(tasks, options), is_dry_run=True) if todo else None
+    timing = (
+        estimate_and_advise(engine, describe_workload(tasks, options), is_dry_run=True)
+        if todo
+        else None
+    )
     return FlowEstimate(
         videos=len(tasks),
-        frames=sum(task.entries for task in tasks),
-        computed=sum(task.entries for task in todo),
+        frames=sum(task.entry_count for task in tasks),
+        computed=sum(task.entry_count for task in todo),
         kept=len(tasks) - len(todo),
         written=_estimate_files(todo, sizes),
         memory=largest_plan.bytes if largest_plan else None,
@@ -117,10 +123,12 @@ def describe_workload(tasks: Sequence[FlowTask], options: FlowOptions) -> Worklo
     pending_counts: Counter[tuple[int, int]] = Counter()
     finished_counts: Counter[tuple[int, int]] = Counter()
     for task in tasks:
-        counts = pending_counts if task.todo else finished_counts
-        counts[sizes[task.video.name]] += task.entries
+        counts = pending_counts if task.pending_outputs else finished_counts
+        counts[sizes[task.video.name]] += task.entry_count
     size, _ = pending_counts.most_common(1)[0]
-    videos = [task.video for task in tasks if task.todo and sizes[task.video.name] == size]
+    videos = [
+        task.video for task in tasks if task.pending_outputs and sizes[task.video.name] == size
+    ]
     sampled_videos = images.sample_evenly(videos, trials.MAX_CLIPS)
     return Workload(
         pending_counts=pending_counts,
@@ -137,11 +145,15 @@ def _estimate_files(tasks: list[FlowTask], sizes: Sizes) -> dict[str, FormatEsti
     estimates: dict[str, FormatEstimate] = {}
     for task in tasks:
         pixels = math.prod(sizes[task.video.name])
-        for output in task.todo:
-            total = estimates.setdefault(f"{output.form} {output.way}", FormatEstimate())
-            header = FLO_HEADER_BYTES if output.form == "flo" else 0
-            total.files += task.entries if output.form != "raw" else 1  # raw flow is one zarr store
-            total.bytes += task.entries * round(pixels * PIXEL_BYTES[output.form] + header)
+        for output in task.pending_outputs:
+            total = estimates.setdefault(f"{output.format_name} {output.way}", FormatEstimate())
+            header = FLO_HEADER_BYTES if output.format_name == "flo" else 0
+            total.files += (
+                task.entry_count if output.format_name != "raw" else 1
+            )  # raw flow is one zarr store
+            total.bytes += task.entry_count * round(
+                pixels * PIXEL_BYTES[output.format_name] + header
+            )
     return estimates
 
 
@@ -158,7 +170,7 @@ def _complete_weights_hash(
         return
     for video in dataset.videos:
         for output in list_outputs(video, fingerprint, options):
-            metadata = record.read_metadata(output.folder, output.shared_as) or {}
+            metadata = record.read_metadata(output.folder, output.shared_video_name) or {}
             recorded_engine = metadata.get("engine", {})
             digest = str(recorded_engine.get("weights_sha256"))
             if not digest.startswith(prefix):
@@ -189,7 +201,8 @@ def format_estimate(plan: FlowEstimate) -> list[str]:
         format_key, direction = label.split()
         size = filesize.decimal(output.bytes)
         lines.append(
-            f"{name_format(format_key)} {direction}: {counted(output.files, 'file')}, about {size}"
+            f"{get_display_name(format_key)} {direction}: "
+            f"{counted(output.files, 'file')}, about {size}"
         )
     if plan.memory is not None:
         volume = "" if plan.volume == "none" else f", correlation {plan.volume}"

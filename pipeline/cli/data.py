@@ -44,13 +44,13 @@ def datasets(
     from vsodpipe.datasets import card as dataset_cards
     from vsodpipe.datasets import catalogue, inventory
     from vsodpipe.resolve.inventory import inspect_datasets
-    from vsodpipe.resolve.names import list_datasets
+    from vsodpipe.resolve.names import locate_datasets
 
     root = catalogue.data_root(data)
     cards = dataset_cards.load_cards(root)
     if name is not None and name not in cards:
         owner = dataset_cards.find_card(name, root)
-        installed = list_datasets(root)
+        installed = locate_datasets(root)
         if owner is not None:  # DAVIS_train is described by the card davis
             name = owner[0].key
         elif name not in installed:

@@ -31,7 +31,7 @@ from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.resolve import compact, stores
 from vsodpipe.resolve.names import (
     abbreviate,
-    list_datasets,
+    locate_datasets,
     open_source,
 )
 from vsodpipe.runtime.outcome import Outcome
@@ -195,7 +195,7 @@ def _path_to_dataset_name(name: str, root: Path) -> str:
     """Turn a path in the data root, as `datasets/cars.zarr`, into `cars`; keep other names."""
     if catalogue.is_bare(name) or os.path.realpath(Path(name).parent) != os.path.realpath(root):
         return name
-    by_file = {path.name: dataset for dataset, path in list_datasets(root).items()}
+    by_file = {path.name: dataset for dataset, path in locate_datasets(root).items()}
     return by_file.get(Path(name).name, name)
 
 

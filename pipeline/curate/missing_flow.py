@@ -15,7 +15,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import shell
-from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest import build, progress
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.runtime.progress import Reporter
@@ -34,7 +34,7 @@ def list_missing_flow(source: Source, options: ManifestOptions) -> list[tuple[Sp
         if dataset.has_videos and dataset.flow == "none":
             split_root = source.of(split).root
             displayed_root = root if split_root == os.path.realpath(root) else split_root
-            remedy = flow_record.format_remedy(split.original_name, displayed_root)
+            remedy = format_flow_remedy(split.original_name, displayed_root)
             if command := propose_flow_of_lists(source, [split], options):
                 remedy = f"Run: {command}"
             missing.append((split, remedy))

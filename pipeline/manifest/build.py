@@ -31,6 +31,8 @@ from vsodpipe.errors import DataError, UsageError, shell, unwritable, use_slashe
 from vsodpipe.flows.foreign import adoption as flow_others
 from vsodpipe.flows.foreign import alignment, conversion
 from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.cuts import read_cuts
+from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io import images
 from vsodpipe.io.files import make_relative, replace_atomically, write_bytes
 from vsodpipe.io.sync import make_folders
@@ -272,7 +274,10 @@ def relocate(source: schema.Source, out: Path) -> schema.Manifest:
     def describe_root(split_source: schema.Source) -> dict[str, str | None]:
         location = split_source.location
         root = location if "://" in location else relative_root(Path(location), out)
-        return {"root": root, "store": split_source.store[1] if split_source.store else None}
+        return {
+            "root": root,
+            "store": split_source.store.fingerprint if split_source.store else None,
+        }
 
     def describe_split_root(split: schema.Split) -> dict[str, str | None]:
         split_source = source.of(split)
@@ -299,14 +304,14 @@ def split_of(
             raise _outside_root_error(video.file or dataset.root, root)
     flow = flow_others.find_existing_flow(dataset, reporter)
     flow_metadata = flow_record.get_common_metadata(dataset.name, flow.records, root)
-    if flow_metadata and flow.repeated:
+    if flow_metadata and flow.repeating_video_count:
         flow_metadata = {**flow_metadata, "tail": "repeat"}
-        _report_repeated_flow(dataset.name, flow.repeated, reporter)
+        _report_repeated_flow(dataset.name, flow.repeating_video_count, reporter)
     files = replace(list_files(flow.dataset, root), flow=flow_metadata)
     if flow_metadata:
         _check_flow_is_complete(flow.dataset, flow_metadata, root)
     _report_unused_folders(dataset, reporter, has_masks=bool(files.paths("gt")))
-    cuts = {make_name_key(v.name): flow_record.read_cuts(v) or () for v in dataset.videos}
+    cuts = {make_name_key(v.name): read_cuts(v) or () for v in dataset.videos}
     names_hash = hashing.hash_file_names(dataset)
     dataset_dir = str(dataset.root)
     del dataset, flow  # their paths take twice the memory of the entry, which can now reuse it
@@ -329,7 +334,7 @@ def _check_flow_is_complete(
             if frame.flow is None:
                 raise DataError(
                     f"{dataset.name}/{video.name}: frame {frame.name} has no flow. "
-                    f"{flow_record.format_remedy(dataset.name, root)}"
+                    f"{format_flow_remedy(dataset.name, root)}"
                 )
 
 
@@ -407,7 +412,7 @@ def attach_published_flow(
     if filled_count:
         fallback_metadata["tail"] = "repeat"
     metadata_by_folder = {
-        folder: flow_record.read_beside(root / path) or fallback_metadata
+        folder: flow_record.read_metadata_of_image(root / path) or fallback_metadata
         for folder, path in flow_by_folder.items()
     }
     metadata = flow_record.get_common_metadata(dataset.name, metadata_by_folder, root)
@@ -435,7 +440,7 @@ def _adapt_foreign_flow(
             root / first_flow, root / files["img"][first_frame]
         ):
             continue
-        if flow_record.read_beside(root / first_flow) is None:
+        if flow_record.read_metadata_of_image(root / first_flow) is None:
             frames = {frame: root / path for frame, path in files.get("img", {}).items()}
             flows = {frame: root / path for frame, path in files["flow"].items()}
             videos[name] = alignment.VideoFlow(frames, flows)

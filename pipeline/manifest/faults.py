@@ -278,7 +278,7 @@ def _check_flow_metadata(
         if "://" in flow_file:
             metadata = flow_record.read_metadata(folder)
         else:
-            metadata = flow_record.read_beside(Path(flow_file))
+            metadata = flow_record.read_metadata_of_image(Path(flow_file))
     file = f"{folder}/{record_files.FLOW}"
     if metadata is None:
         yield Fault("record", location, "its flow has no flow.json", file)

@@ -17,6 +17,7 @@ from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.errors import DataError, shell
 from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io import images
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.text import make_name_key
@@ -125,7 +126,9 @@ def find_flow_fault(split: Split, root: Path | str, source: Source | None = None
     digest_of = dict(zip(frame_files, compute_digests(frame_files), strict=True))
     for video in split.videos:
         first_flow = next((frame.flow for frame in video.frames if frame.flow), None)
-        metadata = flow_record.read_beside(Path(root, first_flow)) if first_flow else None
+        metadata = (
+            flow_record.read_metadata_of_image(Path(root, first_flow)) if first_flow else None
+        )
         if metadata is None:
             continue  # without a flow.json, there is nothing to compare
         video_label = f"{split.dataset}/{video.name}"
@@ -145,7 +148,7 @@ def find_flow_fault(split: Split, root: Path | str, source: Source | None = None
                 file = os.path.realpath(file)
             if source_digests.get(Path(file).stem) != digest_of[f"{root}/{frame.img}"]:
                 manifest = source.local_file if source else None
-                advice = flow_record.format_remedy(split.original_name, root, manifest=manifest)
+                advice = format_flow_remedy(split.original_name, root, manifest=manifest)
                 return f"the flow of {video_label} was made from other frames. {advice}"
     return None
 

@@ -20,7 +20,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from itertools import compress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Literal, Self
+from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple, Self
 from urllib.parse import quote, unquote
 
 import numpy as np
@@ -43,6 +43,7 @@ from vsodpipe import arrays
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError, unknown, use_slashes
 from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.remote import STORE_SCHEME
@@ -401,11 +402,11 @@ class Source:
     @property
     def location(self) -> str:
         """The root as users know it: a folder, or the path or URL of a store."""
-        return self.store[0] if self.store else self.root
+        return self.store.url if self.store else self.root
 
     @property
-    def store(self) -> tuple[str, str] | None:
-        """(path or URL, fingerprint) if the root is a store; None for a root of files."""
+    def store(self) -> "StoreReference | None":
+        """The store that the root refers to; None for a root of files."""
         return parse_store_root(self.root)
 
     def path(self, relative: str) -> str:
@@ -449,14 +450,14 @@ def require_flow(split: Split, root: str | Path, manifest: Path | None = None) -
     """
     if split.flow is None:
         flow_options = " --tail zero" if split.is_still else ""  # a still image has no second frame
-        command = flow_record.format_remedy(split.original_name, root, flow_options, manifest)
+        command = format_flow_remedy(split.original_name, root, flow_options, manifest)
         raise DataError(f"{split.dataset} has no flow in its manifest. {command}")
     for video in split.videos:
         if video.list_present("flow").all():
             continue
         missing = next(frame for frame in video.frames if frame.flow is None)
         flow_options = " --tail backward --force"
-        command = flow_record.format_remedy(split.original_name, root, flow_options, manifest)
+        command = format_flow_remedy(split.original_name, root, flow_options, manifest)
         raise DataError(
             f"{split.dataset}: frame {missing.name} has no flow (tail {split.flow.get('tail')}). "
             f"{command}"
@@ -516,12 +517,21 @@ def name_store_root(url: str, fingerprint: str) -> str:
     return f"{STORE_SCHEME}://{fingerprint}@{quote(url, safe='')}"
 
 
-def parse_store_root(root: str) -> tuple[str, str] | None:
+class StoreReference(NamedTuple):
+    """The store that a manifest lists."""
+
+    url: str
+    """The path or URL of the store."""
+    fingerprint: str
+    """The store's fingerprint at the time when the manifest was written."""
+
+
+def parse_store_root(root: str) -> StoreReference | None:
     """Return (URL, fingerprint) of a root from `name_store_root`; None for a root of files."""
     if not root.startswith(f"{STORE_SCHEME}://"):
         return None
     fingerprint, _, url = root.partition("://")[2].partition("@")
-    return unquote(url), fingerprint
+    return StoreReference(unquote(url), fingerprint)
 
 
 def resolve_root(root: str, file: Path | str) -> str:

@@ -18,6 +18,8 @@ from vsodpipe.flows.compute.video_plan import hash_all_sources
 from vsodpipe.flows.foreign import adoption as flow_others
 from vsodpipe.flows.foreign import vector_files
 from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.cuts import read_cuts
+from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.build import (
     DatasetFiles,
@@ -113,7 +115,7 @@ def _add_flow(
             flow_metadata.get("gap", 1) if flow_metadata.get("tail") == "none" else 0
         )
         if is_outdated or len(flows) + allowed_missing_count < len(video.frames):
-            remedy = flow_record.format_remedy(frame_list.name, file)
+            remedy = format_flow_remedy(frame_list.name, file)
             raise DataError(f"the flow of {video.name} is incomplete, or of other frames. {remedy}")
         rows = {
             name: row._replace(flow=flows.get(name, "")) for name, row in listed_video.rows.items()
@@ -125,14 +127,16 @@ def _add_flow(
     reporter.say(
         f"note: {file}: using the flow of its frames, as in {whole_dataset.videos[0].flow_folder}"
     )
-    if existing_flow.repeated:  # N - 1 flows for N frames: one frame reuses its neighbour's flow
+    if (
+        existing_flow.repeating_video_count
+    ):  # N - 1 flows for N frames: one frame reuses its neighbour's flow
         flow_metadata = flow_metadata | {"tail": "repeat"}
     return FrameList(frame_list.name, root, videos), flow_metadata, cuts
 
 
 def _list_cuts(whole_video: VideoFiles, listed_video: VideoRows) -> list[str]:
     """Return the first listed frame after each shot boundary that `vsodpipe flow` has found."""
-    cuts = set(flow_record.read_cuts(whole_video) or ())
+    cuts = set(read_cuts(whole_video) or ())
     starts = []
     is_new_shot = False
     for frame in whole_video.frames:

@@ -63,7 +63,7 @@ def estimate_pack(source: PackSource[Any]) -> PackEstimate:
 
     # Extrapolate to all frames. Each stored size has shards of its own.
     frames_by_stored_size: dict[Size, float] = defaultdict(float)
-    for native_size, frame_count in sample.frames.items():
+    for native_size, frame_count in sample.frame_counts.items():
         frames_by_stored_size[settings.choose_size(native_size)] += frame_count
     total_bytes = 0.0
     file_count = 2 * len(schema.TABLES)  # each table has a file of metadata and one of values
@@ -74,10 +74,11 @@ def estimate_pack(source: PackSource[Any]) -> PackEstimate:
         total_bytes += shard_files * shards.count_index_bytes(frames_per_shard)
         file_count += shard_files
     native_pixels = sum(
-        frame_count * math.prod(native_size) for native_size, frame_count in sample.frames.items()
+        frame_count * math.prod(native_size)
+        for native_size, frame_count in sample.frame_counts.items()
     )
     return PackEstimate(
-        videos=sample.videos,
+        videos=sample.video_count,
         frames=round(sum(frames_by_stored_size.values())),
         arrays=sample.arrays,
         bytes=round(total_bytes),

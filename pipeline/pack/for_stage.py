@@ -37,7 +37,9 @@ def choose_target(source: Source, split: Split, data: Data, options: PackSetting
     dataset, if only that store exists, or if `NAME.zarr` has other settings or further videos.
     """
     default_url = f"{source.root}/{split.dataset}.zarr"
-    sized_url = store_names.name_sized_store(store_names.locate_stem(source, split), data.size)
+    sized_url = store_names.format_sized_store_path(
+        store_names.locate_stem(source, split), data.size
+    )
     if "://" in default_url or store_names.is_part(source, split):
         return sized_url
     if not Path(default_url).exists():

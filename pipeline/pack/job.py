@@ -18,7 +18,7 @@ from typing import Any
 
 from vsodpipe.datasets import user_maps
 from vsodpipe.errors import UsageError
-from vsodpipe.flows.timing import advice
+from vsodpipe.flows.timing import advice_text
 from vsodpipe.io import archive
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
@@ -34,7 +34,8 @@ from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.sources.memory.columns import Videos
 from vsodpipe.pack.transaction.interrupted import open_after_finishing
 from vsodpipe.pack.writer import manifest
-from vsodpipe.pack.writer.write import PackRequest, PackResult, pack_store
+from vsodpipe.pack.writer.request import PackRequest, PackResult
+from vsodpipe.pack.writer.write import pack_store
 from vsodpipe.provenance import video_changes
 from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.runtime.cluster import Cluster, check_cluster
@@ -189,7 +190,9 @@ def _write_and_check(
     started = time.monotonic()
     with Cluster(options.cluster, reporter.say) as cluster:
         result = pack_store(request, cluster, reporter)
-    ledger.disown(plan.url)  # the user has packed this store, so `train` must not delete it
+    ledger.mark_as_user_store(
+        plan.url
+    )  # the user has packed this store, so `train` must not delete it
     video_changes.fill_cache(result.path, len(result.layout.videos), started)
     pixels.warn_of_pixels(source, result, reporter)
     return result
@@ -217,7 +220,7 @@ def _write_missing_manifest(plan: PackPlan, result: PackResult) -> tuple[Path | 
     return file, [f"wrote {file}"]
 
 
-def _describe_plan(plan: PackPlan, proposal: advice.SizeProposal | None) -> dict[str, Any]:
+def _describe_plan(plan: PackPlan, proposal: advice_text.SizeProposal | None) -> dict[str, Any]:
     """Return the entries of `--json` for the plan, and for a proposed `--max-side`."""
     entries = {"plan": plan.as_record()}
     if proposal is not None:
@@ -254,5 +257,5 @@ def _cache_features(options: PackOptions, url: str, stage: Stage, reporter: Repo
     """Add the features of the stage's frozen encoder to a store; return the name of their array."""
     from vsodpipe.pack.features import for_network  # imports torch
 
-    compute = for_network.Compute(options.device, options.cluster)
+    compute = for_network.ComputeResources(options.device, options.cluster)
     return for_network.pack_features(url, str(options.network), stage, compute, reporter)

@@ -11,7 +11,7 @@ from vsodpipe.errors import shell, use_slashes
 from vsodpipe.io.files import shorten_location
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.plan import PackPlan
-from vsodpipe.pack.writer.write import PackResult
+from vsodpipe.pack.writer.request import PackResult
 from vsodpipe.provenance.pack_options import PackOptions
 
 

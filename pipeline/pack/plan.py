@@ -102,7 +102,7 @@ def merge_layers(layers: Iterable[Layer]) -> dict[str, Setting]:
     }
 
 
-def list_values(settings: Mapping[str, Setting]) -> dict[str, Any]:
+def strip_origins(settings: Mapping[str, Setting]) -> dict[str, Any]:
     """Return the settings without their origins, as keyword arguments for `PackSettings`."""
     return {key: setting.value for key, setting in settings.items()}
 

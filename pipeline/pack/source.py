@@ -93,7 +93,7 @@ class Listing(Generic[V]):
     skipped: Sequence[BadVideo]
     is_stored: bool
     """Whether the existing store has exactly these videos, so that nothing has to be written."""
-    unlisted: int = 0
+    unlisted_count: int = 0
     """The number of stored videos that stay, although the command has not named them."""
 
 
@@ -129,9 +129,9 @@ class Provenance:
 class SourceSample:
     """What an estimate needs to know about a source."""
 
-    videos: int
+    video_count: int
     """The number of videos."""
-    frames: Mapping[Size, float]
+    frame_counts: Mapping[Size, float]
     """Approximate number of frames by native size."""
     arrays: tuple[str, ...]
     size: Size

@@ -9,7 +9,7 @@ from dataclasses import asdict, replace
 from typing import Any
 
 from vsodpipe.errors import DataError
-from vsodpipe.flows.timing import advice
+from vsodpipe.flows.timing import advice, advice_text
 from vsodpipe.pack import summary
 from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.pack.plan import PackPlan
@@ -23,7 +23,7 @@ from vsodpipe.runtime.progress import Reporter
 
 def propose_max_side(
     plan: PackPlan, source: PackSource[Any], reporter: Reporter, *, with_timing: bool
-) -> advice.SizeProposal | None:
+) -> advice_text.SizeProposal | None:
     """Print and return a `--max-side` that suits the stored size; None if there is no advice.
 
     `with_timing` computes a little flow, to measure the gain.
@@ -49,11 +49,13 @@ def summarize_dry_run(url: str, source: PackSource[Any]) -> summary.Summary:
     """Return the estimated size and duration of a store, and for RAFT the timed alternatives."""
     timing = None
     if (engine := workload.get_raft(source)) is not None:
-        timing = advice.advise(engine, workload.describe_source(source), is_dry_run=True)
+        timing = advice.estimate_and_advise(
+            engine, workload.describe_source(source), is_dry_run=True
+        )
     estimate = estimate_pack(source)
     if timing is None:
         return summary.summarize_estimate(url, estimate)
-    if timing.seconds > advice.LONG_SECONDS:  # flow dominates; other threads encode meanwhile
+    if timing.seconds > advice_text.LONG_SECONDS:  # flow dominates; other threads encode meanwhile
         estimate = replace(estimate, seconds=timing.seconds)
     store_json, lines = summary.summarize_estimate(url, estimate)
     return {**store_json, "advice": asdict(timing)}, [*lines, *timing.format_lines()]

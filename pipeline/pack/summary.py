@@ -8,7 +8,7 @@ from typing import Any
 from vsodpipe.errors import counted, few, shell
 from vsodpipe.pack.estimate import PackEstimate
 from vsodpipe.pack.writer.layout import ShardLayout
-from vsodpipe.pack.writer.write import PackResult
+from vsodpipe.pack.writer.request import PackResult
 from vsodpipe.runtime.progress import Reporter, format_duration
 from vsodpipe.store.settings import format_size
 
@@ -57,8 +57,8 @@ def summarize_result(result: PackResult, manifest: Path | None, reporter: Report
     lines += _describe_stretch(layout)
     if layout.settings.compression == "raw" and result.bytes >= LARGE_STORE_BYTES:
         lines.append("--compression video makes a lossy zarr store of about a thirtieth the size")
-    if result.listing.unlisted:
-        count = counted(result.listing.unlisted, "video")
+    if result.listing.unlisted_count:
+        count = counted(result.listing.unlisted_count, "video")
         lines.append(f"kept {count} of the store not named this time")
     if result.removed:
         lines.append(f"removed {counted(len(result.removed), 'video')}: {few(result.removed)}")

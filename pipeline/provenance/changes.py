@@ -3,7 +3,7 @@
 Data forms a chain: the user's files, an imported dataset, its flow, a store, and copies of the
 store. `find_changes` checks the chain behind a manifest, and `find_earliest_change` the chain
 behind a store. Each finding is a `Change`, with the shell commands that update the outdated data.
-`find_changed_list`, `find_stale_flow`, `compare_dataset` and `compare_store` each check one link.
+The other public `find_*` functions each check one link.
 The *origin* of a store is the list, manifest or other store that it was packed from, if any.
 
 Only local sources are compared. A deleted source is no change, since users may delete what they
@@ -12,7 +12,7 @@ the callback a warning that counts the unchecked files. Without the callback, it
 """
 
 import os
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
@@ -20,18 +20,21 @@ from typing import NamedTuple
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
-from vsodpipe.datasets.importing import repair, source_record
+from vsodpipe.datasets.importing import repair
 from vsodpipe.errors import DataError, few, shell, use_slashes
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Source, Split, Video
-from vsodpipe.provenance import dataset_changes, origin_changes, video_changes, video_search
+from vsodpipe.provenance import dataset_changes, origin_changes, video_changes
 from vsodpipe.provenance.dataset_changes import format_commands
 from vsodpipe.provenance.pack_options import PackOptions
-from vsodpipe.provenance.records import mask_choices, source_arguments, stored_maps
-from vsodpipe.provenance.records.mask_choices import contains
-from vsodpipe.provenance.video_changes import VideoComparison
+from vsodpipe.provenance.records import stored_maps
+from vsodpipe.provenance.update_commands import (
+    MAX_NAMED_VIDEOS,
+    propose_dataset_commands,
+    propose_pack_commands,
+)
 from vsodpipe.resolve import source_files
 from vsodpipe.runtime.time_limit import NO_LIMIT, TimeLimit
 from vsodpipe.store.reader import Store
@@ -40,8 +43,6 @@ CHECK_SECONDS = 4.2
 """The time limit for the sources of one store or dataset. The check ends within five seconds."""
 MAX_MAP_FILES = 50_000
 """The number of `--map` files that can be compared within `CHECK_SECONDS`."""
-MAX_NAMED_VIDEOS = 20
-"""A proposed command lists up to this many videos. For more, it names their folder."""
 Warn = Callable[[str], None]
 
 
@@ -53,7 +54,7 @@ class Change(NamedTuple):
     reason: str
     commands: list[str]
     """Shell commands that update the data. Empty if the original command is unknown."""
-    is_wrong: bool = False
+    contradicts_folder: bool = False
     """Whether the store contradicts the dataset folder beside it. Loading then raises an error."""
     removed: Sequence[str] = ()
     """The videos that the commands take out of a dataset."""
@@ -108,12 +109,12 @@ def find_changes(
             if is_store:
                 change = find_earliest_change(Store(path), on_timeout, visited_stores)
             else:
-                change = compare_dataset(Path(path), on_timeout)
+                change = find_dataset_change(Path(path), on_timeout)
             if change is not None:
                 yield change
 
 
-def compare_dataset(folder: Path, on_timeout: Warn | None = None) -> Change | None:
+def find_dataset_change(folder: Path, on_timeout: Warn | None = None) -> Change | None:
     """Return how the sources of an imported dataset have changed, if at all."""
     location = shorten_location(str(folder))
     with _limit_time(location, on_timeout) as limit:
@@ -149,7 +150,7 @@ def _has_deleted_frames(source: Source, video: Video) -> bool:
     flow_file = Path(source.path(first_frame.flow))
     if flow_file.is_symlink() or not image_file.is_file():
         return False
-    record = flow_record.read_beside(flow_file) or {}
+    record = flow_record.read_metadata_of_image(flow_file) or {}
     recorded_frames = record.get("source", ())  # the names of the frames that the engine has read
     if "made_from" in record or image_file.stem not in recorded_frames:
         return False  # the flow was not computed from these image files
@@ -222,7 +223,7 @@ def find_earliest_change(
         upstream_changes = find_changes(origin.source, datasets, on_timeout, visited_stores)
         if change := next(upstream_changes, None):
             # That flag is about the upstream store, and must not keep this store from loading.
-            return change._replace(is_wrong=False)
+            return change._replace(contradicts_folder=False)
         if change := _describe_origin_change(store, origin):
             return change
         return _find_changed_sources(store, folder_comparison=None, on_timeout=on_timeout)
@@ -231,14 +232,16 @@ def find_earliest_change(
     store_change = _find_changed_sources(store, folder_comparison, on_timeout)
     if folder_comparison is None:
         return store_change
-    import_change = compare_dataset(folder_comparison.folder, on_timeout)
+    import_change = find_dataset_change(folder_comparison.folder, on_timeout)
     if import_change is None:
         return store_change
     # The import has to be updated first, but a wrong store must still refuse to load.
-    return import_change._replace(is_wrong=store_change is not None and store_change.is_wrong)
+    return import_change._replace(
+        contradicts_folder=store_change is not None and store_change.contradicts_folder
+    )
 
 
-def compare_store(store: Store) -> Change | None:
+def find_store_change(store: Store) -> Change | None:
     """Return a Change if the direct sources of a store have changed since packing, else None."""
     if origin := origin_changes.compare_with_origin(store):
         return _describe_origin_change(store, origin) or _find_changed_sources(
@@ -247,18 +250,18 @@ def compare_store(store: Store) -> Change | None:
     return _find_changed_sources(store, dataset_changes.compare_with_folder(store))
 
 
-def _describe_origin_change(store: Store, origin: origin_changes.Comparison) -> Change | None:
+def _describe_origin_change(store: Store, origin: origin_changes.OriginComparison) -> Change | None:
     """Return the first difference between a store and its origin as a Change; None if equal."""
     if not origin.differences:
         return None
     name = shorten_location(str(origin.source.file))
     reason = f"differs from {name}, its source: {origin.differences[0]}"
-    return Change(shorten_location(store.url), reason, origin.update)
+    return Change(shorten_location(store.url), reason, origin.update_commands)
 
 
 def _find_changed_sources(
     store: Store,
-    folder_comparison: dataset_changes.Comparison | None,
+    folder_comparison: dataset_changes.FolderComparison | None,
     on_timeout: Warn | None = None,
 ) -> Change | None:
     """Return a Change if a store's dataset folder, videos, labels or maps have changed.
@@ -277,7 +280,7 @@ def _find_changed_sources(
         changed_map_folders = _find_changed_maps(store, limit)
         video_comparison = video_changes.compare_videos(store, limit)
     if video_comparison.outdated_exports:
-        commands = _propose_pack_commands(store, video_comparison)
+        commands = propose_pack_commands(store, video_comparison)
         return Change(location, "its labels have changed since packing", commands)
     video_files = dict.fromkeys(file for video in video_comparison.changed for file in video.files)
     changed_paths = [*video_files, *video_comparison.added, *changed_map_folders]
@@ -285,9 +288,9 @@ def _find_changed_sources(
         return None
 
     if folder_comparison is None:
-        commands = _propose_pack_commands(store, video_comparison)
+        commands = propose_pack_commands(store, video_comparison)
     else:
-        commands = _propose_dataset_commands(
+        commands = propose_dataset_commands(
             store, video_comparison, folder_comparison.folder.parent
         )
     if changed_map_folders and not commands:  # every update of a store reads its maps again
@@ -297,15 +300,6 @@ def _find_changed_sources(
     return Change(
         location, f"its sources have changed since packing: {few(changed_paths)}", commands
     )
-
-
-def _propose_dataset_commands(store: Store, videos: VideoComparison, data_root: Path) -> list[str]:
-    """Return the commands that pack a store's dataset again, once for each changed `--masks`."""
-    commands = []
-    for mask_source in dict.fromkeys(video.masks for video in videos.changed if video.masks):
-        masks = shorten_location(mask_source)
-        commands += dataset_changes.propose_update(store, (), data_root, masks=masks)
-    return commands or dataset_changes.propose_update(store, (), data_root)
 
 
 @contextmanager
@@ -333,79 +327,3 @@ def _find_changed_maps(store: Store, limit: TimeLimit) -> list[str]:
         limit.left_out["files of --map"] = file_count
         return []
     return stored_maps.find_changed_folders(store)
-
-
-def _propose_pack_commands(store: Store, videos: VideoComparison) -> list[str]:
-    """Return the `pack` commands for the changed and added videos, one for each `--masks`."""
-    arguments_by_masks: dict[str | None, list[str]] = {
-        masks: sorted(arguments) for masks, arguments in videos.outdated_exports.items()
-    }
-    for video in videos.changed:
-        arguments_by_masks.setdefault(video.masks, []).append(video.argument)
-    for file in videos.added:
-        # A new video gets the first known mask folder with a subfolder of its name, if any.
-        roots = (root for root in videos.mask_roots if Path(root, Path(file).stem).is_dir())
-        arguments_by_masks.setdefault(next(roots, None), []).append(file)
-    commands = []
-    for masks, urls in _widen_to_earlier_arguments(store, arguments_by_masks).items():
-        if len(urls) > MAX_NAMED_VIDEOS and len(videos.mask_roots) <= 1:
-            urls = source_arguments.replace_with_folders(store.url, store.attributes, urls)
-        commands.append(_format_pack_command(store, urls, masks))
-    return commands
-
-
-def _widen_to_earlier_arguments(
-    store: Store, arguments_by_masks: Mapping[str | None, list[str]]
-) -> dict[str | None, list[str]]:
-    """Replace single videos by the folders that were packed with their mask pattern or export.
-
-    The pattern or export may by now label further videos of the folder, and the name of a video
-    may depend on its neighbours. Both mappings lead from a value of `--masks` to video arguments.
-    """
-    watched_arguments = source_arguments.read_arguments(store.url, store.attributes)
-    earlier_commands: list[tuple[str, list[str]]] = []  # (--masks, video folders), newest first
-    for choice in reversed(mask_choices.read_choices(store.url, store.attributes)):
-        earlier_masks = choice.pattern or choice.export
-        if earlier_masks and source_record.exists(earlier_masks):
-            folders = [source for source in choice.sources if source in watched_arguments]
-            earlier_commands.append((earlier_masks, list(filter(source_record.exists, folders))))
-
-    widened: dict[str | None, list[str]] = {}
-    for masks, arguments in arguments_by_masks.items():
-        for argument in arguments:
-            for earlier_masks, folders in earlier_commands:
-                if masks in (None, earlier_masks) and any(
-                    contains(path, argument) for path in folders
-                ):
-                    widened.setdefault(earlier_masks, []).extend(folders)
-                    break
-            else:  # no earlier command covers this video
-                widened.setdefault(masks, []).append(argument)
-    return {masks: list(dict.fromkeys(arguments)) for masks, arguments in widened.items()}
-
-
-def _format_pack_command(store: Store, arguments: Sequence[str], masks: str | None) -> str:
-    """Return the command that packs `arguments` into `store`, with `masks` as `--masks`.
-
-    The command repeats `--remove` and `--skip-bad`, so that videos that were left out stay out.
-    """
-    left_out_by_argument = source_arguments.read_arguments(store.url, store.attributes)
-    left_out_videos = []
-    for argument in arguments:
-        left_out_urls = set(left_out_by_argument.get(argument, ()))
-        if not left_out_urls:
-            continue
-        for video in video_search.rediscover(argument):
-            if video.url in left_out_urls and video.name not in store.videos:
-                left_out_videos.append(video)
-    bad_urls = {entry["video"] for entry in store.attributes.get("skipped") or ()}
-    first_argument, *other_arguments = map(shorten_location, arguments)
-    options = PackOptions(
-        first_argument,
-        other_arguments,
-        out=shorten_location(store.url),
-        masks=shorten_location(masks) if masks else masks,
-        remove=[video.name for video in left_out_videos if video.url not in bad_urls],
-        skip_bad=any(video.url in bad_urls for video in left_out_videos),
-    )
-    return options.format_command()

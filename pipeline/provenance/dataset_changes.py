@@ -19,21 +19,21 @@ from vsodpipe.manifest.schema import Split, Video
 from vsodpipe.provenance import remedies
 from vsodpipe.provenance.records.store_record import is_copy
 from vsodpipe.resolve import source_files
-from vsodpipe.resolve.differences import Difference, Inputs, Kind, compare_inputs, is_decoded
+from vsodpipe.resolve.differences import Difference, InputHashes, Kind, compare_inputs, is_decoded
 from vsodpipe.resolve.store_inputs import list_removed_videos
 from vsodpipe.store.reader import Store
 
 
-class Comparison(NamedTuple):
+class FolderComparison(NamedTuple):
     """How a store differs from the `folder` of its dataset."""
 
     folder: Path
     differences: list[Difference]
-    is_wrong: bool
+    contradicts_folder: bool
     """Whether the store lies beside the folder, and has outdated frames, masks or flow images."""
 
 
-def compare_with_folder(store: Store) -> Comparison | None:
+def compare_with_folder(store: Store) -> FolderComparison | None:
     """Compare a local store with its dataset folder. Return None if there is no such folder.
 
     The folder is searched beside the store, and then in the data root. Files that were deleted
@@ -68,17 +68,17 @@ def compare_with_folder(store: Store) -> Comparison | None:
         ]
         is_beside_folder = root == store_parent and name == store.dataset
         is_wrong = is_beside_folder and _has_edited_files(differences, fingerprints)
-        return Comparison(root / name, differences, is_wrong)
+        return FolderComparison(root / name, differences, is_wrong)
     return None
 
 
-def _shares_a_video(fingerprints: Inputs) -> bool:
+def _shares_a_video(fingerprints: InputHashes) -> bool:
     """Return whether store and folder have the same frames for at least one video."""
     packed, current = fingerprints
     return any(packed[key] == current.get(key) for key in packed if key.endswith("/img"))
 
 
-def _has_edited_files(differences: Sequence[Difference], fingerprints: Inputs) -> bool:
+def _has_edited_files(differences: Sequence[Difference], fingerprints: InputHashes) -> bool:
     """Return whether packed files were edited, as opposed to a whole kind being added or deleted.
 
     For example, `bear/gt` counts only if both the store and the folder have masks of `bear`.
@@ -101,13 +101,15 @@ def _drop_broken_links(files: source_files.Files) -> source_files.Files:
     return existing_files if has_images else {}
 
 
-def _fingerprint_folder(store: Store, files: source_files.Files, name: str, root: Path) -> Inputs:
+def _fingerprint_folder(
+    store: Store, files: source_files.Files, name: str, root: Path
+) -> InputHashes:
     """Return the packed and the current fingerprints of the videos in both store and folder.
 
     `files` maps video -> frame -> kind -> path, for the dataset `name` in the data root `root`.
     """
     if not files:
-        return Inputs({}, {})
+        return InputHashes({}, {})
     # `fingerprint_files` takes a Split. It gets the paths from `files`, so video names suffice.
     videos = tuple(Video.model_construct(name=video) for video in store.videos if video in files)
     stub_split = Split.model_construct(dataset=name, files="", videos=videos)
@@ -116,7 +118,7 @@ def _fingerprint_folder(store: Store, files: source_files.Files, name: str, root
     packed_keys = [key for key in packed if key in current or key.endswith("/gt")]
     # A video without a recorded `VIDEO/img` did not come from this folder.
     current_keys = [key for key in current if f"{key.rpartition('/')[0]}/img" in packed]
-    return Inputs(
+    return InputHashes(
         {key: packed[key] for key in packed_keys}, {key: current[key] for key in current_keys}
     )
 

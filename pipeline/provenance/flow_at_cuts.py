@@ -5,8 +5,8 @@ cut. A manifest cannot tell the two apart: its cuts include the gaps of a select
 have either kind of flow. So the answer comes from the record of the store or of the flow folder.
 
 `read_from_store` and `read_from_files` both return a `FlowAtCuts`. Its `videos` are known to have
-cuts, and `stops` says that flow does not cross them. `FlowAtCuts()` means that nothing is known.
-Records keep this information in their section `made`, which has details of the computation.
+cuts, and `stops_at_cuts` says that flow does not cross them. `FlowAtCuts()` means that nothing is
+known. Records keep this information in their section `made`, which has details of the computation.
 """
 
 from collections.abc import Mapping
@@ -15,7 +15,7 @@ from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.datasets.naming.folders import locate_flow_record
-from vsodpipe.flows.records.record import CUTS, FlowAtCuts
+from vsodpipe.flows.records.cuts import CUTS, FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Split, Video
@@ -31,7 +31,7 @@ def read_from_store(store: Store) -> FlowAtCuts:
         return recorded
     cut_videos = tuple(name for number, name in enumerate(store.videos) if store.cuts(number))
     if has_computed_flow(store.attributes):
-        return FlowAtCuts(stops=True, videos=cut_videos)
+        return FlowAtCuts(stops_at_cuts=True, videos=cut_videos)
     # Stores of version 0.3 have no such record, so nothing is known of their copies and selections.
     is_derived = COPY_OF in details or inheritance.read_part(store.attributes, store.url).selections
     return FlowAtCuts(videos=() if is_derived else cut_videos)
@@ -57,11 +57,11 @@ def read_from_files(
         return FlowAtCuts()
     stops = False
     names_with_cuts: list[str] = []
-    # Ask each video's own record. Without any cuts, one video is still read to learn `stops`.
+    # Ask the record of each video. Without cuts, one is still read to learn `stops_at_cuts`.
     for video in videos_with_cuts or split.videos[:1]:
         details = _read_flow_details(video, root, folders.get(video.name))
         recorded = FlowAtCuts.parse(details) or FlowAtCuts()
-        stops = recorded.stops
+        stops = recorded.stops_at_cuts
         if recorded.videos or details.get(CUTS):
             names_with_cuts.append(video.name)
     return FlowAtCuts(stops, tuple(names_with_cuts))

@@ -1,7 +1,8 @@
 """Comparing a store with its origin: the list, manifest or other store that it was packed from.
 
-`pack` records the path from `name_origin` in the store, and `compare_with_origin` opens that path
-again later. A store of a dataset folder needs no origin; see `dataset_changes`.
+`pack` records the path from `compute_origin_path` in the store. The entry point
+`compare_with_origin` opens that path again, as a `Source` (an open manifest) in which a `Split` is
+the store's dataset. A store of a dataset folder needs no origin; see `dataset_changes`.
 """
 
 import os
@@ -19,7 +20,7 @@ from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.provenance import remedies
 from vsodpipe.provenance.records.store_record import ORIGIN
 from vsodpipe.resolve import names, source_files, store_names
-from vsodpipe.resolve.differences import Difference, Kind, Need, compare
+from vsodpipe.resolve.differences import Difference, Kind, StoreRequirements, find_store_differences
 from vsodpipe.store.reader import Store
 
 _EDIT_KINDS = {
@@ -35,16 +36,16 @@ Kinds describe the store: it has FEWER_FRAMES if the origin has grown, and MORE_
 """
 
 
-class Comparison(NamedTuple):
+class OriginComparison(NamedTuple):
     """How a store differs from its origin `source`."""
 
     source: Source
     differences: list[Difference]
-    update: list[str]
+    update_commands: list[str]
     """The shell commands that pack the store from its origin again."""
 
 
-def name_origin(source: Source, split: Split, url: str) -> str | None:
+def compute_origin_path(source: Source, split: Split, url: str) -> str | None:
     """Return the path of the origin `source`, relative to the parent of the store at `url`.
 
     Returns None for a dataset folder, which is found by its name, and for a remote store or origin.
@@ -72,7 +73,7 @@ def locate_origin(store: Store) -> Path | None:
     return shorten_path(path) if os.path.exists(path) else None
 
 
-def compare_with_origin(store: Store) -> Comparison | None:
+def compare_with_origin(store: Store) -> OriginComparison | None:
     """Compare a store with the current state of its origin; None without a readable origin."""
     if (path := locate_origin(store)) is None:
         return None
@@ -91,7 +92,7 @@ def compare_with_origin(store: Store) -> Comparison | None:
             needs_flow = is_list(path) and store.attributes.get("flow")  # for the list's new rows
             commands_before_pack = propose_flow(path) if needs_flow else []
         pack_command = _format_update(store, source, split, differences)
-        return Comparison(source, differences, [*commands_before_pack, pack_command])
+        return OriginComparison(source, differences, [*commands_before_pack, pack_command])
     return None
 
 
@@ -99,9 +100,8 @@ def _open_store_if_repacked(source: Source) -> Store | None:
     """Return the store that a manifest lists, if it has changed since the manifest was written."""
     if not source.store:
         return None
-    url, listed_fingerprint = source.store
-    store = Store(url)
-    return store if store.fingerprint != listed_fingerprint else None
+    store = Store(source.store.url)
+    return store if store.fingerprint != source.store.fingerprint else None
 
 
 def propose_flow(file: Path) -> list[str]:
@@ -130,7 +130,9 @@ def _list_differences(store: Store, source: Source, split: Split) -> list[Differ
         kinds.add(Kind.MORE_FRAMES)
     if source.store is not None:  # the checksums of its frames cover the flow
         kinds -= {Kind.OTHER_FLOW}
-    content_differences = compare(store, renamed_split, is_part=False, inputs=inputs, need=Need())
+    content_differences = find_store_differences(
+        store, renamed_split, is_part=False, inputs=inputs, need=StoreRequirements()
+    )
     edits = [difference for difference in content_differences if difference.kind in kinds]
     return edits + video_differences
 
@@ -147,9 +149,9 @@ def _format_update(
     """Return the `pack` command that updates `store` from its origin `source`."""
     name = source.file
     if len(source.names()) == 1:
-        # The empty `default_stem` makes the command name the store with --out.
+        # Without a default name, the command names the store with --out.
         default_root = catalogue.data_root(None)
-        return remedies.format_update(store, differences, name, default_root, default_stem="")
+        return remedies.format_update(store, differences, name, default_root, default_stem=None)
     # Several datasets cannot share one --out, so their stores have the default paths.
-    default_name = store_names.name_store(source, split)
+    default_name = store_names.choose_store_name(source, split)
     return remedies.format_update(store, differences, name, source.of(split).root, default_name)

@@ -21,7 +21,7 @@ from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.provenance.records.store_record import has_computed_flow, read_attributes
 from vsodpipe.resolve import store_names
-from vsodpipe.resolve.choice import Candidate, Choice
+from vsodpipe.resolve.choice import Candidate, StoreChoice
 from vsodpipe.resolve.differences import Difference, Kind, is_decoded
 from vsodpipe.resolve.store_inputs import has_vector_files, list_removed_videos
 from vsodpipe.store import filesystem, schema
@@ -39,7 +39,7 @@ def format_update(
     differences: Sequence[Difference],
     name: object,
     root: str | Path,
-    default_stem: str,
+    default_stem: str | None,
     masks: str | None = None,
 ) -> str:
     """Return the `pack` command that updates a store and keeps its settings.
@@ -50,6 +50,7 @@ def format_update(
         name: The dataset or manifest to pack.
         root: The data root.
         default_stem: The name, without suffix, of the store that `pack` writes without `--out`.
+            None if that is unknown, so that the command needs `--out`.
         masks: The value of `--masks`, if any.
     """
     kinds = {difference.kind for difference in differences}
@@ -57,9 +58,8 @@ def format_update(
     for difference in differences:
         if difference.kind is Kind.MORE_FRAMES:  # the store has videos that its source has lost
             removed_videos += difference.names
-    has_default_path = (
-        Path(store.url).with_suffix("").resolve() == Path(root, default_stem).resolve()
-    )
+    default_path = Path(root, default_stem or "").resolve()
+    has_default_path = Path(store.url).with_suffix("").resolve() == default_path
     options = _make_options(
         name,
         root,
@@ -119,7 +119,7 @@ def _recompute_removed_videos(
     return [*others, surplus]
 
 
-def require_store(choice: Choice, source: Source, split: Split) -> Store:
+def require_store(choice: StoreChoice, source: Source, split: Split) -> Store:
     """Return the chosen store of a dataset. Raises DataError with a remedy if there is none."""
     if choice.store is not None:
         return choice.store
@@ -169,7 +169,7 @@ def explain_missing_backward_flow(source: Source, split: Split) -> str:
         remedy = store.choose_remedy(for_pack="", arguments=schema.WITH_BACKWARD_FLOW)
         return f"{split.dataset}: has no backward flow. {remedy}"
     name = split.original_name
-    url = source.store[0] if source.store else f"{source.root}/{name}.zarr"
+    url = source.store.url if source.store else f"{source.root}/{name}.zarr"
     path = Path(f"{name}.zarr" if "://" in url else url)
     root = path.parent
     has_folder = catalogue.is_dataset(root / name)

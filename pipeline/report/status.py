@@ -17,7 +17,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import VsodpipeError, counted, few, shell
-from vsodpipe.flows.flow_options import name_format
+from vsodpipe.flows.flow_options import get_display_name
 from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import shorten_path
@@ -159,7 +159,7 @@ def _add_dataset(status: Status, folder: Path) -> None:
 
     It is outdated if its imported originals changed, or its flow is stale.
     """
-    if change := changes.compare_dataset(folder):
+    if change := changes.find_dataset_change(folder):
         # Links to frames may be broken, so find the flow without listing the frames.
         locations = [(file.parent, "") for file in folder.glob(f"*/*/{record_files.FLOW}")]
         flows = _read_flow_records(dict.fromkeys(FLOW_FORMATS, locations))
@@ -175,7 +175,7 @@ def _add_dataset(status: Status, folder: Path) -> None:
     locations_by_format = {}
     for name, flow_format in FLOW_FORMATS.items():
         locations_by_format[name] = [
-            (video.flow_beside(flow_format.folder), video.name) for video in videos
+            (video.flow_beside(flow_format.folder_suffix), video.name) for video in videos
         ]
     flows = _read_flow_records(locations_by_format)
     fault = None
@@ -202,7 +202,7 @@ def _read_flow_records(
     for name, candidates in locations.items():
         for flow_dir, video in candidates:
             record = flow_record.read_metadata(flow_dir, video)
-            if record and record.get("format") == FLOW_FORMATS[name].words:
+            if record and record.get("format") == FLOW_FORMATS[name].description:
                 flows.setdefault(name, []).append(record)
     return flows
 
@@ -224,7 +224,7 @@ def _format_flow_command(folder: Path, format_name: str, record: dict[str, objec
     non_defaults = {
         key: value for key, value in options.items() if value != flow_hints.OPTIONS.get(key)
     }
-    words = flow_hints.format_settings(non_defaults | {"format": name_format(format_name)})
+    words = flow_hints.format_settings(non_defaults | {"format": get_display_name(format_name)})
     return shell("vsodpipe", "flow", folder.name, *words, *catalogue.data_option(folder.parent))
 
 
@@ -237,7 +237,7 @@ def _add_store(status: Status, path: Path) -> None:
     summary = f"{store.dataset}, {counted(len(store.videos), 'video')}"
     fault = None
     commands: list[str] = []
-    if change := changes.compare_store(store):
+    if change := changes.find_store_change(store):
         fault, commands = change.reason, change.commands
     # A store that matches its dataset or manifest now is still outdated if that is about to change.
     if status.outdated and (folder_comparison := dataset_changes.compare_with_folder(store)):
@@ -249,7 +249,7 @@ def _add_store(status: Status, path: Path) -> None:
             commands = dataset_changes.propose_update(store, differences, dataset_dir.parent)
     if status.outdated and (origin_comparison := origin_changes.compare_with_origin(store)):
         fault = fault or status.describe_dependence([origin_comparison.source.file])
-        commands = commands or origin_comparison.update
+        commands = commands or origin_comparison.update_commands
     if ledger.is_made_by_train(store.url) or (store_names.is_sized(store.url) and not commands):
         summary += (
             ", older than its data; train packs what it needs" if fault else ", packed by train"

@@ -236,7 +236,7 @@ def _trace_store(path: Path) -> Iterator[Step]:
     has_folder = catalogue.is_dataset(path.with_name(store.dataset))
     source = open_source(store.dataset if has_folder else path, data=path.parent)
     split = source.split(store.dataset) if has_folder else source.manifest.datasets[0]
-    change = changes.compare_store(store) if has_folder else None
+    change = changes.find_store_change(store) if has_folder else None
     fault = None if change is None else str(change)
     yield Step("store", str(path), f"{store.dataset}: {counted(len(store), 'frame')}", fault)
     yield from _trace_dataset(source, split)

@@ -6,8 +6,9 @@ A dataset can have several stores:
 - *Sized* stores that `train` packs for a stage: `NAME.352x352.zarr`, or the *exact* store
   `NAME.exact.zarr`, which has the unchanged pixels of the files.
 
-`open_dataset` compares each store with the caller's `Need` (arrays, size, tolerated differences),
-and returns the first that fits. `describe_need` builds the `Need` of a training stage.
+`open_dataset` compares each store with the caller's `StoreRequirements` (arrays, size, tolerated
+differences), and returns the first that fits. `derive_requirements` builds the `StoreRequirements`
+of a training stage.
 """
 
 import os
@@ -25,14 +26,14 @@ from vsodpipe.resolve.differences import (
     OUTDATED,
     Difference,
     Kind,
-    Need,
-    compare,
+    StoreRequirements,
     compare_arrays,
+    find_store_differences,
 )
 from vsodpipe.store.reader import Store
 
 ACCEPTS_ANY_FLOW = frozenset(Kind) - OUTDATED - {Kind.LACKS}
-"""`Need.accepts` for a caller that takes any flow, as long as frames and masks are right."""
+"""What is acceptable to a caller that takes any flow, if frames and masks are right."""
 
 
 class Candidate(NamedTuple):
@@ -48,7 +49,7 @@ class Candidate(NamedTuple):
         return {difference.kind for difference in self.differences}
 
 
-class Choice(NamedTuple):
+class StoreChoice(NamedTuple):
     """The result of `open_dataset`. `store` is None if none fits, and may have extra frames."""
 
     store: Store | None
@@ -61,8 +62,8 @@ class Choice(NamedTuple):
 
 
 def open_dataset(
-    source: Source, split: Split, need: Need, open_url: Callable[[str], Store] = Store
-) -> Choice:
+    source: Source, split: Split, need: StoreRequirements, open_url: Callable[[str], Store] = Store
+) -> StoreChoice:
     """Open the best store that is up to date with a dataset and meets the caller's requirements.
 
     Args:
@@ -82,7 +83,7 @@ def open_dataset(
             inputs = source_files.read_inputs(store, source, split)
         except DataError as error:
             return Candidate(url, None, [Difference(Kind.UNREADABLE, (str(error),))])
-        return Candidate(url, store, compare(store, split, is_part, inputs, need))
+        return Candidate(url, store, find_store_differences(store, split, is_part, inputs, need))
 
     def list_candidates() -> Iterator[Candidate]:
         if source.store is not None:
@@ -103,16 +104,16 @@ def open_dataset(
             if difference.kind not in need.accepts
         ]
         if faults:
-            is_manifest_store = source.store is not None and candidate.url == source.store[0]
+            is_manifest_store = source.store is not None and candidate.url == source.store.url
             if is_manifest_store or not store_names.is_sized(candidate.url):
                 refused.append(candidate._replace(differences=faults))
         elif Kind.OTHER_SIZE in candidate.kinds or (need.is_required and _has_twin(candidate.url)):
             fallbacks.append(candidate)
         else:
-            return Choice(candidate.store, candidate.differences, refused=[])
+            return StoreChoice(candidate.store, candidate.differences, refused=[])
     if fallbacks:
         return _choose_fallback(fallbacks)
-    return Choice(None, accepted=[], refused=refused)
+    return StoreChoice(None, accepted=[], refused=refused)
 
 
 def needs_exact_store(data: Data) -> bool:
@@ -121,7 +122,9 @@ def needs_exact_store(data: Data) -> bool:
     return not data.features and (has_soft_masks or data.resize != "bilinear")
 
 
-def describe_need(split: Split, data: Data, *, is_required: bool = False) -> Need:
+def derive_requirements(
+    split: Split, data: Data, *, is_required: bool = False
+) -> StoreRequirements:
     """Return what a training stage requires of a store.
 
     Args:
@@ -137,7 +140,7 @@ def describe_need(split: Split, data: Data, *, is_required: bool = False) -> Nee
         arrays.append("flow" if data.flow == "vectors" else "flow_picture")
     if data.takes_backward_flow:
         arrays.append("flow_backward")
-    need = Need(
+    need = StoreRequirements(
         arrays,
         size=(data.size[0], data.size[1]),
         features=data.features,
@@ -152,15 +155,15 @@ def describe_need(split: Split, data: Data, *, is_required: bool = False) -> Nee
     return need
 
 
-def _choose_fallback(candidates: list[Candidate]) -> Choice:
+def _choose_fallback(candidates: list[Candidate]) -> StoreChoice:
     """Choose the first candidate, unless a twin with other settings makes the choice ambiguous."""
     first = candidates[0]
     twin_url = f"{first.url.removesuffix('.zarr')}.h5"
     for candidate in candidates:
         if candidate.url == twin_url and _read_settings(candidate) != _read_settings(first):
             ambiguity = Difference(Kind.TWIN, (twin_url,))
-            return Choice(None, accepted=[], refused=[first._replace(differences=[ambiguity])])
-    return Choice(first.store, first.differences, refused=[])
+            return StoreChoice(None, accepted=[], refused=[first._replace(differences=[ambiguity])])
+    return StoreChoice(first.store, first.differences, refused=[])
 
 
 def _has_twin(url: str) -> bool:
@@ -173,20 +176,22 @@ def _read_settings(candidate: Candidate) -> dict[str, object]:
     return {**candidate.store.attributes["packed_from"]["settings"], "container": None}
 
 
-def _list_store_urls(source: Source, split: Split, is_part: bool, need: Need) -> list[str]:
+def _list_store_urls(
+    source: Source, split: Split, is_part: bool, need: StoreRequirements
+) -> list[str]:
     """Return the paths or URLs of a dataset's stores, in order of preference.
 
     A training stage prefers sized stores. Other callers take sized stores last, and only for arrays
     that the files cannot provide.
     """
-    folder = store_names.locate_stores(source)
+    folder = store_names.locate_store_folder(source)
     is_remote = "://" in folder
     must_find_store = need.features or (need.is_required and source.store is None)
     if is_remote and not must_find_store:
         return []  # looking would cost network requests
     names = [split.dataset]
     if is_part:  # a subset can also be read from the store of the whole dataset
-        names = [store_names.name_store(source, split), split.dataset, split.original_name]
+        names = [store_names.choose_store_name(source, split), split.dataset, split.original_name]
     is_stage = need.size is not None or need.prefers_exact
     if not is_stage and not need.is_required:
         names.reverse()  # the store of the whole dataset first
@@ -200,12 +205,12 @@ def _list_store_urls(source: Source, split: Split, is_part: bool, need: Need) ->
         elif not is_remote and need.prefers_exact:
             urls += store_names.list_sized_stores(stem, "exact")
         elif need.features and need.size:  # a remote folder is not listed, so try the usual name
-            urls.append(store_names.name_sized_store(stem, need.size))
+            urls.append(store_names.format_sized_store_path(stem, need.size))
         if source.store is None:
             for suffix in suffixes:
                 if is_remote or os.path.exists(stem + suffix):
                     urls.append(stem + suffix)
-        # `describe_need` sets both fields if the user insists on a store; an exact store fits, too.
+        # Both fields are set if the user insists on a store; an exact store fits, too.
         if not is_remote and need.prefers_exact and need.size:
             urls += store_names.list_sized_stores(stem, "exact")
     if not is_stage:

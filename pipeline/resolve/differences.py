@@ -1,8 +1,9 @@
 """List how a store differs from a dataset, and from what a caller wants to read.
 
-`compare` returns `Difference`s, such as "lacks some of the frames". The caller's `Need` says which
-kinds are acceptable, and `choice.py` picks a store accordingly. A `Split` is one dataset of a
-manifest. A *part* is a subset of a dataset, such as a selection. No source file is read here.
+`find_store_differences` returns `Difference`s, such as "lacks some of the frames". The caller's
+`StoreRequirements` says which kinds are acceptable, and `choice.py` picks a store accordingly. A
+`Split` is one dataset of a manifest. A *part* is a subset of a dataset, such as a selection. No
+source file is read here.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -15,7 +16,12 @@ import numpy as np
 from vsodpipe.errors import DataError, few
 from vsodpipe.io import derived
 from vsodpipe.manifest.schema import Split
-from vsodpipe.resolve.store_inputs import FLOW_KIND, MASK_READING, list_removed_videos, name_input
+from vsodpipe.resolve.store_inputs import (
+    FLOW_KIND,
+    MASK_READING,
+    get_input_kind,
+    list_removed_videos,
+)
 from vsodpipe.store import schema, view
 from vsodpipe.store.reader import Store
 
@@ -74,7 +80,7 @@ class Difference(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Need:
+class StoreRequirements:
     """What a caller requires of a store."""
 
     arrays: Collection[str] = ()
@@ -93,15 +99,15 @@ class Need:
     """Whether the grey levels of masks are read."""
 
 
-class Inputs(NamedTuple):
+class InputHashes(NamedTuple):
     """Hashes of a store's source files at packing time and now, by keys such as `bear/img`."""
 
     packed: Mapping[str, str]
     current: Mapping[str, str]
 
 
-def compare(
-    store: Store, split: Split, is_part: bool, inputs: Inputs, need: Need
+def find_store_differences(
+    store: Store, split: Split, is_part: bool, inputs: InputHashes, need: StoreRequirements
 ) -> list[Difference]:
     """Return all differences of a store, including acceptable ones, the most serious first.
 
@@ -132,7 +138,9 @@ def is_decoded(store: Store) -> bool:
     return "engine" in store.attributes.get("packed_from", {}).get("settings", ())
 
 
-def _compare_frames(store: Store, split: Split, is_part: bool, need: Need) -> Iterator[Difference]:
+def _compare_frames(
+    store: Store, split: Split, is_part: bool, need: StoreRequirements
+) -> Iterator[Difference]:
     """Yield differences in which frames the store has, which have masks, and where cuts are."""
     try:
         store_indices = view.locate_frames(store, split)
@@ -153,21 +161,23 @@ def _compare_frames(store: Store, split: Split, is_part: bool, need: Need) -> It
         yield Difference(Kind.FEWER_CUTS)
 
 
-def compare_inputs(inputs: Inputs) -> list[Difference]:
+def compare_inputs(inputs: InputHashes) -> list[Difference]:
     """Compare the hashes from packing time with the current hashes, and group changes by kind."""
     packed, current = inputs
     names_by_kind: dict[Kind, list[str]] = {}
     for name in derived.list_changed_keys(packed, current):
         kind = Kind.OTHER_FILES
         if name in packed and name in current:
-            kind = Kind.OTHER_VECTORS if name.endswith(name_input("flow")) else Kind.CHANGED_FILES
+            kind = (
+                Kind.OTHER_VECTORS if name.endswith(get_input_kind("flow")) else Kind.CHANGED_FILES
+            )
         elif name.endswith("/gt"):  # added or deleted masks are as serious as changed masks
             kind = Kind.CHANGED_FILES
         names_by_kind.setdefault(_SHARED_INPUTS.get(name, kind), []).append(name)
     return [Difference(kind, tuple(names_by_kind[kind])) for kind in Kind if kind in names_by_kind]
 
 
-def compare_arrays(store: Store, need: Need) -> Iterator[Difference]:
+def compare_arrays(store: Store, need: StoreRequirements) -> Iterator[Difference]:
     """Yield differences in a store's arrays: missing, converted, of another size, or inexact."""
     added_maps = store.attributes.get("packed_from", {}).get("made", {}).get("maps", ())
     for name in need.arrays:

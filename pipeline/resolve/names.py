@@ -97,7 +97,7 @@ def open_source(
     if catalogue.is_bare(location) and not path.is_file() and path.suffix.lower() != ".json":
         path = MANIFESTS / f"{location}.json"
         if not os.path.isfile(path):
-            raise catalogue.make_not_found_error(location, root, list_datasets(root))
+            raise catalogue.make_not_found_error(location, root, locate_datasets(root))
     check_manifest_exists(str(path), data)
     return mask_reading.override_encoding(load_manifest(path), masks_as)
 
@@ -150,7 +150,7 @@ def check_manifest_exists(location: str, data: Path | None = None) -> None:
         options = (*manifest_commands.list_out_option(file.parent), *catalogue.data_option(root))
         remedy = f"Run: {shell('vsodpipe', 'manifest', name, *options)}"
     elif name in card.load_cards(root):
-        remedy = f"The {catalogue.make_not_found_error(name, root, list_datasets(root))}"
+        remedy = f"The {catalogue.make_not_found_error(name, root, locate_datasets(root))}"
     else:
         remedy = "Check the path, or write it with vsodpipe manifest."
     raise DataError(f"{file}: no such file. {remedy}")
@@ -173,7 +173,7 @@ def locate_store(name: str, data: Path | None = None) -> str:
     return name
 
 
-def list_datasets(root: Path) -> dict[str, Path]:
+def locate_datasets(root: Path) -> dict[str, Path]:
     """Return the folder or store of each dataset of the data root `root`, in natural order."""
     paths = {name: root / name for name in catalogue.present(root)}
     paths |= {name: Path(store.url) for name, store in stores.open_stores(root).items()}
@@ -276,7 +276,7 @@ def _describe_store(store: Store, root: Path, masks_as: str | None) -> Source:
 def _name_for_commands(source: Source, name: str, root: Path) -> Path | str:
     """Return the name or path by which another command finds `source` without --data."""
     if catalogue.data_option(root):  # not the default root, so the name alone would not be found
-        paths = list_datasets(root)
+        paths = locate_datasets(root)
         if len(source.names()) == 1:
             return paths.get(source.names()[0], name)
     return name

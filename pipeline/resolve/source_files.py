@@ -23,8 +23,8 @@ from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import hashing, maps, mask_reading
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.resolve import names, store_inputs
-from vsodpipe.resolve.differences import Inputs, is_decoded
-from vsodpipe.resolve.store_inputs import FLOW_KIND, MASK_READING, name_input
+from vsodpipe.resolve.differences import InputHashes, is_decoded
+from vsodpipe.resolve.store_inputs import FLOW_KIND, MASK_READING, get_input_kind
 from vsodpipe.store import filesystem, schema, view
 from vsodpipe.store.reader import Store
 
@@ -32,7 +32,7 @@ Files = dict[str, dict[str, Mapping[str, Path | str]]]
 """Video -> frame -> kind -> its file."""
 
 
-def read_inputs(store: Store, source: Source, split: Split) -> Inputs:
+def read_inputs(store: Store, source: Source, split: Split) -> InputHashes:
     """Return the hashes of a dataset's files when `store` was packed, and their hashes now.
 
     If the dataset is itself a store, its frame checksums are used. If its files are remote or
@@ -41,7 +41,7 @@ def read_inputs(store: Store, source: Source, split: Split) -> Inputs:
     if source.store is not None:
         return _read_copied_inputs(store, filesystem.open_store(*source.store), split)
     if "://" in source.root or not hashing.is_data_available(source, split):
-        return Inputs({}, {})
+        return InputHashes({}, {})
     files = list_files(source, split)
     if _has_more_frames(store, files):
         # A hash covers all stored frames of a video, including frames that `split` leaves out.
@@ -70,7 +70,7 @@ def read_inputs(store: Store, source: Source, split: Split) -> Inputs:
         expected_array = array_files.choose_stored_array(array, _iterate_paths(files, array.kind))
         if array.key in store.maps and expected_array.channels > store.maps[array.key].channels:
             current_hashes[expected_array.name] = "in colour"
-    return Inputs(packed_hashes, current_hashes)
+    return InputHashes(packed_hashes, current_hashes)
 
 
 def _has_more_frames(store: Store, files: Files) -> bool:
@@ -89,7 +89,7 @@ def _iterate_paths(files: Files, kind: str) -> Iterator[Path | str]:
                 yield path
 
 
-def fingerprint_files(store: Store, files: Files, split: Split, root: str) -> Inputs:
+def fingerprint_files(store: Store, files: Files, split: Split, root: str) -> InputHashes:
     """Return the recorded and current hashes of the videos that are in both `store` and `files`.
 
     `split` and the data root `root` are used to find the files of flow vectors.
@@ -111,15 +111,15 @@ def fingerprint_files(store: Store, files: Files, split: Split, root: str) -> In
     if "flow" in store.arrays and not is_decoded(store):
         try:
             for video, folder in store_inputs.find_vectors(split, root).folders.items():
-                files_by_input[f"{video}/{name_input('flow')}"] = {
-                    **store_inputs.list_folder_files(folder)
+                files_by_input[f"{video}/{get_input_kind('flow')}"] = {
+                    **store_inputs.index_folder_files(folder)
                 }
         except DataError:  # vectors are large, and often deleted after packing
             packed_hashes = {
-                k: v for k, v in packed_hashes.items() if not k.endswith(name_input("flow"))
+                k: v for k, v in packed_hashes.items() if not k.endswith(get_input_kind("flow"))
             }
     hashes = compute_fingerprints(files_by_input.values())
-    return Inputs(packed_hashes, dict(zip(files_by_input, hashes, strict=True)))
+    return InputHashes(packed_hashes, dict(zip(files_by_input, hashes, strict=True)))
 
 
 def list_dataset_files(dataset: catalogue.Dataset) -> Files:
@@ -164,7 +164,7 @@ def _list_whole_dataset_files(source: Source, split: Split) -> Files:
     return {}
 
 
-def _read_copied_inputs(store: Store, original: Store, split: Split) -> Inputs:
+def _read_copied_inputs(store: Store, original: Store, split: Split) -> InputHashes:
     """Return the hashes for a store packed from the store `original`, from frame checksums."""
     video_stops = np.cumsum([len(video.frames) for video in split.videos])
     indices_by_video = np.split(view.locate_frames(original, split), video_stops[:-1])
@@ -175,8 +175,8 @@ def _read_copied_inputs(store: Store, original: Store, split: Split) -> Inputs:
         for video, frame_indices in zip(split.videos, indices_by_video, strict=True):
             if array != SOFT_MASKS and original.has(array)[frame_indices].any():
                 digest = store_inputs.hash_stored_frames(original, array, frame_indices)
-                current_hashes[f"{video.name}/{name_input(array)}"] = digest
-    return Inputs(
+                current_hashes[f"{video.name}/{get_input_kind(array)}"] = digest
+    return InputHashes(
         _select_videos(_read_recorded_hashes(store), {v.name for v in split.videos}), current_hashes
     )
 

@@ -1,8 +1,8 @@
 """Names and locations of a store's inputs, shared by `pack` and the check for outdated stores.
 
 A store's metadata has a hash for each *input*: the files of one video and array, under a key such
-as `bear/img`. `name_input` gives the second half of that key. `find_vectors` locates the files of
-flow vectors, which manifests do not list.
+as `bear/img`. `get_input_kind` gives the second half of that key. `find_vectors` locates the files
+of flow vectors, which manifests do not list.
 """
 
 import hashlib
@@ -20,9 +20,10 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.lists.rows import Row as ListRow
 from vsodpipe.datasets.lists.videos import group_rows
 from vsodpipe.errors import DataError
-from vsodpipe.flows.flow_options import name_format
+from vsodpipe.flows.flow_options import get_display_name
 from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest.schema import REWRITE, Split
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
@@ -36,7 +37,7 @@ FLOW_KIND = "kind of flow"
 """Key of the input that holds the fingerprint of the flow settings."""
 
 
-def name_input(name: str) -> str:
+def get_input_kind(name: str) -> str:
     """Return the KIND in the input key `VIDEO/KIND` for the array `name`."""
     array = get_array(name)
     return array.title if array.is_vectors else array.kind
@@ -68,7 +69,7 @@ def list_removed_videos(store: Store, present: Container[str]) -> tuple[str, ...
 class VectorFolders:
     """Flow vectors beside the flow images: their format, their metadata, and a folder per video."""
 
-    form: str
+    format_name: str
     """The file format, one of `VECTOR_FORMATS`."""
     record: dict[str, Any]
     """The metadata that the flow.json files of all videos share."""
@@ -76,7 +77,7 @@ class VectorFolders:
     """Video name -> absolute path of its folder of vectors."""
 
 
-def list_folder_files(folder: str) -> dict[str, Path]:
+def index_folder_files(folder: str) -> dict[str, Path]:
     """Return all files below `folder` by their relative paths."""
     files = (path for path in Path(folder).rglob("*") if path.is_file())
     return {path.relative_to(folder).as_posix(): path for path in files}
@@ -87,7 +88,7 @@ def find_vectors(split: Split, root: str) -> VectorFolders:
 
     Raises DataError if vectors are missing, or `root` is not a local folder.
     """
-    remedy = flow_record.format_remedy(split.original_name, root, " --format vectors")
+    remedy = format_flow_remedy(split.original_name, root, " --format vectors")
     if "://" in root:
         raise DataError(f"{split.dataset}: raw flow needs a local data root. Copy the dataset.")
     videos = _locate_videos(split, Path(root))
@@ -96,13 +97,14 @@ def find_vectors(split: Split, root: str) -> VectorFolders:
         raise DataError(f"{split.dataset}: {missing[0]} is not in {root}. {REWRITE}")
     for file_format in VECTOR_FORMATS:
         folders = {
-            name: videos[name].flow_beside(FLOW_FORMATS[file_format].folder) for name in names
+            name: videos[name].flow_beside(FLOW_FORMATS[file_format].folder_suffix)
+            for name in names
         }
         records = {name: flow_record.read_metadata(folder) for name, folder in folders.items()}
-        format_option = f" --format {name_format(file_format)}"
+        format_option = f" --format {get_display_name(file_format)}"
         record = flow_record.get_common_metadata(split.original_name, records, root, format_option)
         # a flow folder chosen by the user may hold any format, whatever its name
-        format_description = FLOW_FORMATS[file_format].words
+        format_description = FLOW_FORMATS[file_format].description
         if record is not None and record.get("format", format_description) == format_description:
             return VectorFolders(
                 file_format, record, {n: os.path.abspath(f) for n, f in folders.items()}

@@ -120,7 +120,7 @@ def _find_own(name: str, root: Path) -> tuple[str, list[Member]]:
     if catalogue.is_bare(name):
         key = make_name_key(name.rstrip("/")).lower()
         is_card = key in catalogue.load_cards(root)  # whose download may lie in the data root
-        alone = [d for d in names.list_datasets(root) if make_name_key(d).lower() == key]
+        alone = [d for d in names.locate_datasets(root) if make_name_key(d).lower() == key]
         if datasets := [*_list_splits(key, root)] or ([] if is_card else alone):
             members = [_open_member(dataset, root) for dataset in datasets]
             return group, sorted(members, key=lambda member: member.split != "train")
@@ -136,7 +136,7 @@ def _open_member(name: str, root: Path) -> Member:
     if catalogue.is_dataset(root / name):
         split = group_in(catalogue.load_cards(root), name)[1]
         return Member(catalogue.find(name, root), split, name)
-    source = names.open_source(names.list_datasets(root)[name], data=root)
+    source = names.open_source(names.locate_datasets(root)[name], data=root)
     (stored,) = source.manifest.datasets
     return Member(_list_videos(source, stored), stored.split, name, source)
 
@@ -185,7 +185,7 @@ def _has_masks(dataset: Dataset) -> bool:
 def _list_splits(group: str, root: Path) -> dict[str, str]:
     """Return dataset -> split for a group in the data root: DAVIS_train -> train for davis."""
     cards = catalogue.load_cards(root)
-    groups = {name: group_in(cards, name) for name in names.list_datasets(root)}
+    groups = {name: group_in(cards, name) for name in names.locate_datasets(root)}
     return {name: split for name, (key, split) in groups.items() if key == group and split}
 
 
@@ -207,6 +207,6 @@ def _explain_missing(name: str, root: Path, command: str) -> UsageError:
     if name.lower() in cards:
         words = shell("vsodpipe", command, name.lower(), "DOWNLOAD", *catalogue.data_option(root))
         return UsageError(f"{name} is not imported in {root}. Name its download: {words}")
-    groups = {group_in(cards, dataset)[0] for dataset in names.list_datasets(root)}
+    groups = {group_in(cards, dataset)[0] for dataset in names.locate_datasets(root)}
     error = unknown("dataset", name, {*cards, *groups})
     return UsageError(f"{error} For your own videos, use vsodpipe pack or vsodpipe import --own.")

@@ -14,7 +14,7 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, choose, own_file
 from vsodpipe.pack import for_stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.resolve.choice import describe_need, open_dataset
+from vsodpipe.resolve.choice import derive_requirements, open_dataset
 from vsodpipe.run.datasets import Splits
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime import devices, own_code
@@ -170,7 +170,7 @@ def check_run(network: Network, source: Source) -> None:
         stages = run_folder.read_saved_stages(run, own_file.register_network(network.model), source)
     except run_folder.OtherDataError:
         raise explain_other_data(network) from None
-    if difference := continuing.compare_recipes(stages, network.stages):
+    if difference := continuing.describe_recipe_mismatch(stages, network.stages):
         raise _explain_misfit(network, f"has other settings ({difference})")
 
 
@@ -197,7 +197,7 @@ def pack_stores(network: Network, source: Source, options: RunOptions, reporter:
         splits = [s for s in source.manifest.datasets if s.dataset in stage.data.datasets]
         for split in splits or for_stage.select_training_splits(source.manifest.datasets):
             source = source.of(split)
-            if open_dataset(source, split, describe_need(split, stage.data)).store is None:
+            if open_dataset(source, split, derive_requirements(split, stage.data)).store is None:
                 how = for_stage.choose_options(stage.data, split)
                 target = for_stage.choose_target(source, split, stage.data, how)
                 pack_job.pack(split, source.root, target, how, reporter, where=options.cluster)

@@ -27,7 +27,7 @@ _FLOW_FOLDER = re.compile(
     r"(?:^|(?:\.\w{2,4})?_)(?:JPEG)?FLOWS?(?:_BACKWARD)?(?:_FLO|_RAW|_KITTI)?$"
 )
 """What `vsodpipe flow` adds to the name of a video, as in `clip.mp4_FLOW_FLO` or `FLOW_RAW`."""
-_BY_PRECISION = [FLOW_FORMATS[form].words for form in ("flo", "raw", "kitti")]
+_BY_PRECISION = [FLOW_FORMATS[form].description for form in ("flo", "raw", "kitti")]
 
 
 @dataclass(frozen=True)

@@ -130,7 +130,7 @@ def build_record(folder: Folder) -> dict[str, Any]:
     maps = {"/".join(title): file for title, file in folder.matched.files.items()}
     if folder.source.store is not None:  # whose fingerprint covers its masks
         (maps_digest,) = fingerprints.compute_fingerprints([maps])
-        inputs = {"maps": maps_digest, "masks": folder.source.store[1]}
+        inputs = {"maps": maps_digest, "masks": folder.source.store.fingerprint}
     elif "://" not in folder.source.root:
         groups = [maps, {name: Path(file) for name, file in masks.items()}]
         inputs = dict(

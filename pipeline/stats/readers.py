@@ -27,7 +27,7 @@ from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
 from vsodpipe.manifest import hashing, mask_reading
 from vsodpipe.manifest.schema import REWRITE, Manifest, Source, Split, Video, full_path
 from vsodpipe.provenance.source_checksums import VectorFiles
-from vsodpipe.resolve.store_inputs import find_vectors, list_folder_files
+from vsodpipe.resolve.store_inputs import find_vectors, index_folder_files
 from vsodpipe.store import filesystem
 from vsodpipe.store.read_ahead import ReadAhead
 from vsodpipe.store.reader import Store
@@ -111,7 +111,7 @@ class FilesReader(DatasetReader):
             if "gt" in inputs:
                 inputs["reading of masks"] = str(split.masks)
         if self.flow.is_stored and self.vector_folders and not frames_only:
-            files = (list_folder_files(self.vector_folders[name]) for name in by_name)
+            files = (index_folder_files(self.vector_folders[name]) for name in by_name)
             digests = compute_fingerprints(files)
             for video, inputs, digest in zip(split.videos, contents, digests, strict=True):
                 inputs["flow"] = _hash_texts(digest, *(frame.name for frame in video.frames))
@@ -136,7 +136,7 @@ class FilesReader(DatasetReader):
         assert self.vector_folders is not None
         folder = Path(self.vector_folders[video.name])
         name = video.frames[frame].name
-        suffix = FLOW_FORMATS[self.vector_format].suffix
+        suffix = FLOW_FORMATS[self.vector_format].extension
         file = folder / f"{name}{suffix}" if suffix else folder
         flow, _ = _open_vectors(folder, folder.stat().st_mtime_ns).read_flow(str(file), name)
         return _check_size(file, flow, video)
@@ -233,7 +233,7 @@ def open_reader(source: Source, split: Split, *, frames_only: bool = False) -> D
         folders = vectors.folders
         fits = all(_fits_vectors(v, source.root, folders[v.name]) for v in split.videos)
         flow = _choose_flow(vectors.record, fits)
-        return FilesReader(split, flow, source.root, vectors.form, folders)
+        return FilesReader(split, flow, source.root, vectors.format_name, folders)
     return FilesReader(split, FlowChoice(), source.root)
 
 

@@ -36,7 +36,7 @@ def detect_container(url: str) -> Container | None:
     by_name = next((kind for end, kind in SUFFIXES.items() if name.endswith(end)), None)
     if "://" in url:
         return by_name or _detect_remote(url)
-    if os.path.isfile(f"{url}/{zarr_format.ROOT}"):
+    if os.path.isfile(f"{url}/{zarr_format.METADATA_FILE}"):
         return "zarr"
     if os.path.isdir(url):
         return by_name if by_name == "zarr" else None
@@ -49,7 +49,7 @@ def detect_container(url: str) -> Container | None:
 def _detect_remote(url: str) -> Container | None:
     files = Files(url, None, 0)
     with suppress(DataError, RefusedError):  # a bucket may refuse what it does not have
-        files.read_whole([zarr_format.ROOT])
+        files.read_whole([zarr_format.METADATA_FILE])
         return "zarr"
     with suppress(DataError, RefusedError):
         return SIGNATURES.get(bytes(files.read_ranges([("", 0, SIGNATURE_BYTES)])[0]))

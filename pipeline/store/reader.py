@@ -115,7 +115,7 @@ class Store(StoreTables):
         self.url = url.rstrip("/")
         self.container = containers.detect_container(self.url) or "zarr"
         """zarr, zip or hdf5."""
-        self._root = zarr_format.ROOT if self.container == "zarr" else ""
+        self._root = zarr_format.METADATA_FILE if self.container == "zarr" else ""
         # before the metadata is read, so that a pack in between is noticed
         self._identity = Files(self.url, None, 0).read_identity(self._root)
         self._files, parts = containers.open_container(self.url, self.container, cache, cache_bytes)

@@ -11,7 +11,7 @@ from vsodpipe.datasets import array_files, catalogue
 from vsodpipe.flows.files import STEPS, write_flo
 from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
-from vsodpipe.flows.records.record import FlowAtCuts
+from vsodpipe.flows.records.cuts import FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
 from vsodpipe.runtime.background import map_in_threads
@@ -58,7 +58,7 @@ def unpack(
         with_cuts = set(at_cuts.videos)
         with reporter.task(f"unpack {store.dataset}", len(store), "frame") as counter:
             for video, name in enumerate(store.videos):
-                own_cuts = FlowAtCuts(at_cuts.stops, (name,) if name in with_cuts else ())
+                own_cuts = FlowAtCuts(at_cuts.stops_at_cuts, (name,) if name in with_cuts else ())
                 for key in sort_names({*store.arrays, *rendered} - {SOFT_MASKS}):
                     inner = get_array(key).folder
                     place = folder / name / inner
@@ -142,7 +142,7 @@ def _write_flow_metadata(
         settings = {k: v for k, v in record.items() if k != "fingerprint"}
         if key not in store.arrays:
             settings.setdefault("colour", "frame")
-        settings |= {"format": FLOW_FORMATS[form].words, "store": store.fingerprint}
+        settings |= {"format": FLOW_FORMATS[form].description, "store": store.fingerprint}
         note = flow_record.make_derived_record(flow_record.add_fingerprint(settings))
-        note.made.update(at_cuts.as_made())
+        note.made.update(at_cuts.to_record_entry())
         (folder / record_files.FLOW).write_bytes(note.dump())

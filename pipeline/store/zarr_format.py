@@ -25,7 +25,7 @@ from vsodpipe.store.fetch import Files
 if TYPE_CHECKING:
     from zarr.abc.buffer import Buffer
 
-ROOT = "zarr.json"
+METADATA_FILE = "zarr.json"
 """The file with the attributes of a store."""
 COMMIT = f"{record_files.PACK_JOURNAL}/commit.json"
 """Exists while an update moves its files into place; see `pack.transaction.journal`."""
@@ -53,7 +53,7 @@ class UnfinishedUpdateError(DataError):
 
 def check_update_finished(url: str) -> None:
     """Raise UnfinishedUpdateError if the last step of an update has begun, but not ended."""
-    commit, root = (remote.join_url(url, name) for name in (COMMIT, f"{STAGED}/{ROOT}"))
+    commit, root = (remote.join_url(url, name) for name in (COMMIT, f"{STAGED}/{METADATA_FILE}"))
     exists = remote.is_file if "://" in url else os.path.isfile
     # a server may refuse what it does not have, and the update may end meanwhile
     with suppress(RemoteError, MissingFileError):
@@ -145,11 +145,11 @@ def _choose_codecs(codec: shards.Codec, about: schema.Attributes) -> dict[str, A
 
 def load(files: Files) -> schema.Parts:
     """Open a zarr store. Raises DataError if it is incomplete, or not what `pack` writes."""
-    where = files.path(ROOT)
+    where = files.path(METADATA_FILE)
     try:
-        (data,) = files.read_whole([ROOT])
+        (data,) = files.read_whole([METADATA_FILE])
     except DataError as error:
-        if "://" not in files.url and files.size(ROOT) is None:
+        if "://" not in files.url and files.size(METADATA_FILE) is None:
             reason = "it has no zarr.json" if Path(files.url).exists() else "no such folder"
         else:
             reason = str(error).rstrip(".")

@@ -21,7 +21,7 @@ from vsodpipe.io.files import remove, summarise_error
 from vsodpipe.redaction import redact
 from vsodpipe.store.fetch import Files, Range, make_temporary_folder
 from vsodpipe.store.shards import Data, corruption_error
-from vsodpipe.store.zarr_format import ROOT
+from vsodpipe.store.zarr_format import METADATA_FILE
 
 log = logging.getLogger(__name__)
 
@@ -70,10 +70,10 @@ class ZipFiles(Files):
             raise corruption_error(
                 self.url, f"not a zip archive ({summarise_error(error)})"
             ) from error
-        roots = [m.filename for m in members if m.filename.rpartition("/")[2] == ROOT]
+        roots = [m.filename for m in members if m.filename.rpartition("/")[2] == METADATA_FILE]
         if not roots:
-            raise DataError(f"{self.url}: not a store: it has no {ROOT}. Unzip it first.")
-        folder = min(roots, key=lambda name: name.count("/")).removesuffix(ROOT)
+            raise DataError(f"{self.url}: not a store: it has no {METADATA_FILE}. Unzip it first.")
+        folder = min(roots, key=lambda name: name.count("/")).removesuffix(METADATA_FILE)
         if not all(name.startswith(folder) for name in roots):
             raise DataError(f"{self.url}: holds several stores. Unzip it, and open one of them.")
         inside = [m for m in members if m.filename.startswith(folder) and not m.is_dir()]

@@ -2,7 +2,8 @@
 
 `Clips` is the `VideoDataset` for one stage of a training recipe, with its sampler. `loader` yields
 the batches of an epoch, and `StreamState` is the position that a checkpoint saves for resuming.
-`fed` reshapes a batch for a network, and `needs_flow` says whether a stage needs flow images.
+`to_network_input` reshapes a batch for a network, and `needs_flow` says whether a stage needs flow
+images.
 
 Shapes: B samples of a batch, T frames of a sample, N references, H W rows and columns.
 """
@@ -216,7 +217,7 @@ def _add_sample_keys(batch: Sample) -> Sample:
     return result
 
 
-def fed(model: str, sample: Sample) -> Sample:
+def to_network_input(model: str, sample: Sample) -> Sample:
     """Return a batch of clips (B, T, ...) in the form that network `model` takes.
 
     Networks that take single frames get (B*T, ...).
@@ -244,3 +245,7 @@ def loader(clips: Clips, epoch: int, start: int, workers: int) -> Iterator[Sampl
     with closing(buffers.map_in_order(clips.begin_items, items, workers, 2 * workers)) as finishers:
         for finish_batch in finishers:
             yield finish_batch()
+
+
+# The name under which this function was released.
+fed = to_network_input

@@ -3,8 +3,9 @@
 Read `loop.py` first. A *recipe* is a sequence of *stages*, such as pretraining and fine-tuning,
 each with its datasets and hyperparameters. A *run* trains these stages into one folder.
 
-    job, options, one_network, own   entry points, which turn options into a `run_folder.Job`
-    loop, stage_run, validate        stages, epochs and validation
+    job, options, one_network, own   entry points, which turn options into a `settings.Job`
+    loop, epoch_loop, validate       stages, epochs and validation
+    settings, stage_run              what stays the same during a run, and during a stage
     initial_weights                  the weights that a stage starts from
     inputs/                          the datasets and stores of a stage
     optimisation/                    one step: loss, optimiser, mixed precision and EMA

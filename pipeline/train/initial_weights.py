@@ -24,15 +24,16 @@ from vsodpipe.models import checkpoint, frozen, recipe
 from vsodpipe.models.choose import name_cpu_stages
 from vsodpipe.models.networks import _downloads
 from vsodpipe.models.networks._dinov2_features import NetworkWithDino
-from vsodpipe.train.outputs import run_folder
+from vsodpipe.train.outputs import run_provenance
 from vsodpipe.train.parallel import nodes
+from vsodpipe.train.settings import Job
 
 StateDict = Mapping[str, Tensor]
 
 Transfer = Callable[[Sequence[StateDict], StateDict], StateDict]
 
 
-def check_transfers(job: run_folder.Job) -> None:
+def check_transfers(job: Job) -> None:
     """Raise UsageError if the weights cannot be passed on between stages.
 
     Also raised for label refinement of a network that trains without labels.
@@ -53,9 +54,7 @@ def check_transfers(job: run_folder.Job) -> None:
             )
 
 
-def initialise_network(
-    job: run_folder.Job, stage_index: int, previous_weights: StateDict | None
-) -> nn.Module:
+def initialise_network(job: Job, stage_index: int, previous_weights: StateDict | None) -> nn.Module:
     """Return the network of a stage with its initial weights.
 
     The first source that applies is used: the stages in `init_from`, `--init`, the previous stage,
@@ -112,7 +111,7 @@ def initialise_network(
     return network
 
 
-def prefetch_later_weights(job: run_folder.Job, stage_index: int, network: nn.Module) -> None:
+def prefetch_later_weights(job: Job, stage_index: int, network: nn.Module) -> None:
     """Download the pretrained weights that are needed later, so that a failure comes early.
 
     These are the frozen encoder of `network`, and the backbones of the stages after `stage_index`.
@@ -126,27 +125,23 @@ def prefetch_later_weights(job: run_folder.Job, stage_index: int, network: nn.Mo
             _build_network(job.model, stage, load_backbone=True)  # only for its download
 
 
-def _read_init(job: run_folder.Job) -> list[checkpoint.Checkpoint]:
+def _read_init(job: Job) -> list[checkpoint.Checkpoint]:
     """Return the checkpoints of `--init`, without their state for resuming."""
     compatible_models = getattr(models.load(job.model), "TAKES", ())
-    files = run_folder.locate_initial_weights(job)
+    files = run_provenance.locate_initial_weights(job)
     return [
         replace(checkpoint.read(file, job.model, compatible_models), training={}) for file in files
     ]
 
 
-def restore_network(
-    job: run_folder.Job, stage_index: int, saved: checkpoint.Checkpoint
-) -> nn.Module:
+def restore_network(job: Job, stage_index: int, saved: checkpoint.Checkpoint) -> nn.Module:
     """Return the network of the unfinished stage `stage_index` with the weights of `saved`."""
     network = _build_network(job.model, job.stages[stage_index], load_backbone=False)
     checkpoint.load_into(network, saved)
     return network
 
 
-def build_encoder(
-    job: run_folder.Job, stage_index: int, saved: checkpoint.Checkpoint | None
-) -> nn.Module:
+def build_encoder(job: Job, stage_index: int, saved: checkpoint.Checkpoint | None) -> nn.Module:
     """Return the frozen encoder of a stage, so that features can be cached before training.
 
     `saved` is the checkpoint that the run resumes from, if any. Raises UsageError if the network

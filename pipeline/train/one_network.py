@@ -16,7 +16,7 @@ from vsodpipe.manifest import progress
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, choose, own_file
 from vsodpipe.models.recipe import Stage
-from vsodpipe.pack.features.add_features import Compute
+from vsodpipe.pack.features.add_features import ComputeResources
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime import cluster, cuda, devices
 from vsodpipe.runtime.cores import choose_loader_threads
@@ -26,8 +26,8 @@ from vsodpipe.stream import loader
 from vsodpipe.train import loop
 from vsodpipe.train.options import TrainOptions
 from vsodpipe.train.outputs import continuing
-from vsodpipe.train.outputs.run_folder import Job
 from vsodpipe.train.parallel import distributed, nodes
+from vsodpipe.train.settings import Job
 
 
 def train_network(options: TrainOptions, reporter: Reporter) -> Outcome:
@@ -131,7 +131,7 @@ def _prepare_job(
         strict_data=options.strict_data,
         compiled=options.compiled,
         # workers choose their own device for auto
-        compute=Compute(options.device if options.cluster else device, options.cluster),
+        compute=ComputeResources(options.device if options.cluster else device, options.cluster),
         cache=options.cache_dir,
         cache_bytes=int(options.cache_size * 2**30),
     )
@@ -186,8 +186,8 @@ def _check_same_command(options: TrainOptions, job: Job, saved_stages: Sequence[
     """Raise UsageError unless the run in the folder was started with the same options."""
     if options.resume:
         return
-    difference = continuing.compare_recipes(saved_stages, job.stages)
-    difference = difference or continuing.compare_initial_weights(job, job.run)
+    difference = continuing.describe_recipe_mismatch(saved_stages, job.stages)
+    difference = difference or continuing.describe_initial_weights_mismatch(job, job.run)
     if not difference:
         return
     remedy = "Choose another folder"

@@ -11,7 +11,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream.loader import Clips
 from vsodpipe.train.inputs.splits import StageData
 from vsodpipe.train.outputs.loggers import Logger
-from vsodpipe.train.outputs.run_folder import Job, Position
+from vsodpipe.train.settings import Job, Position
 
 
 @dataclass(frozen=True, kw_only=True)

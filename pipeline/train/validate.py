@@ -30,11 +30,12 @@ from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.metrics.frame import FrameScores, frame_scores
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.reading.readers import FileReader, Sample
+from vsodpipe.stream.reading.file_reader import FileReader
+from vsodpipe.stream.reading.readers import Sample
 from vsodpipe.train.inputs import stage_data as train_data
 from vsodpipe.train.inputs import stores
 from vsodpipe.train.optimisation.state import TrainState
-from vsodpipe.train.outputs.run_folder import Job
+from vsodpipe.train.settings import Job
 from vsodpipe.train.stage_run import StageRun
 
 METRICS = ("j", "f_boundary", "s", "f_adaptive", "mae")
@@ -168,7 +169,9 @@ def render_preview(model: str, state: TrainState, sample: Sample) -> NDArray[np.
 
     # Each panel is (3, H, W) in 0..1.
     frame_count = len(batch["img"].flatten(0, -4))
-    first_map = outputs.extract_logits(logits, frame_count, state.probabilities)[:1].sigmoid().cpu()
+    first_map = (
+        outputs.extract_logits(logits, frame_count, state.returns_probabilities)[:1].sigmoid().cpu()
+    )
     saliency = nn.functional.interpolate(first_map, size, mode="bilinear")[0].expand(3, -1, -1)
     mean, std = (torch.tensor(values).view(3, 1, 1) for values in (data.mean, data.std))
     img = batch["img"].cpu().reshape(-1, 3, *size)[0] * std + mean  # undo the normalisation

@@ -242,12 +242,12 @@ def test_names_that_leave_no_room_for_a_suffix(tmp_path: Path) -> None:
 def test_an_interrupted_training_shows_how_to_continue(
     vsodpipe: Run, source: Source, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from vsodpipe.train import loop as train_loop
+    from vsodpipe.train import epoch_loop
 
     def interrupted(*_: object) -> float:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(train_loop, "train_step", interrupted)
+    monkeypatch.setattr(epoch_loop, "train_step", interrupted)
     code, _, err = vsodpipe("train", "dbsnet", "--manifest", source.file, *TINY, "--run", "r")
     assert code == 130
     assert f"vsodpipe train dbsnet --manifest {source.file} --resume r" in err.splitlines()[-1]

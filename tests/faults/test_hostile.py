@@ -59,6 +59,7 @@ from vsodpipe.score import attributes as score_attributes
 from vsodpipe.store import hdf5_format, reader, shards
 from vsodpipe.store import unpack as store_unpack
 from vsodpipe.train.outputs import run_folder
+from vsodpipe.train.settings import Position
 
 NEST = 100_000
 ROOM = 2**29
@@ -240,7 +241,7 @@ def test_malformed_events_are_skipped(tmp_path: Path) -> None:
     (tmp_path / "events.jsonl").write_text(text)
     (stage,) = report_runs.read_curves(tmp_path / "events.jsonl")
     assert (stage["steps"], stage["loss"]) == (1, [0.5])
-    run_folder.truncate_events(tmp_path, ["a"], run_folder.Position(0, 0, 1))
+    run_folder.truncate_events(tmp_path, ["a"], Position(0, 0, 1))
     assert (tmp_path / "events.jsonl").read_text() == json.dumps(good) + "\n"
 
 

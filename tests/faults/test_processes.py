@@ -19,6 +19,7 @@ from vsodpipe.runtime import cluster
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train import loop as train_loop
 from vsodpipe.train.outputs import run_folder
+from vsodpipe.train.settings import Job
 
 EXTRA = TESTS / "extra_models"
 
@@ -36,11 +37,11 @@ def script(tmp_path: Path) -> Path:
     file = tmp_path / "script.py"
     file.write_text(
         "import time\nfrom vsodpipe.__main__ import main\n"
-        "from vsodpipe.models import networks\nfrom vsodpipe.train import loop\n"
+        "from vsodpipe.models import networks\nfrom vsodpipe.train import epoch_loop\n"
         f"networks.__path__.append({str(EXTRA)!r})\n"
-        "loop.SAVE_SECONDS = 0.0\nreal = loop.train_step\n"
+        "epoch_loop.SAVE_SECONDS = 0.0\nreal = epoch_loop.train_step\n"
         "def step(*given):\n    time.sleep(0.3)\n    return real(*given)\n"
-        "loop.train_step = step\nmain()\n"
+        "epoch_loop.train_step = step\nmain()\n"
     )
     return file
 
@@ -76,7 +77,7 @@ def test_rank_0_dies_under_torchrun(
             os.kill(left, 0)
     monkeypatch.setattr(networks, "__path__", [*networks.__path__, str(EXTRA)])
     stages = run_folder.read_saved_stages(run, "plainnet", source)
-    job = run_folder.Job("plainnet", source, stages, run, "cpu", 0)
+    job = Job("plainnet", source, stages, run, "cpu", 0)
     train_loop.train(job, Reporter(quiet=True), resume=True)  # in one process, with the same result
     train_loop.train(replace(job, run=tmp_path / "whole"), Reporter(quiet=True))
     sys.modules.pop("vsodpipe.models.networks.plainnet", None)

@@ -24,11 +24,11 @@ SMALL_STEPS = f"""
 from vsodpipe.flows.output import raw
 from vsodpipe.models import networks
 from vsodpipe.store import schema
-from vsodpipe.train import loop
+from vsodpipe.train import epoch_loop
 networks.__path__.append({str(TESTS / "extra_models")!r})
 schema.SHARD_BYTES = 4 * 3 * 32 * 40
 raw.SHARD_BYTES = 2**18
-loop.SAVE_SECONDS = 0.0
+epoch_loop.SAVE_SECONDS = 0.0
 """
 """What the commands begin with: several shards in a tiny store, and a save after each step."""
 Tree = dict[str, object]

@@ -6,7 +6,7 @@ from torchvision.utils import flow_to_image
 
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import Flow, colour
-from vsodpipe.flows.colour import flow_to_picture, longest_motion
+from vsodpipe.flows.colour import flow_to_picture, measure_largest_motion
 
 
 def made_flow(height: int = 90, width: int = 120, smooth: float = 4, seed: int = 0) -> Flow:
@@ -40,7 +40,7 @@ def test_the_table_is_within_2_levels_of_the_formula(smooth: float, radius: floa
     for seed in range(3):
         flow = made_flow(120, 214, smooth, seed)
         assert distance(flow_to_picture(flow, radius), exact(flow, radius)) <= 2
-        known = flow_to_picture(flow, radius, longest_motion(flow))
+        known = flow_to_picture(flow, radius, measure_largest_motion(flow))
         np.testing.assert_array_equal(known, flow_to_picture(flow, radius))
 
 
@@ -85,7 +85,7 @@ def test_the_largest_motion_is_rounded_as_float32_arithmetic() -> None:
     for height, width in rng.integers(1, 9, (200, 2)):
         flow = rng.normal(0, 9, (height, width, 2)).astype(np.float32)
         u, v = flow[..., 0], flow[..., 1]
-        assert longest_motion(flow) == np.sqrt(u * u + v * v).max()
+        assert measure_largest_motion(flow) == np.sqrt(u * u + v * v).max()
 
 
 def test_no_motion_is_white() -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Flow
-from vsodpipe.flows.files import read_flo, read_kitti, to_steps, write_flo, write_kitti
+from vsodpipe.flows.files import quantise_flow, read_flo, read_kitti, write_flo, write_kitti
 
 
 def made_flow(height: int = 5, width: int = 7) -> Flow:
@@ -139,5 +139,5 @@ def test_motion_beyond_16_bits_is_refused(tmp_path: Path, motion: float) -> None
     with pytest.raises(DataError, match=r"a\.png.*±512 px"):
         write_kitti(tmp_path / "a.png", flow)
     with pytest.raises(DataError, match=r"expected flow \(H, W, 2\)"):
-        to_steps(flow[0], "frame 7")
+        quantise_flow(flow[0], "frame 7")
     assert not list(tmp_path.iterdir())

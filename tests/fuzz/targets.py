@@ -55,6 +55,7 @@ from vsodpipe.store import hdf5_format, reader, shards
 from vsodpipe.store import settings as pack_settings
 from vsodpipe.store import unpack as store_unpack
 from vsodpipe.train.outputs import run_folder
+from vsodpipe.train.settings import Position
 
 Made = tuple[Sequence[bytes], Parser]
 QUIET = Reporter(quiet=True)
@@ -238,7 +239,7 @@ def events_jsonl(folder: Path) -> Made:
 
     def read(file: Path) -> None:
         report_runs.read_curves(file)
-        run_folder.truncate_events(folder, ["debug"], run_folder.Position(0, 0, 2))
+        run_folder.truncate_events(folder, ["debug"], Position(0, 0, 2))
 
     return [good], through(folder / "events.jsonl", read)
 

@@ -5,7 +5,7 @@ from pathlib import Path
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Stage
-from vsodpipe.train.outputs import run_folder
+from vsodpipe.train.settings import Job
 
 NETWORK = "plainnet"
 """In `tests/extra_models`; the tests of training know it."""
@@ -19,5 +19,5 @@ def stages(*assignments: str) -> tuple[Stage, ...]:
     return choose_stages(NETWORK, ["debug"], [*SMALL, *assignments], None)
 
 
-def job(source: Source, run: Path, *assignments: str) -> run_folder.Job:
-    return run_folder.Job(NETWORK, source, stages(*assignments), run, "cpu", 0)
+def job(source: Source, run: Path, *assignments: str) -> Job:
+    return Job(NETWORK, source, stages(*assignments), run, "cpu", 0)

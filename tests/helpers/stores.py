@@ -16,10 +16,10 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
 from vsodpipe.manifest.schema import Source
 from vsodpipe.pack.job import pack
-from vsodpipe.pack.writer.write import PackResult
+from vsodpipe.pack.writer.request import PackResult
 from vsodpipe.provenance import remedies
 from vsodpipe.resolve.choice import open_dataset
-from vsodpipe.resolve.differences import Need
+from vsodpipe.resolve.differences import StoreRequirements
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader, view
 from vsodpipe.store import schema as store_schema
@@ -53,12 +53,14 @@ def pack_train(source: Source, target: Path | str, **options: Any) -> PackResult
 
 def open_reader(source: Source, dataset: str, kind: str, **cache: Any) -> Any:
     """Return a reader of the files or the store (`kind`) of a dataset."""
-    from vsodpipe.stream.reading.readers import FileReader  # these import torch
+    from vsodpipe.stream.reading.file_reader import FileReader
     from vsodpipe.stream.reading.store_reader import StoreReader
 
     split = source.split(dataset)
     if kind == "store":
-        choice = open_dataset(source, split, Need(is_required=True), partial(reader.Store, **cache))
+        choice = open_dataset(
+            source, split, StoreRequirements(is_required=True), partial(reader.Store, **cache)
+        )
         return StoreReader(view.select_frames(remedies.require_store(choice, source, split), split))
     return FileReader(source, split)
 
@@ -76,11 +78,13 @@ def add_feature_array(url: Path | str, labels: bool = True) -> str:
     import torch
 
     from vsodpipe.models.recipe import Data
-    from vsodpipe.pack.features.add_features import Compute, add_features
+    from vsodpipe.pack.features.add_features import ComputeResources, add_features
 
     encoder = torch.nn.Conv2d(3, 2, 8, stride=8)
     store = reader.Store(str(url))
-    return add_features(store, encoder, Data(labels=labels), Compute(), Reporter(quiet=True)).name
+    return add_features(
+        store, encoder, Data(labels=labels), ComputeResources(), Reporter(quiet=True)
+    ).name
 
 
 def have_same_files(one: Path, two: Path) -> bool:

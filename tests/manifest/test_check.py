@@ -255,7 +255,7 @@ def test_the_record_of_flow_behind_links(source: Source, tmp_path: Path) -> None
         link = tmp_path / "export/FLOW" / Path(path).name
         link.parent.mkdir(parents=True, exist_ok=True)
         link.symlink_to(source.path(path))
-    assert flow_record.read_beside(
+    assert flow_record.read_metadata_of_image(
         tmp_path / "export/FLOW" / Path(flows[0]).name
     ) == flow_record.read_metadata(Path(source.path(flows[0])).parent)
     folder = Path(source.path(flows[0])).parent

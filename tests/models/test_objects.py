@@ -35,7 +35,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.synthetic import training
 from vsodpipe.synthetic.textures import BANK, fill_bank
 from vsodpipe.train.loop import train
-from vsodpipe.train.outputs import run_folder
+from vsodpipe.train.settings import Job
 
 
 @pytest.fixture(autouse=True)
@@ -330,7 +330,7 @@ def test_it_learns_from_videos_in_a_store(source: Source, tmp_path: Path) -> Non
     warnings: list[str] = []
     reporter = Reporter(quiet=True)
     reporter.warn = warnings.append  # type: ignore[method-assign]
-    train(run_folder.Job("objects", source, stages, tmp_path / "run", "cpu", 0), reporter)
+    train(Job("objects", source, stages, tmp_path / "run", "cpu", 0), reporter)
     events = (tmp_path / "run" / "events.jsonl").read_text().splitlines()
     assert len(events) == 2 and all(json.loads(event)["loss"] > 0 for event in events)
     assert not warnings

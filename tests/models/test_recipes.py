@@ -27,7 +27,8 @@ from vsodpipe.train import initial_weights
 from vsodpipe.train import loop as train_loop
 from vsodpipe.train.inputs import stage_data as train_data
 from vsodpipe.train.optimisation import optimisers
-from vsodpipe.train.outputs import run_folder
+from vsodpipe.train.outputs import run_provenance
+from vsodpipe.train.settings import Job
 
 Run = Callable[..., tuple[int, str, str]]
 SLIM = [
@@ -49,8 +50,8 @@ def stages(model: str, *assignments: str) -> tuple[Stage, ...]:
     return choose_stages(model, [], [*SLIM, *assignments], "none")
 
 
-def job(model: str, source: Source, run: Path, *assignments: str) -> run_folder.Job:
-    return run_folder.Job(model, source, stages(model, *assignments), run, "cpu", 0)
+def job(model: str, source: Source, run: Path, *assignments: str) -> Job:
+    return Job(model, source, stages(model, *assignments), run, "cpu", 0)
 
 
 def rows(run: Path) -> list[dict[str, float]]:
@@ -104,7 +105,9 @@ def test_the_stages_start_with_the_right_weights(source: Source, tmp_path: Path)
     apart = replace(alone, init=tuple(pair))
     begun = initial_weights.initialise_network(apart, 0, None).state_dict()
     assert (
-        run_folder.locate_initial_weights(alone) == pair == run_folder.locate_initial_weights(apart)
+        run_provenance.locate_initial_weights(alone)
+        == pair
+        == run_provenance.locate_initial_weights(apart)
     )
     for key, value in begun.items():
         assert bool((value == (1 if key.startswith("rgb.") else 2)).all()), key
@@ -132,7 +135,9 @@ def test_still_images_train_ianet_with_zero_flow(
     given = job("ianet", bare, tmp_path / "run", "optim.step_epochs=[1]")
     data = train_data.select_data(given.stages[0], bare)
     clips = train_data.open_clips(given.stages[0], data, given, given.ranks, quiet)
-    sample = loader.fed("ianet", next(loader.loader(clips, epoch=0, start=0, workers=0)))
+    sample = loader.to_network_input(
+        "ianet", next(loader.loader(clips, epoch=0, start=0, workers=0))
+    )
     assert sample["flow"].shape == sample["img"].shape == (2, 3, 64, 64)
     assert not sample["flow"].any() and sample["valid"].shape == (2,)
     train_loop.train(given, quiet)

@@ -31,7 +31,7 @@ from vsodpipe.predict import crf, manifest_maps
 from vsodpipe.predict.inference import frame_predictor
 from vsodpipe.predict.inference.frame_predictor import FramePredictor
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream.reading.readers import FileReader
+from vsodpipe.stream.reading.file_reader import FileReader
 from vsodpipe.stream.sampling import clip_frames as stream_sampling
 
 Run = Callable[..., tuple[int, str, str]]

@@ -84,7 +84,7 @@ def record(colour: str = "frame", **changes: Any) -> dict[str, Any]:
     engine = flows.create("dis", preset="ultrafast")
     video = catalogue.VideoFiles("v", Path("v_FLOW"))
     options = FlowOptions(colour=colour, **changes)
-    return flow_video.list_outputs(video, engine.fingerprint, options)[0].record
+    return flow_video.list_outputs(video, engine.fingerprint, options)[0].metadata
 
 
 def write_film(

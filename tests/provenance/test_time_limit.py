@@ -19,7 +19,7 @@ from vsodpipe import record_files
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.errors import DataError
 from vsodpipe.io import fingerprints
-from vsodpipe.provenance import changes, source_checksums, video_changes
+from vsodpipe.provenance import changes, source_checksums, update_commands, video_changes
 from vsodpipe.provenance.records import source_list
 from vsodpipe.provenance.video_comparison import VideoSources
 from vsodpipe.runtime import time_limit
@@ -113,7 +113,7 @@ def test_pack_spares_the_next_command_its_first_comparison(monkeypatch):
     pack_videos()
     with monkeypatch.context() as patch:
         patch.setattr(VideoSources, "compare", None)
-        assert changes.compare_store(Store("s.zarr")) is None
+        assert changes.find_store_change(Store("s.zarr")) is None
     write_mask("c", rows=12)
     assert "masks/c/00000.png" in list_faults()[0]
 
@@ -138,12 +138,12 @@ def test_many_maps_are_left_to_trace(monkeypatch):
 
 
 def test_many_videos_are_named_by_their_folder_unless_one_was_removed(monkeypatch):
-    monkeypatch.setattr(changes, "MAX_NAMED_VIDEOS", 1)
+    monkeypatch.setattr(update_commands, "MAX_NAMED_VIDEOS", 1)
     pack_videos("ab")
     write_video("c", recording=2)
     write_mask("c")
     write_mask("b", rows=12)
-    (command,) = changes.compare_store(Store("s.zarr")).commands
+    (command,) = changes.find_store_change(Store("s.zarr")).commands
     assert command == "vsodpipe pack clips --out s.zarr --masks masks"
     succeed(command.removeprefix("vsodpipe "))
     assert not list_faults()
@@ -172,11 +172,11 @@ def test_a_moved_import_does_not_read_its_videos(monkeypatch):
     monkeypatch.chdir("second")
     with monkeypatch.context() as patch:
         patch.setattr(fingerprints, "_hash_file", None)
-        assert changes.compare_dataset(Path("datasets/toy_test")) is None
+        assert changes.find_dataset_change(Path("datasets/toy_test")) is None
     os.utime("clips/a.avi", (1, 1))
-    assert changes.compare_dataset(Path("datasets/toy_test")) is None
+    assert changes.find_dataset_change(Path("datasets/toy_test")) is None
     write_video("a", recording=1)
-    assert "clips/a.avi" in changes.compare_dataset(Path("datasets/toy_test")).reason
+    assert "clips/a.avi" in changes.find_dataset_change(Path("datasets/toy_test")).reason
 
 
 def test_the_digests_of_a_large_folder_are_loaded_a_few_times(monkeypatch):
@@ -204,7 +204,7 @@ def test_the_list_of_sources_is_read_in_parts_whatever_its_text(layout):
     for damaged in (group["attributes"]["videos"][:1], group["attributes"]["videos"][::-1]):
         file.write_text(json.dumps({**group, "attributes": {"videos": damaged}}, **layout))
         with pytest.raises(DataError, match="missing or corrupt"):
-            changes.compare_store(Store("s.zarr"))
+            changes.find_store_change(Store("s.zarr"))
 
 
 def test_the_version_of_an_export_is_that_of_a_record_without_stamps():

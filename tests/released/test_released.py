@@ -22,7 +22,7 @@ import vsodpipe as vp
 from vsodpipe import models
 from vsodpipe.__main__ import app
 from vsodpipe.io import images
-from vsodpipe.train import loop as train_loop
+from vsodpipe.train import epoch_loop
 
 ARCHIVE = Path(__file__).with_name("0.1.0.zip")
 Run = Callable[..., tuple[int, str, str]]
@@ -140,7 +140,7 @@ def test_an_interrupted_training_continues(
     old: dict[str, Any], vsodpipe: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     events = Path("runs/half/events.jsonl")
-    real, steps, before = train_loop.train_step, [], events.read_text().count('"loss"')
+    real, steps, before = epoch_loop.train_step, [], events.read_text().count('"loss"')
 
     def step(*arguments: Any) -> Any:
         if len(steps) == 3:
@@ -148,7 +148,7 @@ def test_an_interrupted_training_continues(
         steps.append(1)
         return real(*arguments)
 
-    monkeypatch.setattr(train_loop, "train_step", step)
+    monkeypatch.setattr(epoch_loop, "train_step", step)
     call = ("train", "my_network.py", "--resume", "runs/half", "--manifest", "manifests/old.json")
     code, _, err = vsodpipe(*call, "--device", "cpu")
     assert code == 130, err

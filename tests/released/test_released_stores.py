@@ -19,7 +19,7 @@ from helpers.videos import read_store
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.models.recipe import Data
 from vsodpipe.pack.features import encoder_worker
-from vsodpipe.pack.features.add_features import Compute, add_features
+from vsodpipe.pack.features.add_features import ComputeResources, add_features
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import features
 from vsodpipe.store.reader import Store
@@ -56,7 +56,9 @@ def cache_features(url, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(encoder_worker.FeatureWriter, "__call__", count)
         encoder = torch.nn.AvgPool2d(8)
-        add_features(Store(url), encoder, Data(labels=False), Compute(), Reporter(quiet=True))
+        add_features(
+            Store(url), encoder, Data(labels=False), ComputeResources(), Reporter(quiet=True)
+        )
     return starts
 
 

@@ -20,7 +20,7 @@ from vsodpipe.report.trace import trace_provenance
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train.inputs import stores
-from vsodpipe.train.outputs.run_folder import Job
+from vsodpipe.train.settings import Job
 
 NAME = "TINY_train"
 FOLDER = Path("datasets", NAME)

@@ -25,7 +25,7 @@ from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream import loader
 from vsodpipe.stream.batching import buffers
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.reading import readers
+from vsodpipe.stream.reading.file_reader import FileReader
 from vsodpipe.stream.video_loader import VideoLoader
 
 
@@ -107,7 +107,7 @@ def test_a_recipe_gives_the_batches_of_its_training(source, model):
     settings = ["data.size=[32,32]", "batch=4", "seed=5"]
     stage = override(models.stages(model)["finetune"], settings)
     data = VideoDataset.from_recipe(model, file, stage="finetune", settings=settings)
-    files = [readers.FileReader(source, source.split(name)) for name in ("TINY_train", "TINY_test")]
+    files = [FileReader(source, source.split(name)) for name in ("TINY_train", "TINY_test")]
     clips = loader.Clips(files, stage, [1, 1.6])
     own = VideoLoader(data, 4, shuffle=True, seed=5, drop_last=True)
     own.set_epoch(2)

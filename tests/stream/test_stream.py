@@ -21,7 +21,7 @@ from vsodpipe.pack import job as pack_job
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream import loader
-from vsodpipe.stream.reading import readers
+from vsodpipe.stream.reading.file_reader import FileReader
 from vsodpipe.stream.sampling import clip_frames
 from vsodpipe.stream.sampling.anchor_table import AnchorTable, Visit
 from vsodpipe.stream.spec import specify_stage
@@ -143,7 +143,7 @@ def test_frames_without_a_mask_are_not_valid(source: Source) -> None:
         )
         for v in split.videos
     ]
-    reader = readers.FileReader(source, split.model_copy(update={"videos": tuple(sparse)}))
+    reader = FileReader(source, split.model_copy(update={"videos": tuple(sparse)}))
     found = loader.Clips([reader], STAGE)
     assert len(found.anchors) == 2
     for position in range(8):
@@ -158,7 +158,7 @@ def test_nothing_to_train_on(source: Source) -> None:
     frames = tuple(replace(f, gt=None) for f in video.frames)
     bare = split.model_copy(update={"videos": (video.model_copy(update={"frames": frames}),)})
     with pytest.raises(DataError, match="no frame has ground truth"):
-        loader.Clips([readers.FileReader(source, bare)], STAGE)
+        loader.Clips([FileReader(source, bare)], STAGE)
 
 
 def test_a_file_of_another_size_than_the_manifest_says(source: Source) -> None:
@@ -166,7 +166,7 @@ def test_a_file_of_another_size_than_the_manifest_says(source: Source) -> None:
     file.write_bytes((Path(source.root) / "TINY_train/ball/RGB/00001.jpg").read_bytes())
     split = source.split("TINY_train")
     video = split.videos[0].model_copy(update={"size": (50, 64)})
-    reader = readers.FileReader(source, split.model_copy(update={"videos": (video,)}))
+    reader = FileReader(source, split.model_copy(update={"videos": (video,)}))
     with pytest.raises(DataError, match="expected 64x50.*got 64x48"):
         reader.read(0, 0, "img")
 

@@ -14,19 +14,15 @@ from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.networks import dpa
 from vsodpipe.models.recipe import Stage
 from vsodpipe.train import initial_weights
-from vsodpipe.train.outputs import run_folder
+from vsodpipe.train.settings import Job
 
 Run = Callable[..., tuple[int, str, str]]
 SLIM = ["data.size=[32, 48]", "network.width=4"]
 
 
-def job(
-    source: Source, init: Path | None, *names: str, change: str = "network.width=4"
-) -> run_folder.Job:
+def job(source: Source, init: Path | None, *names: str, change: str = "network.width=4") -> Job:
     chosen = choose_stages("dpa", list(names), [*SLIM, change], "none" if init is None else None)
-    return run_folder.Job(
-        "dpa", source, chosen, source.file.parent / "run", "cpu", 0, (init,) if init else ()
-    )
+    return Job("dpa", source, chosen, source.file.parent / "run", "cpu", 0, (init,) if init else ())
 
 
 def written(path: Path, model: str, stage: Stage) -> dict[str, torch.Tensor]:

@@ -16,7 +16,7 @@ from vsodpipe import models
 from vsodpipe.models import flops
 from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.reading.readers import FileReader
+from vsodpipe.stream.reading.file_reader import FileReader
 from vsodpipe.train.inputs import accounting
 from vsodpipe.train.inputs.stage_data import select_data
 from vsodpipe.train.optimisation import batch_norm

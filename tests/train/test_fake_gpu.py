@@ -27,13 +27,13 @@ from vsodpipe.models.networks._objects import training_cache
 from vsodpipe.models.networks._objects.mask_corruption import EncodedImage, Example
 from vsodpipe.models.recipe import Stage
 from vsodpipe.stream.transforms import clip_tensors as transforms
-from vsodpipe.train import loop
+from vsodpipe.train import epoch_loop
 from vsodpipe.train.a2s.relabel import RefinedLabels
 from vsodpipe.train.inputs import stage_data as train_data
 from vsodpipe.train.optimisation import state as train_state
 from vsodpipe.train.optimisation.state import TrainState
-from vsodpipe.train.outputs.run_folder import Job, Position
 from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train.settings import Job, Position
 
 
 def host_batch(stage: Stage, sampling: models.Sampling) -> dict[str, Any]:
@@ -74,7 +74,7 @@ def test_a_step_has_one_device_and_no_waiting(name: str, monkeypatch: pytest.Mon
             stage.data.mean, stage.data.std, 1, GPU
         )  # copied once, then kept
         with watched():
-            loss = loop.train_step(job, state, batch, Position())
+            loss = epoch_loop.train_step(job, state, batch, Position())
         assert loss.device == GPU
 
 

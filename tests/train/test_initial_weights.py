@@ -12,14 +12,15 @@ from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.train import initial_weights
-from vsodpipe.train.outputs import continuing, run_folder
+from vsodpipe.train.outputs import continuing, run_provenance
+from vsodpipe.train.settings import Job
 
 
 @pytest.fixture
 def make_job(tmp_path):
     def make_job(*names, init=(), changes=()):
         stages = tuple(recipe.override(models.stages(NETWORK)[name], changes) for name in names)
-        return run_folder.Job(NETWORK, None, stages, tmp_path, "cpu", 0, tuple(init))
+        return Job(NETWORK, None, stages, tmp_path, "cpu", 0, tuple(init))
 
     return make_job
 
@@ -91,10 +92,14 @@ def test_wrong_transfers_and_inputs_are_refused_at_the_start(make_job):
 
 def test_initial_weights_are_compared_by_content_or_else_by_name(make_job, files, tmp_path):
     def is_same(*init):
-        return not continuing.compare_initial_weights(make_job("wide", init=init), tmp_path)
+        return not continuing.describe_initial_weights_mismatch(
+            make_job("wide", init=init), tmp_path
+        )
 
     debug, other, _ = files.values()
-    noted = [{"file": str(file), "sha256": run_folder.hash_file(file)} for file in (debug, other)]
+    noted = [
+        {"file": str(file), "sha256": run_provenance.hash_file(file)} for file in (debug, other)
+    ]
     (tmp_path / "run.json").write_text(json.dumps({"initial_weights": noted}))
     assert is_same(tmp_path) and not is_same(other, debug) and not is_same()
     moved = other.rename(tmp_path / "moved.pt")

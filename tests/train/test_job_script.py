@@ -17,8 +17,8 @@ from vsodpipe import models
 from vsodpipe.io import torch_file
 from vsodpipe.models import checkpoint
 from vsodpipe.runtime import locks, signals
+from vsodpipe.train import epoch_loop, validate
 from vsodpipe.train import loop as train_loop
-from vsodpipe.train import validate
 
 NETWORK = """
 import os
@@ -96,7 +96,7 @@ STOPS = [
 @pytest.mark.parametrize("numbers", STOPS)
 def test_the_same_command_continues(train, monkeypatch, numbers):
     train("--run", "whole")
-    signal_once(monkeypatch, train_loop, "train_step", *numbers)
+    signal_once(monkeypatch, epoch_loop, "train_step", *numbers)
     train("--run", "run", code=130)
     assert "continuing stage train at epoch 1, step 2" in train("--run", "run")
     assert_same_weights("run", "whole")
@@ -115,7 +115,7 @@ def test_a_signal_during_validation_stops_at_once(train, monkeypatch):
 def test_another_command_does_not_continue(train, monkeypatch):
     train("--run", "first")
     train("--run", "second", "--set", "seed=1")
-    signal_once(monkeypatch, train_loop, "train_step", signal.SIGTERM)
+    signal_once(monkeypatch, epoch_loop, "train_step", signal.SIGTERM)
     train("--run", "run", "--init", "first", code=130)
     refusal = train("--run", "run", "--init", "first", "--set", "optim.lr=0.5", code=2)
     assert "lr 0.0001 instead of 0.5" in refusal and "--resume run" in refusal
@@ -127,7 +127,7 @@ def test_another_command_does_not_continue(train, monkeypatch):
 
 @pytest.mark.slow
 def test_an_interrupted_run_of_the_same_recipe_is_named(train, monkeypatch):
-    signal_once(monkeypatch, train_loop, "train_step", signal.SIGINT)
+    signal_once(monkeypatch, epoch_loop, "train_step", signal.SIGINT)
     train(code=130)
     (run,) = Path("runs").iterdir()
     assert f"{run} is an interrupted run of the same recipe" in train()
@@ -145,7 +145,7 @@ def test_out_of_memory_equals_a_run_with_accumulate(train, monkeypatch, fails, f
     monkeypatch.setenv("FITS", str(fits))
     monkeypatch.setenv("FAILS", fails)
     assert "out of memory" not in train("--run", "asked", "--set", f"accumulate={accumulate}")
-    signal_once(monkeypatch, train_loop, "train_step", signal.SIGTERM)
+    signal_once(monkeypatch, epoch_loop, "train_step", signal.SIGTERM)
     err = train("--run", "run", code=130)
     assert err.count("out of memory") == 1 and f"(accumulate={accumulate})" in err
     monkeypatch.delenv("FITS")

@@ -25,13 +25,14 @@ from vsodpipe.models import checkpoint
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.train import epoch_loop, validate
 from vsodpipe.train import loop as train_loop
-from vsodpipe.train import validate
 from vsodpipe.train.inputs import stage_data as train_data
 from vsodpipe.train.optimisation import micro_batches
 from vsodpipe.train.optimisation import state as train_state
 from vsodpipe.train.outputs import loggers, run_folder
 from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train.settings import Job
 
 Run = Callable[..., tuple[int, str, str]]
 EXTRA = TESTS / "extra_models"
@@ -43,10 +44,10 @@ def chosen(*assignments: str, names: tuple[str, ...] = ()) -> tuple[Stage, ...]:
     return choose_stages("plainnet", list(names), ["precision=fp32", *assignments], None)
 
 
-def job(source: Source, run: Path, *assignments: str, **options: Any) -> run_folder.Job:
+def job(source: Source, run: Path, *assignments: str, **options: Any) -> Job:
     names = options.pop("names", ())
     found = chosen(*assignments, names=names)
-    return replace(run_folder.Job("plainnet", source, found, run, "cpu", 0), **options)
+    return replace(Job("plainnet", source, found, run, "cpu", 0), **options)
 
 
 def rows(run: Path) -> list[dict[str, Any]]:
@@ -85,9 +86,9 @@ def test_a_run_killed_at_any_step_continues_exactly(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Losses, weights, averages, optimiser and best score are equal, also with other workers."""
-    monkeypatch.setattr(train_loop, "SAVE_SECONDS", 0.0)
+    monkeypatch.setattr(epoch_loop, "SAVE_SECONDS", 0.0)
     whole = train_loop.train(job(source, tmp_path / "whole", *EVERYTHING), QUIET)
-    real, real_scores = train_loop.train_step, validate.compute_metrics
+    real, real_scores = epoch_loop.train_step, validate.compute_metrics
     for kill in (0, 1, 3, 4):  # steps; the first validation is at step 4
         taken: list[int] = []
 
@@ -102,12 +103,12 @@ def test_a_run_killed_at_any_step_continues_exactly(
                 raise KeyboardInterrupt
             return real_scores(*given)
 
-        monkeypatch.setattr(train_loop, "train_step", step)
+        monkeypatch.setattr(epoch_loop, "train_step", step)
         monkeypatch.setattr(validate, "compute_metrics", scores)
         run = tmp_path / f"killed{kill}"
         with pytest.raises(KeyboardInterrupt):
             train_loop.train(job(source, run, *EVERYTHING), QUIET)
-        monkeypatch.setattr(train_loop, "train_step", real)
+        monkeypatch.setattr(epoch_loop, "train_step", real)
         monkeypatch.setattr(validate, "compute_metrics", real_scores)
         found = run_folder.read_saved_stages(run, "plainnet", source)
         again = replace(job(source, run), stages=found, workers=2 if kill == 1 else 0)
@@ -126,7 +127,7 @@ def test_a_run_in_use_is_not_continued(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If a scheduler starts a job twice, the second process changes nothing."""
-    run, real = tmp_path / "run", train_loop.train_step
+    run, real = tmp_path / "run", epoch_loop.train_step
     second = job(source, run)
     told = []
 
@@ -135,10 +136,10 @@ def test_a_run_in_use_is_not_continued(
         with pytest.raises(UsageError, match="run: process [0-9]+ is training in it"):
             train_loop.train(second, QUIET, resume=True)
         told.append((run / "checkpoints/last.pt").read_bytes() == before)
-        monkeypatch.setattr(train_loop, "train_step", real)
+        monkeypatch.setattr(epoch_loop, "train_step", real)
         return real(*given)
 
-    monkeypatch.setattr(train_loop, "train_step", step)
+    monkeypatch.setattr(epoch_loop, "train_step", step)
     train_loop.train(job(source, run), QUIET)
     assert told == [True] and len(losses(run)) == 4
     train_loop.train(second, QUIET, resume=True)  # finished, and free again
@@ -148,7 +149,7 @@ def test_a_run_in_use_is_not_continued(
 def test_a_checkpoint_within_an_epoch_is_complete(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(train_loop, "SAVE_SECONDS", 0.0)
+    monkeypatch.setattr(epoch_loop, "SAVE_SECONDS", 0.0)
     saved: list[dict[str, Any]] = []
     real = checkpoint.save
 
@@ -185,14 +186,14 @@ def test_a_run_delivers_the_averaged_weights(source: Source, tmp_path: Path, dev
     """Two steps with decay 2/11 and 3/12, which has not reached 1/2 yet."""
     plain = job(source, tmp_path / "a", "epochs=1", device=device)
     seen: list[dict[str, Tensor]] = []
-    real = train_loop.train_step
+    real = epoch_loop.train_step
 
     def step(job: Any, state: Any, *given: Any) -> float:
         seen.append({k: v.cpu().clone() for k, v in state.network.state_dict().items()})
         return real(job, state, *given)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(train_loop, "train_step", step)
+        patch.setattr(epoch_loop, "train_step", step)
         last = train_loop.train(plain, QUIET)
     averaged = train_loop.train(
         job(source, tmp_path / "b", "epochs=1", "ema=0.5", device=device), QUIET
@@ -264,7 +265,7 @@ def test_held_out_videos_are_not_trained_on(source: Source, tmp_path: Path, devi
 
 def test_strict_data(source: Source) -> None:
     both = chosen('data.datasets=["TINY_train", "OTHER_train"]')[0]
-    assert train_data.select_data(both, source).lacking == ("OTHER_train",)
+    assert train_data.select_data(both, source).missing_datasets == ("OTHER_train",)
     with pytest.raises(DataError, match="needs all of OTHER_train; the manifest has TINY_train"):
         train_data.select_data(both, source, strict=True)
 
@@ -304,18 +305,18 @@ def test_a_resumed_chain_also_passes_weights_on(
     """Killed in the first step of the third stage, when last.pt is still from the second."""
     names = ("debug", "other", "wide")
     whole = train_loop.train(job(source, tmp_path / "whole", "epochs=1", names=names), QUIET)
-    real = train_loop.train_step
+    real = epoch_loop.train_step
 
     def step(job: Any, state: Any, *given: Any) -> float:
         if state.stage.name == "wide":
             raise KeyboardInterrupt
         return real(job, state, *given)
 
-    monkeypatch.setattr(train_loop, "train_step", step)
+    monkeypatch.setattr(epoch_loop, "train_step", step)
     run = tmp_path / "run"
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(job(source, run, "epochs=1", names=names), QUIET)
-    monkeypatch.setattr(train_loop, "train_step", real)
+    monkeypatch.setattr(epoch_loop, "train_step", real)
     again = replace(job(source, run), stages=run_folder.read_saved_stages(run, "plainnet", source))
     assert equal(weights(train_loop.train(again, QUIET, resume=True)), weights(whole))
 
@@ -371,7 +372,7 @@ def test_a_save_waits_for_the_loss_of_the_last_step(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, device: str
 ) -> None:
     """Losses are read one step late, but always before the weights are saved."""
-    monkeypatch.setattr(train_loop, "SAVE_SECONDS", 0.0)
+    monkeypatch.setattr(epoch_loop, "SAVE_SECONDS", 0.0)
     module, calls = models.load("plainnet"), itertools.count()
     real = module.loss
     monkeypatch.setattr(

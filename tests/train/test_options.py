@@ -9,7 +9,7 @@ import torch.nn.functional as F
 import vsodpipe as vp
 from vsodpipe import models
 from vsodpipe.errors import UsageError, VsodpipeError
-from vsodpipe.pack.features.add_features import Compute
+from vsodpipe.pack.features.add_features import ComputeResources
 from vsodpipe.train import job as train_job
 from vsodpipe.train import loop, options
 from vsodpipe.train.options import TrainOptions
@@ -59,7 +59,10 @@ def test_each_option_reaches_the_job(run):
     job = run(**same, log=["wandb"], cache_dir=Path("c"), cache_size=0.5, cluster="local:3")
     assert {key: getattr(job, key) for key in same} == same
     assert (job.logs, job.cache, job.cache_bytes) == (("wandb",), Path("c"), 2**29)
-    assert (job.compute, run().compute) == (Compute("auto", "local:3"), Compute("cpu"))
+    assert (job.compute, run().compute) == (
+        ComputeResources("auto", "local:3"),
+        ComputeResources("cpu"),
+    )
 
 
 def test_options_that_cannot_work_are_refused(run):

@@ -16,7 +16,7 @@ from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, own_file
-from vsodpipe.train import loop as train_loop
+from vsodpipe.train import epoch_loop
 
 Run = Callable[..., tuple[int, str, str]]
 SMALL = ("--set", "data.size=[32, 32]", "--set", "epochs=2", "--set", "batch=4", "--quiet")
@@ -63,17 +63,17 @@ def test_train_resume_test_predict_and_eval(
     vsodpipe: Run, source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     train(vsodpipe, source, "whole", "--set", "validate.split=TINY_test")
-    real, taken = train_loop.train_step, iter(range(3))
+    real, taken = epoch_loop.train_step, iter(range(3))
 
     def step(*given: object) -> float:
         if next(taken) == 2:
             raise KeyboardInterrupt
         return real(*given)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(train_loop, "train_step", step)
+    monkeypatch.setattr(epoch_loop, "train_step", step)
     err = train(vsodpipe, source, "cut", "--set", "validate.split=TINY_test", code=130)
     assert "train mine.py" in err and "--resume cut" in err
-    monkeypatch.setattr(train_loop, "train_step", real)
+    monkeypatch.setattr(epoch_loop, "train_step", real)
     again = ("train", "mine.py", "--manifest", source.file, "--resume", "cut", "--quiet")
     with open(tmp_path / "mine.py", "a") as file:
         file.write("# changed\n")
@@ -139,14 +139,14 @@ def test_fit_trains_continues_and_predicts(
 ) -> None:
     small = {"size": (32, 32), "epochs": 2, "batch_size": 4, "quiet": True, "device": "cpu"}
     whole = vp.fit(Plain, source.file, run=tmp_path / "whole", **small)
-    real, taken = train_loop.train_step, iter(range(9))
+    real, taken = epoch_loop.train_step, iter(range(9))
 
     def step(*given: object) -> float:
         if next(taken) == 2:
             raise KeyboardInterrupt
         return real(*given)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(train_loop, "train_step", step)
+    monkeypatch.setattr(epoch_loop, "train_step", step)
     with pytest.raises(KeyboardInterrupt):
         vp.fit(Plain, source.file, run=tmp_path / "cut", **small)
     cut = vp.fit(Plain, source.file, run=tmp_path / "cut", **small)

@@ -26,12 +26,13 @@ from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.stored_frames import StoredFrames
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.reading.readers import FileReader
+from vsodpipe.stream.reading.file_reader import FileReader
 from vsodpipe.stream.sampling import lanes, order
+from vsodpipe.train import epoch_loop
 from vsodpipe.train import loop as train_loop
 from vsodpipe.train.inputs import data_hashes
 from vsodpipe.train.optimisation import micro_batches
-from vsodpipe.train.outputs import run_folder
+from vsodpipe.train.outputs import run_folder, run_provenance
 
 
 def losses(run: Path) -> list[float]:
@@ -84,12 +85,12 @@ def test_a_run_killed_before_its_first_save_keeps_its_initial_weights(
     def killed(*_: object) -> float:
         raise KeyboardInterrupt
 
-    real = train_loop.train_step
-    monkeypatch.setattr(train_loop, "train_step", killed)
+    real = epoch_loop.train_step
+    monkeypatch.setattr(epoch_loop, "train_step", killed)
     run = tmp_path / "run"
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(replace(whole, run=run), quiet)
-    monkeypatch.setattr(train_loop, "train_step", real)
+    monkeypatch.setattr(epoch_loop, "train_step", real)
     again = replace(job(source, run), stages=run_folder.read_saved_stages(run, NETWORK, source))
     first, *_, last = sorted((tmp_path / "datasets/TINY_train/ball/GT").iterdir())
     right = first.read_bytes()
@@ -117,7 +118,7 @@ def test_a_run_continues_with_the_recipe_and_the_store_that_it_began_with(
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patched, pytest.raises(KeyboardInterrupt):
-        patched.setattr(train_loop, "train_step", killed)
+        patched.setattr(epoch_loop, "train_step", killed)
         train_loop.train(begun, quiet)
     (stage,) = begun.stages
     faster = replace(begun, stages=(replace(stage, optim=replace(stage.optim, lr=0.5)),))
@@ -136,21 +137,21 @@ def test_a_signal_saves_and_stops_after_the_step(
 ) -> None:
     quiet = Reporter(quiet=True)
     train_loop.train(job(source, tmp_path / "whole"), quiet)
-    real = train_loop.train_step
+    real = epoch_loop.train_step
 
     def signalled(*arguments: object) -> float:
         loss = real(*arguments)  # type: ignore[arg-type]
         signal.raise_signal(signal.SIGTERM)
         return loss
 
-    monkeypatch.setattr(train_loop, "train_step", signalled)
+    monkeypatch.setattr(epoch_loop, "train_step", signalled)
     before = signal.getsignal(signal.SIGTERM)
     run = tmp_path / "run"
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(job(source, run), quiet)
     assert signal.getsignal(signal.SIGTERM) == before
     assert len(losses(run)) == 1
-    monkeypatch.setattr(train_loop, "train_step", real)
+    monkeypatch.setattr(epoch_loop, "train_step", real)
     with open(run / "events.jsonl", "a") as events:
         events.write('{"stage": "debug", "epoch": 0, "step": 1, "loss": 9}\n{"stage": "deb')
     again = replace(job(source, run), stages=run_folder.read_saved_stages(run, NETWORK, source))
@@ -162,14 +163,14 @@ def test_a_signal_saves_and_stops_after_the_step(
 def test_a_signal_in_the_last_step_of_a_stage_keeps_its_checkpoint(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    real = train_loop.train_step
+    real = epoch_loop.train_step
 
     def signalled(*arguments: object) -> float:
         loss = real(*arguments)  # type: ignore[arg-type]
         signal.raise_signal(signal.SIGINT)
         return loss
 
-    monkeypatch.setattr(train_loop, "train_step", signalled)
+    monkeypatch.setattr(epoch_loop, "train_step", signalled)
     run = tmp_path / "run"
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(job(source, run, "steps_per_epoch=1"), Reporter(quiet=True))
@@ -402,7 +403,7 @@ def test_a_run_keeps_the_order_that_it_began_with(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_lanes: bool
 ) -> None:
     begun = job(source, tmp_path / "run", "data.window=2", "data.source=files")
-    provenance = run_folder.build_provenance
+    provenance = run_provenance.build_provenance
     frames = []
 
     def killed(*_: object) -> float:
@@ -415,12 +416,12 @@ def test_a_run_keeps_the_order_that_it_began_with(
         frames.extend(key[1:] for key in batch["key"])
         return real(job, state, batch, position)
 
-    real = train_loop.train_step
-    monkeypatch.setattr(run_folder, "build_provenance", build_provenance)
-    monkeypatch.setattr(train_loop, "train_step", killed)
+    real = epoch_loop.train_step
+    monkeypatch.setattr(run_provenance, "build_provenance", build_provenance)
+    monkeypatch.setattr(epoch_loop, "train_step", killed)
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(begun, Reporter(quiet=True))
-    monkeypatch.setattr(train_loop, "train_step", note_frames)
+    monkeypatch.setattr(epoch_loop, "train_step", note_frames)
     train_loop.train(begun, Reporter(quiet=True), resume=True)
     videos = source.split("TINY_train").videos
     names = [(video.name, frame.name) for video in videos for frame in video.frames]

@@ -15,7 +15,7 @@ from helpers.slow import slow_except
 from vsodpipe import models
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import loop
+from vsodpipe.train import epoch_loop, loop
 from vsodpipe.train.optimisation import multiscale
 
 
@@ -54,13 +54,13 @@ def train_plainly(network, batches):
 
 def test_train_equals_a_plain_loop(source, tmp_path, monkeypatch):
     batches = []
-    train_step = loop.train_step
+    train_step = epoch_loop.train_step
 
     def note_batch(job, state, batch, position):
         batches.append(deepcopy(batch))
         return train_step(job, state, batch, position)
 
-    monkeypatch.setattr(loop, "train_step", note_batch)
+    monkeypatch.setattr(epoch_loop, "train_step", note_batch)
     optim = ("lr=0.1", "min_lr=0.01", "warmup_steps=2", "clip_norm=0.3", "weight_decay=0.5")
     changes = ("accumulate=2", "ema=0.35", *(f"optim.{change}" for change in optim))
     weights, events = train(source, tmp_path / "run", *changes)

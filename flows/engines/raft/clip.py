@@ -13,7 +13,7 @@ from typing import Any
 
 import torch
 
-from vsodpipe.flows import Flow, Image, IterationTally, cropped
+from vsodpipe.flows import Flow, Image, IterationTally, crop_flow
 from vsodpipe.flows.engines.raft.memory import detect_out_of_memory
 from vsodpipe.flows.engines.raft.stream import EncodedFrame, StreamingRaft
 from vsodpipe.flows.engines.raft.volume import CorrelationVolume
@@ -68,7 +68,7 @@ class PairProcessor:
                 )
                 self.tally.add(counts)
                 arrays = flows.permute(0, 2, 3, 1).cpu().numpy()
-                flows_by_direction.append([cropped(flow, self.window) for flow in arrays])
+                flows_by_direction.append([crop_flow(flow, self.window) for flow in arrays])
         if self.direction == "both":
             return list(zip(*flows_by_direction, strict=True))
         return flows_by_direction[0]

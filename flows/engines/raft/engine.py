@@ -21,7 +21,7 @@ from typing import Any
 import torch
 
 from vsodpipe.errors import UsageError, check_whole, unknown
-from vsodpipe.flows import Image, IterationTally, MemoryPlan, check_clip, checked, padded
+from vsodpipe.flows import Image, IterationTally, MemoryPlan, check_clip, pad_frame, validate_frames
 from vsodpipe.flows.engines.raft.clip import PairProcessor, process_in_batches, process_per_thread
 from vsodpipe.flows.engines.raft.memory import OutOfMemoryError
 from vsodpipe.flows.engines.raft.plan import MemoryPlanner
@@ -157,7 +157,7 @@ class Raft:
 
     def _compute_flows(self, frames: Iterable[Image], direction: str, gap: int) -> Iterator[Any]:
         """Yield the flows of a clip. When memory runs out, continue with a smaller plan."""
-        source = (padded(frame, MIN_SIDE, SCALE) for frame in checked(frames))
+        source = (pad_frame(frame, MIN_SIDE, SCALE) for frame in validate_frames(frames))
         head = next(source, None)
         if head is None:
             return

@@ -34,7 +34,7 @@ less, also with TF32."""
 
 
 @dataclass(frozen=True)
-class Compute:
+class ComputeResources:
     """Where features are computed."""
 
     device: str = "cpu"
@@ -42,7 +42,7 @@ class Compute:
 
 
 def add_features(
-    store: Store, encoder: nn.Module, data: Data, compute: Compute, reporter: Reporter
+    store: Store, encoder: nn.Module, data: Data, compute: ComputeResources, reporter: Reporter
 ) -> features.FeatureLayout:
     """Compute the missing features that a training stage reads, and open them in `store`.
 
@@ -193,7 +193,7 @@ def _write_shards(
     writer: encoder_worker.FeatureWriter,
     missing_shards: list[list[int]],
     total_frames: int,
-    compute: Compute,
+    compute: ComputeResources,
     reporter: Reporter,
 ) -> None:
     """Compute and write the missing shards, each of which is given as a list of frame indices."""

@@ -28,7 +28,7 @@ def fingerprint_images(checksums: NDArray[np.uint32]) -> str:
     return hashlib.sha256(checksums.astype("<u4").tobytes()).hexdigest()[:16]
 
 
-def list_arrays(store: OutputFolder) -> dict[str, dict[str, Any]]:
+def read_array_metadata(store: OutputFolder) -> dict[str, dict[str, Any]]:
     """Return name -> zarr metadata of each finished feature array.
 
     The result is empty if `store` is no readable zarr store.
@@ -51,7 +51,7 @@ def has_features(url: str) -> bool:
 
 def register_array(store: OutputFolder, name: str, metadata: bytes) -> None:
     """Mark a feature array as finished, so that zarr and xarray see it."""
-    if name in list_arrays(store):
+    if name in read_array_metadata(store):
         return
     store.write(f"{name}/{METADATA}", metadata)
     root = json.loads(store.read(METADATA) or b"")

@@ -12,7 +12,7 @@ from vsodpipe.errors import UsageError, shell
 from vsodpipe.models import checkpoint, frozen, own_file
 from vsodpipe.models.choose import choose_stage_names, choose_stages, name_cpu_stages
 from vsodpipe.models.recipe import Stage
-from vsodpipe.pack.features.add_features import Compute, add_features
+from vsodpipe.pack.features.add_features import ComputeResources, add_features
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
@@ -40,7 +40,7 @@ def list_stage_flags(network: str, stage: Stage) -> list[str]:
 
 
 def pack_features(
-    url: str, network: str, stage: Stage, compute: Compute, reporter: Reporter
+    url: str, network: str, stage: Stage, compute: ComputeResources, reporter: Reporter
 ) -> str:
     """Add the features of a stage's frozen encoder to a zarr store; return the array's name."""
     model = own_file.register_network(network)
@@ -51,7 +51,7 @@ def pack_features(
         torch.manual_seed(stage.seed)  # as in training, in case the encoder has random weights
         module = models.load(model).build(stage.network)
     if compute.cluster is None:
-        compute = Compute(devices.resolve_device(compute.device))
+        compute = ComputeResources(devices.resolve_device(compute.device))
     encoder = frozen.require_encoder(module)
     return add_features(Store(url), encoder, stage.data, compute, reporter).name
 

@@ -3,10 +3,9 @@
 A feature array must cover all frames, so it is *outgrown* once videos are added, changed or
 removed. Two steps save its features:
 
-1. At the commit, `plan_survival` keeps the shards of the array, and replaces its `zarr.json` by
-`outgrown.json`, which maps the new frame indices to the old rows.
-2. When the same encoder caches features again, `adopt_features` moves or copies these rows into the
-new array.
+1. At the commit, `plan_kept_features` keeps the shards of the array, and replaces its `zarr.json`
+by `outgrown.json`, which maps the new frame indices to the old rows. 2. When the same encoder
+caches features again, `adopt_features` moves or copies these rows into the new array.
 """
 
 import json
@@ -59,7 +58,7 @@ class OutgrownArray:
 _OUTGROWN_ARRAY = TypeAdapter(OutgrownArray)
 
 
-def plan_survival(
+def plan_kept_features(
     output: OutputFolder,
     files: Collection[str],
     old_store: Store | None,

@@ -92,7 +92,7 @@ def _check_frames(store: Store, indices: range) -> _TaskResult:
                 task_result.chunks += store.chunk(index, array) is not None
             except DataError as error:
                 task_result.faults.append(str(error))
-                task_result.damaged.add(damage.name_shard_file(store, index, array))
+                task_result.damaged.add(damage.locate_shard_file(store, index, array))
     return task_result
 
 

@@ -42,7 +42,7 @@ def restore_metadata(output: OutputFolder, say: Callable[[str], None]) -> None:
         say(f"{output.url}: restored {few(list(repairs))} from its spare copy.")
 
 
-def name_shard_file(store: Store, index: int, array: str) -> str:
+def locate_shard_file(store: Store, index: int, array: str) -> str:
     """Return the file of a zarr store that holds `array` of the frame `index`."""
     group, number = store.shard_of(index)
     return zarr_format.name_shard_file(store.groups[group].named(array), number)

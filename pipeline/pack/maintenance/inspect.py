@@ -93,7 +93,7 @@ def describe(store: Store) -> StoreDescription:
         "skipped": [dict(bad) for bad in store.attributes.get("skipped", ())],
         "features": {
             name: {"shape": array.get("shape", [])[1:], "provenance": array["provenance"]}
-            for name, array in feature_index.list_arrays(OutputFolder(store.url)).items()
+            for name, array in feature_index.read_array_metadata(OutputFolder(store.url)).items()
         },
     }
 

@@ -100,17 +100,17 @@ def is_made_by_train(url: str) -> bool:
     return any(_list_entries(url, kind) for kind in _MARKS)
 
 
-def is_read(url: str) -> bool:
+def is_being_read(url: str) -> bool:
     """Return whether a running training has claimed a store."""
     return any(map(_is_locked, _list_entries(url, "*.run")))
 
 
 def is_needed(url: str) -> bool:
     """Return whether a running or an interrupted training has claimed a store."""
-    return is_read(url) or any(map(_find_unfinished_run, _list_entries(url, "*.run")))
+    return is_being_read(url) or any(map(_find_unfinished_run, _list_entries(url, "*.run")))
 
 
-def check_unread(url: str) -> None:
+def check_not_being_read(url: str) -> None:
     """Raise UsageError if a running training has claimed a store that is about to change."""
     file = next(filter(_is_locked, _list_entries(url, "*.run")), None)
     if file is not None:
@@ -120,7 +120,7 @@ def check_unread(url: str) -> None:
         )
 
 
-def disown(url: str) -> None:
+def mark_as_user_store(url: str) -> None:
     """Note that the user has packed a store, so that `train` never deletes it."""
     for kind in _MARKS:
         for mark in _list_entries(url, kind):

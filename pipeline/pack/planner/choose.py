@@ -172,7 +172,7 @@ def _plan_dataset_with_engine(context: PlanContext, target: Target) -> PackPlan:
     if flow_files.exists:
         dry_run_options = to_flow_options(replace(options, dry_run=True))
         engine, _ = flow_job.create_job_engine(dry_run_options, Reporter(quiet=True))
-        mismatch = flow_files.find_misfit(flow_kind, engine.fingerprint)
+        mismatch = flow_files.find_mismatch(flow_kind, engine.fingerprint)
     if options.container == "hdf5":
         if mismatch is not None:
             raise UsageError(

@@ -25,11 +25,11 @@ from vsodpipe.pack.planner.listed import (
     choose_manifest_argument,
     choose_target,
     list_cut_warnings,
-    wrap_split,
+    make_single_dataset_manifest,
 )
 from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.sources.copied import open_listed_source
-from vsodpipe.pack.sources.dataset.dataset_flow import Completion
+from vsodpipe.pack.sources.dataset.dataset_flow import MissingFlow
 from vsodpipe.pack.sources.decoded import listing
 from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
 from vsodpipe.provenance.pack_options import PackOptions
@@ -38,7 +38,7 @@ from vsodpipe.store.settings import PackSettings
 
 
 def plan_with_completed_flow(
-    context: PlanContext, options: PackOptions, completion: Completion
+    context: PlanContext, options: PackOptions, completion: MissingFlow
 ) -> PackPlan:
     """Return the plan that computes the missing flow files of a dataset, and then packs all files.
 
@@ -49,12 +49,12 @@ def plan_with_completed_flow(
     """
     dataset = context.screened.dataset
     split = _make_stub_split(dataset)
-    source = wrap_split(split, context.root, options.name)
+    source = make_single_dataset_manifest(split, context.root, options.name)
     # A job with two formats writes both flow images and vectors.
     has_vectors = any(not job.is_flow_image or len(job.formats) > 1 for job in completion.jobs)
     target = inspect_target(choose_target(context, source, split, lambda: has_vectors))
     settings = choose_file_settings(context, target, {}, lambda: has_vectors)
-    pack_settings = check_settings(context, PackSettings(**plan.list_values(settings)))
+    pack_settings = check_settings(context, PackSettings(**plan.strip_origins(settings)))
 
     def open_source() -> PackSource[Any]:
         """Compute the missing flow, and list the dataset again with its new files."""
@@ -82,8 +82,8 @@ def plan_with_completed_flow(
 
     flow_origin = "from the flow files"
     notes = []
-    if completion.videos:
-        video_count = counted(completion.videos, "video")
+    if completion.video_count:
+        video_count = counted(completion.video_count, "video")
         flow_origin += f"; {options.engine} first computes those of {video_count}"
         notes.append(
             f"the flow files of {options.name} lack {video_count}; the missing flow will be "
@@ -95,7 +95,7 @@ def plan_with_completed_flow(
         settings=settings,
         flow=flow_origin,
         open_source=open_source,
-        open_sample=open_sample if completion.videos else None,
+        open_sample=open_sample if completion.video_count else None,
         remove=options.remove,
         notes=notes,
         warnings=list_cut_warnings(context),

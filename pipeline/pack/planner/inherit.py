@@ -119,7 +119,7 @@ def _add_backward_flow(context: PlanContext, settings: Mapping[str, Setting]) ->
     chosen = dict(settings)
     if context.needs_backward_flow and "direction" not in context.given:
         chosen["direction"] = Setting("both", plan.RECIPE)
-    if plan.list_values(chosen).get("direction") and chosen["flow"].value == "picture":
+    if plan.strip_origins(chosen).get("direction") and chosen["flow"].value == "picture":
         if "flow" in context.given:
             raise UsageError(
                 "--flow images: both directions are stored as vectors. Use --flow both, or "

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from vsodpipe.datasets import card, catalogue
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.errors import DataError, UsageError, few, shell
-from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest import build, freshness
 from vsodpipe.manifest.layouts.read import is_single_dataset
 from vsodpipe.manifest.schema import Manifest, Source, Split, read_manifest
@@ -36,7 +36,7 @@ from vsodpipe.pack.sources.dataset.dataset_flow import DatasetFlow
 from vsodpipe.pack.transaction import destination
 from vsodpipe.pack.writer import overwrite_check
 from vsodpipe.provenance import changes
-from vsodpipe.provenance.origin_changes import name_origin
+from vsodpipe.provenance.origin_changes import compute_origin_path
 from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.resolve import names, store_names, stores
 from vsodpipe.resolve.store_inputs import has_vector_files
@@ -150,11 +150,11 @@ def _open_folder(context: PlanContext, folder: Path) -> _ListedDataset:
         raise DataError(f"{folder}: some of its good videos have no flow. Run: {command}")
     split = build.split_of(screened.dataset, folder.parent, context.reporter, options.masks_as)
     return _ListedDataset(
-        wrap_split(split, folder.parent, options.name), split, screened.unreadable
+        make_single_dataset_manifest(split, folder.parent, options.name), split, screened.unreadable
     )
 
 
-def wrap_split(split: Split, root: Path, name: str) -> Source:
+def make_single_dataset_manifest(split: Split, root: Path, name: str) -> Source:
     """Return an in-memory manifest with the single dataset `split`, whose files are below `root`.
 
     `name` is the user's argument, which stands for the manifest's file in messages.
@@ -172,7 +172,7 @@ def _plan_dataset(
     options = context.options
     has_vectors = partial(has_vector_files, split, source.root)
     target = inspect_target(choose_target(context, source, split, has_vectors))
-    if source.store and os.path.realpath(target.url) == os.path.realpath(source.store[0]):
+    if source.store and os.path.realpath(target.url) == os.path.realpath(source.store.url):
         raise UsageError(f"{target.url}: is the store to read from. Name another one with --out.")
     _refuse_partial_dataset(context, source, split, target)
 
@@ -187,11 +187,11 @@ def _plan_dataset(
         # Ask again with the dataset, since still images need no vectors.
         flow = for_stage.choose_options(context.stage.data, split).flow
         settings["flow"] = plan.Setting(flow, plan.RECIPE)
-    pack_settings = check_settings(context, PackSettings(**plan.list_values(settings)))
+    pack_settings = check_settings(context, PackSettings(**plan.strip_origins(settings)))
 
     warnings = []
     if split.flow is None and not pack_settings.has_vectors:
-        remedy = flow_record.format_remedy(split.original_name, source.root, "", source.local_file)
+        remedy = format_flow_remedy(split.original_name, source.root, "", source.local_file)
         warnings.append(f"{split.dataset} has no flow, so its store has none. {remedy}")
     elif options.is_dataset:
         warnings += list_cut_warnings(context)
@@ -201,7 +201,7 @@ def _plan_dataset(
         notes.append(f"{split.dataset} has no flow images; readers render them from the vectors")
 
     description = f"the files of {split.dataset}" if source_store is None else source_store.url
-    origin = name_origin(source, split, target.url)
+    origin = compute_origin_path(source, split, target.url)
     has_flow = split.flow is not None or pack_settings.has_vectors
     flow_origin = "from the flow files" if source_store is None else "copied"
     return PackPlan(
@@ -254,14 +254,14 @@ def choose_target(
 ) -> str:
     """Return the path or URL of the store of a dataset."""
     options = context.options
-    name = store_names.name_store(source, split)
+    name = store_names.choose_store_name(source, split)
     if options.out is not None:
         url = options.out.rstrip("/")
     elif options.container == "hdf5":
-        url = f"{store_names.locate_stores(source)}/{name}.h5"
+        url = f"{store_names.locate_store_folder(source)}/{name}.h5"
     elif context.stage is not None:
         empty_target = Target("", {}, None)
-        values = plan.list_values(choose_file_settings(context, empty_target, {}, has_vectors))
+        values = plan.strip_origins(choose_file_settings(context, empty_target, {}, has_vectors))
         url = for_stage.choose_target(source, split, context.stage.data, PackSettings(**values))
     elif source.store is not None:
         raise UsageError(f"{source.file}: is a store already. Name the new one with --out.")

@@ -17,7 +17,7 @@ from vsodpipe.pack.planner.inherit import check_settings, choose_decode_settings
 from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.sources.decoded.naming import clean_name
 from vsodpipe.pack.sources.memory.columns import Videos, is_mapping
-from vsodpipe.pack.sources.memory.scan import list_columns
+from vsodpipe.pack.sources.memory.scan import collect_columns
 from vsodpipe.pack.sources.memory.source import MemorySource, make_two_flows_error
 from vsodpipe.pack.transaction import destination
 from vsodpipe.provenance.records.store_record import MemorySettings
@@ -39,7 +39,7 @@ def plan_arrays(context: PlanContext, videos: Videos) -> PackPlan:
     destination.check_name(target.url, options.container)
     stored_settings = target.settings if isinstance(target.settings, MemorySettings) else None
 
-    has_given_flow = bool(names) and "flow" in list_columns(videos, names[0])
+    has_given_flow = bool(names) and "flow" in collect_columns(videos, names[0])
     if has_given_flow and (options.engine is not None or options.needs_engine):
         raise make_two_flows_error(names[0])
     if stored_settings is not None and not options.force:
@@ -53,7 +53,7 @@ def plan_arrays(context: PlanContext, videos: Videos) -> PackPlan:
 
     settings = choose_decode_settings(context, target, has_flow)
     memory_settings = MemorySettings(
-        **plan.list_values(settings),
+        **plan.strip_origins(settings),
         engine={} if has_engine else None,  # `attach_engine` fills in the fingerprint
         has_given_flow=has_given_flow,
     )

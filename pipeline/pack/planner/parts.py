@@ -21,7 +21,7 @@ class DatasetPart:
     name: str
     """The argument of `pack` that names the part, for the error message."""
     videos: Collection[str]
-    frames: int
+    frame_count: int
     """The number of frames."""
     selections: Sequence[Selection]
 
@@ -46,7 +46,9 @@ def refuse_replacing_whole(url: str, attributes: Mapping[str, Any], part: Datase
         else:
             whole_frame_count = sum(group["frames"] for group in attributes["groups"])
         # Earlier versions did not mark partial stores. So refuse only if the store is larger.
-        if whole_frame_count > part.frames or not set(attributes["videos"]) <= set(part.videos):
+        if whole_frame_count > part.frame_count or not set(attributes["videos"]) <= set(
+            part.videos
+        ):
             raise UsageError(
                 f"{url}: holds more of {attributes['dataset']} than {part.name}, which must not "
                 "replace it. Choose another store with --out, or delete that one."

@@ -36,7 +36,7 @@ def describe_source(source: PackSource[Any]) -> Workload:
     """Return the workload of packing all of `source`, estimated from a sample. Raises DataError."""
     sample = source.take_sample(SAMPLED_FRAMES)
     shots = [reader.decode_frames for reader in sample.readers if isinstance(reader, ComputedRows)]
-    return _make_workload(source.context.settings, sample.frames, {}, sample.size, shots)
+    return _make_workload(source.context.settings, sample.frame_counts, {}, sample.size, shots)
 
 
 def describe_tasks(tasks: Sequence[ShardTask], layout: ShardLayout[Any]) -> Workload | None:
@@ -49,7 +49,7 @@ def describe_tasks(tasks: Sequence[ShardTask], layout: ShardLayout[Any]) -> Work
         for segment in task.segments:
             for reader in segment.readers:
                 if isinstance(reader, ComputedRows) and reader.arrays != ("img",):
-                    readers.append((segment.native, reader))
+                    readers.append((segment.native_size, reader))
     if not readers:
         return None
     missing_frames: Counter[Size] = Counter()

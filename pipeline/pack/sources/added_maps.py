@@ -8,7 +8,7 @@ map whose folder has been deleted stays as it is stored.
 import hashlib
 import json
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -32,6 +32,7 @@ from vsodpipe.pack.source import (
     SourceSample,
 )
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
+from vsodpipe.pack.sources.mapped_video import MappedVideo, VideoMap
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.provenance.records.scanned import ScannedVideo
@@ -44,7 +45,6 @@ from vsodpipe.provenance.records.stored_maps import (
 from vsodpipe.provenance.video_comparison import VideoSources
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
-from vsodpipe.store.settings import PackSettings, Size
 
 
 def add_maps(
@@ -69,66 +69,6 @@ def add_maps(
     return MappedSource(source, given, stored, Relocator(url), reporter)
 
 
-@dataclass(frozen=True, slots=True)
-class _VideoMap:
-    """One map of one video."""
-
-    content: str
-    """A hash of the map files."""
-    present: Sequence[bool]
-    """Whether each frame has the map."""
-    files: Sequence[str | None] = field(default=(), compare=False)
-    """The file of each frame. Empty if the map can only be copied from the store."""
-
-
-@dataclass(frozen=True, slots=True)
-class MappedVideo:
-    """A video of the wrapped source together with its maps; a `PackVideo`."""
-
-    video: Any
-    """The `PackVideo` of the wrapped source."""
-    maps: Mapping[str, _VideoMap]
-    """The maps of this video, by the names of their arrays."""
-    keys: Collection[str]
-    """The keys of all added maps. They replace what the other source has under such a key."""
-
-    @property
-    def name(self) -> str:
-        """The name of the video in the store."""
-        return self.video.name
-
-    @property
-    def size(self) -> Size:
-        """The size of the frames before they are resized."""
-        return self.video.size
-
-    @property
-    def count(self) -> int:
-        """The number of stored frames."""
-        return self.video.count
-
-    @property
-    def cuts(self) -> Sequence[int] | None:
-        """The stored frames that begin a new shot; None if cuts were not searched for."""
-        return self.video.cuts
-
-    def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
-        """Return a hash for each array of the video, which changes if its content does."""
-        hashes = self.video.hash_arrays(settings)
-        inner_hashes = {
-            name: hashes[name] for name in hashes if get_array(name).key not in self.keys
-        }
-        return inner_hashes | {name: video_map.content for name, video_map in self.maps.items()}
-
-    def list_names(self) -> Sequence[str]:
-        """Return the name of each stored frame."""
-        return self.video.list_names()
-
-    def list_present(self, array: str) -> Sequence[bool]:
-        """Return for each stored frame whether it has `array`."""
-        return self.maps[array].present if array in self.maps else self.video.list_present(array)
-
-
 class MappedSource:
     """A `PackSource` that adds maps to the videos of another source.
 
@@ -147,7 +87,7 @@ class MappedSource:
         self._given_maps = given
         self._stored_maps = stored
         self._reporter = reporter
-        self._paths_by_map = _list_search_paths(given, stored, relocator)
+        self._paths_by_map = _collect_search_paths(given, stored, relocator)
         self._new_record: dict[str, StoredMap] = {}
         """What the store will record about each map, by the name of its array."""
         self._example_pairs: dict[str, str] = {}
@@ -175,7 +115,7 @@ class MappedSource:
         for number, video in enumerate(self._source.load_stored(url)):
             rows = slice(store.offsets[number], store.offsets[number + 1])
             maps = {
-                name: _VideoMap(entry.videos[video.name], store.has(name)[rows].tolist())
+                name: VideoMap(entry.videos[video.name], store.has(name)[rows].tolist())
                 for name, entry in self._stored_maps.items()
                 if video.name in entry.videos
             }
@@ -191,7 +131,7 @@ class MappedSource:
         aliases = {video.name: _list_aliases(video) for video in listing.videos}
         given_paths = set(map(str, self._given_maps.values()))
 
-        maps_by_video: dict[str, dict[str, _VideoMap]] = {name: {} for name in by_name}
+        maps_by_video: dict[str, dict[str, VideoMap]] = {name: {} for name in by_name}
         for name, paths in self._paths_by_map.items():
             folders = [
                 MapFolder(name, Path(path), aliases, lambda video: by_name[video].list_names())
@@ -205,7 +145,7 @@ class MappedSource:
             for video, video_map in zip(listing.videos, video_maps, strict=True):
                 if video_map is not None:
                     maps_by_video[video.name][array.name] = video_map
-                    hashes[video.name] = video_map.content
+                    hashes[video.name] = video_map.content_hash
             self._new_record[array.name] = StoredMap(
                 folders=paths,
                 videos=hashes,
@@ -216,7 +156,7 @@ class MappedSource:
         keys = {name.key for name in self._paths_by_map}
         videos = [MappedVideo(video, maps_by_video[video.name], keys) for video in listing.videos]
         is_stored = listing.is_stored and self._new_record == self._stored_maps
-        return Listing(videos, listing.skipped, is_stored, listing.unlisted)
+        return Listing(videos, listing.skipped, is_stored, listing.unlisted_count)
 
     def _fingerprint_map(
         self, array: Array, paths: Sequence[str], folders: Sequence[MapFolder]
@@ -232,7 +172,7 @@ class MappedSource:
         folders: Sequence[MapFolder],
         videos: Sequence[PackVideo],
         stored: Mapping[str, MappedVideo],
-    ) -> tuple[Array | None, list[_VideoMap | None]]:
+    ) -> tuple[Array | None, list[VideoMap | None]]:
         """Match the files of one map to all videos. Raises DataError if they do not fit.
 
         Returns:
@@ -248,7 +188,7 @@ class MappedSource:
         array = next((_choose_array(folder) for folder in folders if folder.files), stored_array)
         has_deleted_folder = len(folders) < len(self._paths_by_map[name])
         keeps_stored_maps = has_deleted_folder and array == stored_array
-        video_maps: list[_VideoMap | None] = []
+        video_maps: list[VideoMap | None] = []
         for video in videos:
             files = next((f.files[video.name] for f in folders if video.name in f.files), None)
             stored_video = stored.get(video.name)
@@ -277,8 +217,8 @@ class MappedSource:
         return len(hashes) == 1 and old.list_names() == new.list_names()
 
     def _match_video_or_keep_stored(
-        self, key: str, video: PackVideo, files: FileSet, stored_map: _VideoMap | None
-    ) -> _VideoMap | None:
+        self, key: str, video: PackVideo, files: FileSet, stored_map: VideoMap | None
+    ) -> VideoMap | None:
         """Match map files to a video, like `_match_video`.
 
         If that fails and the source video was edited after packing, the files may belong to the
@@ -296,7 +236,7 @@ class MappedSource:
         )
         return stored_map
 
-    def _match_video(self, key: str, video: PackVideo, files: FileSet) -> _VideoMap | None:
+    def _match_video(self, key: str, video: PackVideo, files: FileSet) -> VideoMap | None:
         """Match the files of the map `key` to the frames of a video; None if no frame gets one."""
         message_prefix = f"--map {key}, {video.name}"
         all_frames = self._source.list_whole_video(video)
@@ -323,7 +263,7 @@ class MappedSource:
         present = [path is not None for path in paths]
         contents = compute_fingerprints([{str(n): path for n, path in enumerate(paths) if path}])
         content = hashlib.sha256(json.dumps([contents, present]).encode()).hexdigest()[:16]
-        return _VideoMap(content, present, paths)
+        return VideoMap(content, present, paths)
 
     def list_whole_video(self, video: MappedVideo) -> Sequence[str] | int | None:
         return self._source.list_whole_video(video.video)
@@ -374,7 +314,7 @@ class MappedSource:
         return self._source.take_sample(frames)
 
 
-def _list_search_paths(
+def _collect_search_paths(
     given: Mapping[MapName, Path], stored: Mapping[str, StoredMap], relocator: Relocator
 ) -> dict[MapName, list[str]]:
     """Return the folders or patterns of each map: first this command's, then the recorded ones."""

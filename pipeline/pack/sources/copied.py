@@ -18,10 +18,11 @@ from vsodpipe.arrays import SOFT_MASKS, VECTOR_ARRAYS, get_array, sort_names
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import STEPS
-from vsodpipe.flows.records.record import FlowAtCuts
+from vsodpipe.flows.records.cuts import FlowAtCuts
 from vsodpipe.manifest.schema import Split, parse_store_root
 from vsodpipe.pack.source import BadVideo, Listing, Provenance, SourceSample
-from vsodpipe.pack.sources.dataset.file_source import FileSource, FileVideo, is_colored_first
+from vsodpipe.pack.sources.dataset.file_source import FileSource, is_colored_first
+from vsodpipe.pack.sources.dataset.file_video import FileVideo
 from vsodpipe.pack.writer.rows import (
     Cell,
     LazyRow,
@@ -34,7 +35,7 @@ from vsodpipe.pack.writer.rows import (
 )
 from vsodpipe.provenance import flow_at_cuts
 from vsodpipe.provenance.records.store_record import COPY_OF, parse_settings
-from vsodpipe.resolve.store_inputs import hash_stored_frames, name_input
+from vsodpipe.resolve.store_inputs import get_input_kind, hash_stored_frames
 from vsodpipe.store import filesystem, schema, view
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings, Size
@@ -100,7 +101,7 @@ class CopiedSource(FileSource):
             present = {array: store.has(array)[rows].tolist() for array in self._arrays}
             present = {array: flags for array, flags in present.items() if any(flags)}
             inputs = {
-                name_input(array): hash_stored_frames(store, array, rows) for array in present
+                get_input_kind(array): hash_stored_frames(store, array, rows) for array in present
             }
             # `video.size` is the size in the old store, and `store.size` the original size. Without
             # a size setting, the frames keep the former, and are not enlarged to the latter.

@@ -13,7 +13,7 @@ from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.sources.dataset.file_source import FileSource
 from vsodpipe.pack.sources.memory.source import MemorySource
 from vsodpipe.pack.writer import manifest
-from vsodpipe.pack.writer.write import PackResult
+from vsodpipe.pack.writer.request import PackResult
 from vsodpipe.resolve.stores import describe_store
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store

@@ -114,7 +114,7 @@ def _compare_decoded_video(video: ScannedVideo, result: SourceComparison) -> Non
 
 def _list_local_labels(video: ScannedVideo) -> FrameSources:
     """Return the mask and map files of a video, except for arrays with files at a URL."""
-    sources = label_arrays.list_sources(video.labels)
+    sources = label_arrays.collect_source_files(video.labels)
     return {array: files for array, files in sources.items() if "://" not in str(files)}
 
 

@@ -22,13 +22,13 @@ from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.files import is_leftover, move_into_place
 from vsodpipe.pack.features import outgrown_features
 from vsodpipe.pack.source import Provenance
-from vsodpipe.pack.transaction.journal import Note, PackJournal
+from vsodpipe.pack.transaction.journal import PackJournal, ShardNote
 from vsodpipe.pack.writer import metadata, soft_masks
 from vsodpipe.pack.writer.layout import Shard, ShardLayout
 from vsodpipe.pack.writer.stored_state import StoredState
 from vsodpipe.store import features, hdf5_format, schema, spare_metadata, zarr_format
 from vsodpipe.store.reader import Store
-from vsodpipe.store.zarr_format import COMMIT, ROOT, STAGED
+from vsodpipe.store.zarr_format import COMMIT, METADATA_FILE, STAGED
 
 HDF5_FILE = "store.h5"
 """Name of an HDF5 store while it lies beside the shards that it is assembled from."""
@@ -91,7 +91,7 @@ def _commit_zarr(
         existing_files = output.list_files()
     else:  # no shard becomes obsolete, and listing a large store is slow
         existing_files = output.match_files(f"{features.PREFIX}*/*")
-    kept_files, feature_markers = outgrown_features.plan_survival(
+    kept_files, feature_markers = outgrown_features.plan_kept_features(
         output, existing_files, old_store, attributes["videos"], tables
     )
 
@@ -130,7 +130,10 @@ def finish_commit(journal: PackJournal) -> None:
         return
     plan = json.loads(data)
     staged = set(journal.staging.list_files()) & set(plan["keep"])
-    for names in (staged - {ROOT}, staged & {ROOT}):  # the root's metadata goes last
+    for names in (
+        staged - {METADATA_FILE},
+        staged & {METADATA_FILE},
+    ):  # the root's metadata goes last
         output.move_many((f"{STAGED}/{name}", name) for name in sorted(names))
     output.remove([name for name in plan["delete"] if _is_store_file(name)])
     journal.discard()
@@ -210,7 +213,7 @@ def _collect_notes(
     layout: ShardLayout[Any],
     stored: StoredState[Any],
     old_store: Store | None,
-) -> Iterator[Note]:
+) -> Iterator[ShardNote]:
     """Yield the note of each shard: from the store if the shard stays, else from the journal."""
     notes = journal.load_notes(s.key for s in layout.shards if s.key not in stored.shards)
     for shard in layout.shards:
@@ -225,13 +228,13 @@ def _collect_notes(
             )
 
 
-def _restore_note(store: Store, layout: ShardLayout[Any], shard: Shard) -> Note:
+def _restore_note(store: Store, layout: ShardLayout[Any], shard: Shard) -> ShardNote:
     """Rebuild the note of an unchanged shard from the tables of its store."""
     rows = np.concatenate(
         [layout.offsets[span.video] + np.arange(span.start, span.stop) for span in shard.spans]
     )
     (group,) = (group for group in store.groups if group.path == shard.group.path)
-    note: Note = {"bytes": {}, "stored": {}, "source": {}}
+    note: ShardNote = {"bytes": {}, "stored": {}, "source": {}}
     note["soft_rows"] = np.flatnonzero(store.has(SOFT_MASKS)[rows]).tolist()
     for column, array in enumerate(store.arrays):
         note["bytes"][array] = group.bytes[array][shard.number]

@@ -27,7 +27,7 @@ from vsodpipe.provenance.records.store_record import read_attributes
 from vsodpipe.runtime import locks
 from vsodpipe.store import hdf5_format
 from vsodpipe.store.settings import Container
-from vsodpipe.store.zarr_format import ROOT
+from vsodpipe.store.zarr_format import METADATA_FILE
 
 
 @dataclass(frozen=True)
@@ -40,6 +40,8 @@ class Destination:
     """Where workers find the store, until the job ends."""
     output: OutputFolder
     """Where shards and journal are written."""
+    is_hdf5: bool = False
+    """Whether `url` is an HDF5 file, which is assembled from the shards in `output`."""
 
     def read_attributes(self, files: Collection[str]) -> dict[str, Any]:
         """Return the attributes of the existing store; empty if there is no finished store yet.
@@ -47,23 +49,31 @@ class Destination:
         `files` is the result of `PackJournal.list_files`. Raises DataError if the path holds
         something other than a store.
         """
-        if self.url != self.output.url:  # an HDF5 file
-            is_new = not os.path.lexists(self.url)
-        else:
-            is_unfinished_store = any(map(is_journal_file, files)) or all(map(is_leftover, files))
-            is_new = ROOT not in files and (is_unfinished_store or is_leftover(Path(self.url).name))
-        attributes = {} if is_new else read_attributes(self.url)
+        if self._is_free(files):
+            return {}
+        attributes = read_attributes(self.url)
         if attributes is None:
             raise _make_occupied_error(self.name)
         return attributes
 
-    def has_lost_root(self) -> bool:
-        """After `read_attributes` has failed, return whether the folder is a store all the same.
+    def _is_free(self, files: Collection[str]) -> bool:
+        """Return whether the path holds nothing, or only the work of an unfinished job."""
+        if self.is_hdf5:
+            return not os.path.lexists(self.url)
+        if METADATA_FILE in files:
+            return False
+        has_journal = any(map(is_journal_file, files))
+        has_only_temporary_files = all(map(is_leftover, files))
+        is_draft = is_leftover(Path(self.url).name)
+        return has_journal or has_only_temporary_files or is_draft
 
-        It is one if it has the tables of a store; then its root `zarr.json` is damaged.
+    def has_store_tables(self) -> bool:
+        """Return whether the folder has the index tables that every zarr store has.
+
+        If `read_attributes` fails for such a folder, it is a store with a damaged `zarr.json`.
         """
         tables = ("video_offset", "stored_crc32c")
-        return all(self.output.read(f"{table}/{ROOT}") is not None for table in tables)
+        return all(self.output.read(f"{table}/{METADATA_FILE}") is not None for table in tables)
 
 
 def check_name(url: str, container: Container) -> None:
@@ -105,10 +115,10 @@ def _hold_hdf5(name: str, path: Path, say: Callable[[str], None]) -> Iterator[De
     url = os.path.abspath(path)
     if path.is_file() and not os.access(path.parent, os.W_OK):
         # A read-only folder allows no lock, but the file may be up to date and need no writing.
-        yield Destination(name, url, OutputFolder(str(get_partial_path(Path(url)))))
+        yield Destination(name, url, OutputFolder(str(get_partial_path(Path(url)))), is_hdf5=True)
         return
     with _hold_draft(path, say) as draft:
-        yield Destination(name, url, OutputFolder(str(draft)))
+        yield Destination(name, url, OutputFolder(str(draft)), is_hdf5=True)
         remove(draft)
 
 

@@ -20,7 +20,7 @@ from vsodpipe import record_files
 from vsodpipe.io.files import is_leftover, remove
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.transaction.claim import OWNER
-from vsodpipe.store.zarr_format import ROOT, STAGED
+from vsodpipe.store.zarr_format import METADATA_FILE, STAGED
 
 DAMAGED = f"{record_files.PACK_JOURNAL}/damaged.json"
 ORDER = f"{record_files.PACK_JOURNAL}/order.json"
@@ -29,7 +29,7 @@ _EARLIER_JOURNAL = (record_files.PLAN, ".done/")
 """What earlier versions kept while they packed a dataset's files. That work is done again."""
 
 
-class Note(TypedDict):
+class ShardNote(TypedDict):
     """The summary of a finished shard, from which the metadata of the store is built."""
 
     bytes: dict[str, int]
@@ -59,7 +59,7 @@ class PackJournal:
         Listing all shards takes many requests, so only an unfinished store is listed completely.
         """
         files = set(self.output.match_files("*"))
-        if ROOT not in files or any(map(is_journal_file, files)):
+        if METADATA_FILE not in files or any(map(is_journal_file, files)):
             return set(self.output.list_files())
         return files.union(self.output.list_files(record_files.PACK_JOURNAL))
 
@@ -96,17 +96,17 @@ class PackJournal:
         """Return the order that an interrupted job had planned."""
         return list(json.loads(self.output.read(ORDER) or b"[]"))
 
-    def name_note(self, key: str) -> str:
+    def locate_note(self, key: str) -> str:
         """Return the file of the note of a shard."""
         return f"{NOTES}/{key}.json"
 
-    def save_note(self, key: str, note: Note) -> None:
+    def save_note(self, key: str, note: ShardNote) -> None:
         """Mark a shard as finished."""
-        self.output.write(self.name_note(key), json.dumps(note).encode())
+        self.output.write(self.locate_note(key), json.dumps(note).encode())
 
-    def load_notes(self, keys: Iterable[str]) -> Iterator[Note | None]:
+    def load_notes(self, keys: Iterable[str]) -> Iterator[ShardNote | None]:
         """Yield the note of each shard, None if it is not finished."""
-        for data in self.output.read_many(map(self.name_note, keys)):
+        for data in self.output.read_many(map(self.locate_note, keys)):
             yield None if data is None else json.loads(data)
 
     def discard(self, shards: Sequence[str] = ()) -> None:

@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.arrays import VECTOR_ARRAYS
 from vsodpipe.flows import Image
-from vsodpipe.flows.files import to_steps
+from vsodpipe.flows.files import quantise_flow
 from vsodpipe.flows.output.motion_limit import MotionLimiter
 from vsodpipe.io.video import video_index
 from vsodpipe.pack.writer.rows import (
@@ -62,7 +62,7 @@ class Segment:
     """Consecutive frames of one video in a shard."""
 
     video: str
-    native: Size
+    native_size: Size
     """The size of its frames before they are resized."""
     readers: Sequence[RowReader]
     stored: Sequence[StoredRows] = ()
@@ -165,7 +165,9 @@ def open_encoder(
     context: ReadContext, segments: Sequence[Segment], sizes: Iterable[Size]
 ) -> Iterator[Encoder]:
     """Yield an encoder for `segments`, whose frames are stored at one of the `sizes`."""
-    pixels = max(map(math.prod, [*sizes, *(segment.native for segment in segments)]), default=1)
+    pixels = max(
+        map(math.prod, [*sizes, *(segment.native_size for segment in segments)]), default=1
+    )
     threads = choose_threads(THREAD_BYTES_PER_PIXEL * pixels)
     with (
         video_index.keep_decoders_open(),
@@ -209,7 +211,9 @@ def _encode_pixels(
     """Compress one array of one frame. Flow (H, W, 2) is stored as (2, H, W)."""
     if array in VECTOR_ARRAYS:
         flow = limiter.limit(pixels)
-        pixels = to_steps(flow, f"video {limiter.video}").transpose(2, 0, 1)  # also refuses NaN
+        pixels = quantise_flow(flow, f"video {limiter.video}").transpose(
+            2, 0, 1
+        )  # also refuses NaN
         if settings.flow_error is not None:
             return bounded_flow.encode_flow(flow.transpose(2, 0, 1), settings.flow_error)
     codec = settings.choose_codec(array)

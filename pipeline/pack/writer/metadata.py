@@ -22,7 +22,7 @@ from vsodpipe.datasets.naming import frame_names
 from vsodpipe.flows.output import raw as flow_raw
 from vsodpipe.manifest import inheritance
 from vsodpipe.pack.source import PackVideo, Provenance
-from vsodpipe.pack.transaction.journal import Note
+from vsodpipe.pack.transaction.journal import ShardNote
 from vsodpipe.pack.writer import soft_masks
 from vsodpipe.pack.writer.layout import ShardLayout
 from vsodpipe.store import schema
@@ -34,7 +34,7 @@ NOT_CONTENT = ("packed_from", "created_with")
 def describe_store(
     layout: ShardLayout[Any],
     provenance: Provenance,
-    notes: Iterable[Note],
+    notes: Iterable[ShardNote],
     stored_rows: Mapping[str, schema.Tables],
 ) -> tuple[dict[str, Any], schema.Tables]:
     """Return the attributes and the tables of a store whose shards are all written.

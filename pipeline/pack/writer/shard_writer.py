@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from vsodpipe.arrays import SOFT_MASKS
-from vsodpipe.pack.transaction.journal import Note, PackJournal
+from vsodpipe.pack.transaction.journal import PackJournal, ShardNote
 from vsodpipe.pack.writer import encode
 from vsodpipe.pack.writer.encode import EncodedRow, PendingRows
 from vsodpipe.pack.writer.rows import ReadContext
@@ -57,14 +57,14 @@ class ShardWriter:
         pending.warn()
         self.journal.save_note(task.key, self.write_files(task, rows))
 
-    def write_files(self, task: ShardTask, rows: Sequence[EncodedRow]) -> Note:
+    def write_files(self, task: ShardTask, rows: Sequence[EncodedRow]) -> ShardNote:
         """Write one shard file for each array, and return their sizes and checksums.
 
         `rows` has the encoded arrays of each frame. Soft masks (grey levels) get a file only if a
         frame has one. An array that a frame lacks has the checksum 0.
         """
         output = self.journal.staging if task.is_staged else self.journal.output
-        note: Note = {"bytes": {}, "stored": {}, "source": {}}
+        note: ShardNote = {"bytes": {}, "stored": {}, "source": {}}
         note["soft_rows"] = [number for number, row in enumerate(rows) if SOFT_MASKS in row]
         arrays = add_soft_array(self.arrays) if note["soft_rows"] else self.arrays
         for array in arrays:

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from vsodpipe.arrays import SOFT_MASKS, sort_names
-from vsodpipe.pack.transaction.journal import Note
+from vsodpipe.pack.transaction.journal import ShardNote
 from vsodpipe.pack.writer.layout import Shard
 from vsodpipe.store import shards
 
@@ -19,7 +19,7 @@ def add_soft_array(arrays: Collection[str]) -> tuple[str, ...]:
     return sort_names((*arrays, SOFT_MASKS) if "gt" in arrays else arrays)
 
 
-def complete_note(note: Note, capacity: int) -> Note:
+def complete_note(note: ShardNote, capacity: int) -> ShardNote:
     """Return a shard's note (its sizes and checksums) with entries for `gt.soft`.
 
     A shard without soft masks gets the entries of an empty file. `capacity` is the number of frames
@@ -28,7 +28,7 @@ def complete_note(note: Note, capacity: int) -> Note:
     if note.get("soft_rows"):
         return note
     empty_shard_bytes = shards.count_index_bytes(capacity)
-    return Note(
+    return ShardNote(
         bytes={**note["bytes"], SOFT_MASKS: empty_shard_bytes},
         stored={**note["stored"], SOFT_MASKS: 0},
         source={**note["source"], SOFT_MASKS: 0},

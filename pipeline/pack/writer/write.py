@@ -5,20 +5,17 @@ their frames to shards, check that nothing is lost, write the missing shards, an
 journal, a hidden folder in the store, lets an interrupted job resume.
 """
 
-import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
-from pathlib import Path
+from dataclasses import replace
 from typing import Any, Generic
 
-from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, few, shell
 from vsodpipe.io import derived
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.features import feature_index
 from vsodpipe.pack.maintenance import damage, ledger
-from vsodpipe.pack.source import ListContext, Listing, PackSource, V
+from vsodpipe.pack.source import ListContext, Listing, V
 from vsodpipe.pack.sources.added_maps import add_maps
 from vsodpipe.pack.transaction import claim, commit, destination
 from vsodpipe.pack.transaction import journal as journal_files
@@ -26,9 +23,10 @@ from vsodpipe.pack.transaction.destination import Destination
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer import overwrite_check, stored_state
 from vsodpipe.pack.writer.layout import ShardLayout
+from vsodpipe.pack.writer.request import PackRequest, PackResult
 from vsodpipe.pack.writer.shard_writer import ShardWriter
 from vsodpipe.pack.writer.stored_state import StoredState
-from vsodpipe.pack.writer.tasks import ShardTask, TaskPlanner, split_tasks
+from vsodpipe.pack.writer.tasks import TaskPlanner, split_tasks
 from vsodpipe.provenance.records import store_record
 from vsodpipe.provenance.records.store_record import check_settings
 from vsodpipe.runtime.cluster import Cluster
@@ -40,58 +38,6 @@ MAX_SHARDS_PER_TASK = 4
 """Maximum shards that one task writes. A worker uploads one while it computes the next."""
 MAX_CLIENT_FRAMES = 2_500_000
 """Frames up to which the client builds the tables of a store; for more, a worker does."""
-
-
-@dataclass(frozen=True)
-class PackRequest(Generic[V]):
-    """What to pack, and where."""
-
-    source: PackSource[V]
-    url: str
-    force: bool = False
-    remove: Sequence[str] = ()
-    """Names of videos to remove; see `datasets.removal`."""
-    root: Path | None = None
-    """The data root. A video may be dropped from the store if its dataset there still has it."""
-    is_disposable: bool = False
-    """Whether the store is only a cache for a training, so that it may lose videos and arrays."""
-    announce: Callable[[Sequence[ShardTask], ShardLayout[V]], None] | None = None
-    """Called with the tasks of the missing shards before they start."""
-    maps: Mapping[MapName, Path] = field(default_factory=dict)
-    """The folders of `--map`."""
-
-
-@dataclass(frozen=True)
-class PackResult:
-    """The store after a job."""
-
-    path: str
-    attributes: dict[str, Any]
-    layout: ShardLayout[Any]
-    listing: Listing[Any]
-    computed: int
-    """The number of videos that are new in the store, or have new frames."""
-    removed: Sequence[str]
-    kept: bool
-    """Whether the store was up to date."""
-
-    @property
-    def frames(self) -> int:
-        """Number of frames."""
-        return self.layout.offsets[-1]
-
-    @property
-    def shards(self) -> int:
-        """Number of shards per array."""
-        return len(self.layout.shards)
-
-    @property
-    def bytes(self) -> int:
-        """Size of all shards, or of the HDF5 file."""
-        if self.layout.settings.container == "hdf5":
-            return os.path.getsize(self.path)
-        groups = self.attributes["groups"]
-        return sum(sum(sizes) for group in groups for sizes in group["bytes"].values())
 
 
 def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) -> PackResult:
@@ -156,7 +102,9 @@ class _StoreUpdate(Generic[V]):
             attributes = self._attributes
             self._remove_leftovers()
         else:
-            ledger.check_unread(self._target.name)  # raises if a training is reading the store
+            ledger.check_not_being_read(
+                self._target.name
+            )  # raises if a training is reading the store
             if self._request.remove:
                 self._report_rewrite(removed, stored, layout)
             attributes = self._write_and_commit(listing, layout, stored)
@@ -183,7 +131,7 @@ class _StoreUpdate(Generic[V]):
         try:
             return target.read_attributes(self._files)
         except DataError:
-            if not target.has_lost_root():
+            if not target.has_store_tables():
                 raise
         problem = f"{target.name}: its zarr.json is corrupt, so its videos and settings are unknown"
         if not (self._request.force or self._request.is_disposable):
@@ -353,7 +301,7 @@ class _StoreUpdate(Generic[V]):
                     f"{self._target.name}: updating it, because the input has changed: "
                     f"{few(changed)}."
                 )
-        feature_arrays = feature_index.list_arrays(output)
+        feature_arrays = feature_index.read_array_metadata(output)
         is_resumed = any(map(journal_files.is_journal_file, self._files))
         journal = self._claim_store()
         try:
@@ -380,7 +328,7 @@ class _StoreUpdate(Generic[V]):
     ) -> None:
         """Write the shards that neither the store nor an interrupted job has."""
         shard_by_note = {
-            journal.name_note(s.key): s for s in layout.shards if s.key not in stored.shards
+            journal.locate_note(s.key): s for s in layout.shards if s.key not in stored.shards
         }
         finished_notes = set(journal.output.list_files(journal_files.NOTES))
         # A note marks a shard as finished. The shards of an abandoned plan will be overwritten.

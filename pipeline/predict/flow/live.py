@@ -15,7 +15,7 @@ import numpy as np
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Engine, Flow
-from vsodpipe.flows.colour import flow_to_picture, longest_motion
+from vsodpipe.flows.colour import flow_to_picture, measure_largest_motion
 from vsodpipe.flows.compute import pairs as flow_pairs
 from vsodpipe.flows.compute import video_plan as flow_video
 from vsodpipe.flows.engines.resized import bypass_upscaling
@@ -58,7 +58,7 @@ class LiveFlow:
     @property
     def record(self) -> dict[str, Any]:
         """The settings of this flow, as in flow.json."""
-        return self.describe_output(VideoFiles("any", Path("FLOW"))).record
+        return self.describe_output(VideoFiles("any", Path("FLOW"))).metadata
 
     @property
     def fingerprint(self) -> Any:
@@ -107,8 +107,8 @@ class VideoFlow:
         video = source.video
         if flow.options.is_flow_image and not self._has_backward and (video.file or video.frames):
             output = flow.describe_output(video)
-            record = flow_record.read_metadata(output.folder, output.shared_as)
-            if record is not None and record["fingerprint"] == output.record["fingerprint"]:
+            record = flow_record.read_metadata(output.folder, output.shared_video_name)
+            if record is not None and record["fingerprint"] == output.metadata["fingerprint"]:
                 is_whole = flow_video.is_done(video, output)
                 self._folder = output.folder if is_whole and source.is_original() else None
         self._max_motion = 0.0
@@ -119,7 +119,7 @@ class VideoFlow:
                 read_ahead(source.frames(), PREFETCH_FRAMES) as frames,
             ):
                 for motion in self._compute_vectors(frame.img for frame in frames):
-                    self._max_motion = max(self._max_motion, longest_motion(motion.flow))
+                    self._max_motion = max(self._max_motion, measure_largest_motion(motion.flow))
                     counter.advance()
 
     def stream(self, images: Iterable[Image], start: int = 0) -> Iterator[FlowInputs]:
@@ -185,7 +185,7 @@ class VideoFlow:
             return vectors
         # without motion, any radius gives white
         radius = (self._max_motion or 1.0) if options.colour == "video" else options.parse_radius()
-        flow_image = flow_to_picture(vectors, radius, longest_motion(vectors))
+        flow_image = flow_to_picture(vectors, radius, measure_largest_motion(vectors))
         if options.formats[0] == "png":
             return flow_image
         return io_images.decode_image("flow", io_images.encode_jpeg(flow_image, JPEG_QUALITY))

@@ -14,6 +14,7 @@ from vsodpipe.flows.compute.engine_creation import create_engine
 from vsodpipe.flows.engine_options import DEFAULT_ENGINE, find_weights_file
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.cuts import FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.checkpoint import Checkpoint
@@ -112,14 +113,14 @@ def _compare_settings(own: Mapping[str, Any], trained: Mapping[str, Any]) -> str
     return ", ".join(derived.describe_change(key, own, trained) for key in keys)
 
 
-def describe_cut_difference(saved: Checkpoint, at_cuts: flow_record.FlowAtCuts) -> str:
+def describe_cut_difference(saved: Checkpoint, at_cuts: FlowAtCuts) -> str:
     """Return how flow differs from the training's at the cuts of its videos; empty if it does not.
 
     A network that has never seen flow across a cut misses nothing where flow stops at one.
     """
     if at_cuts.crossed_videos and saved.provenance.get("flow_stops_at_cuts"):
         return f"it crosses the cuts of {few(at_cuts.videos)}"
-    if at_cuts.stops and at_cuts.videos and saved.provenance.get("flow_crosses_cuts"):
+    if at_cuts.stops_at_cuts and at_cuts.videos and saved.provenance.get("flow_crosses_cuts"):
         return f"it stops at the cuts of {few(at_cuts.videos)} instead of crossing them"
     return ""
 

@@ -2,13 +2,14 @@
 
 from collections.abc import Sequence
 
-from vsodpipe.flows.records.record import FlowAtCuts
+from vsodpipe.flows.records.cuts import FlowAtCuts
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.reading import store_choice
-from vsodpipe.stream.reading.readers import FileReader, is_zero_flow
+from vsodpipe.stream.reading.file_reader import FileReader
+from vsodpipe.stream.reading.readers import is_zero_flow
 from vsodpipe.stream.reading.store_reader import StoreReader
 from vsodpipe.stream.transforms import ClipTensors
 

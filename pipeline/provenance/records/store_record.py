@@ -29,7 +29,7 @@ from vsodpipe.io.output import OutputFolder
 from vsodpipe.store import hdf5_format, reader, schema
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings
-from vsodpipe.store.zarr_format import ROOT
+from vsodpipe.store.zarr_format import METADATA_FILE
 
 COPY_OF = "copy_of"
 """Key in `packed_from.made`: the fingerprint of the store of which this store is a copy."""
@@ -136,7 +136,7 @@ def _complete_flow_metadata(settings: Mapping[str, Any], format_name: str) -> di
     metadata = dict(settings)
     if flow_format.is_flow_image:
         metadata["colour"] = "frame"  # the colours are normalised for each frame separately
-    metadata["format"] = flow_format.words
+    metadata["format"] = flow_format.description
     return flow_record.add_fingerprint(metadata)
 
 
@@ -213,7 +213,9 @@ def read_attributes(url: str) -> dict[str, Any] | None:
     try:
         if url.endswith(hdf5_format.SUFFIXES):
             return reader.Store(url).attributes
-        zarr_metadata = OutputFolder(url).read(ROOT) or b""  # a missing file fails as invalid JSON
+        zarr_metadata = (
+            OutputFolder(url).read(METADATA_FILE) or b""
+        )  # a missing file fails as invalid JSON
         attributes = json.loads(zarr_metadata)["attributes"]
         return dict(attributes) if attributes["schema"]["name"] == schema.SCHEMA else None
     except (DataError, ValueError, KeyError, TypeError, NotADirectoryError):

@@ -112,7 +112,7 @@ class Inventory:
         """Return the folder or store of a dataset; cached, as the viewer asks for every image."""
         path = self._paths.get(name)
         if path is None or not path.exists():
-            self._paths = names.list_datasets(self._settings.data)
+            self._paths = names.locate_datasets(self._settings.data)
         return self._paths.get(name)
 
     def read_cached(
@@ -154,7 +154,7 @@ class Inventory:
                 for name in dict.fromkeys(self.read_cached(path, read_dataset_names) or ()):
                     manifests[name].append(build_url("manifests", path.name))
         rows = []
-        paths = self._paths = names.list_datasets(root)
+        paths = self._paths = names.locate_datasets(root)
         for name, path in paths.items():
             row = _create_empty_row(name)
             try:

@@ -150,11 +150,11 @@ def _list_changes(dataset: Store | Path) -> list[str]:
     found = []
     with suppress(DataError):  # the list of datasets reports damage
         if isinstance(dataset, Store):
-            found.append(changes.compare_store(dataset))
+            found.append(changes.find_store_change(dataset))
         elif (store := dataset.with_name(f"{dataset.name}.zarr")).is_dir():
             found.append(changes.find_earliest_change(Store(str(store))))
         else:
-            found.append(changes.compare_dataset(dataset))
+            found.append(changes.find_dataset_change(dataset))
     return [f"{Path(own.location).name}: {own.reason}" for own in found if own is not None]
 
 

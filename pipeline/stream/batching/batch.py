@@ -1,6 +1,6 @@
 """Build a batch from chosen frames: read, augment, resize and normalise, reusing memory.
 
-The entry point is `BatchBuilder.build`. It makes a `_ClipPlan` for each sample, in which a `Change`
+The entry point is `BatchBuilder.build`. It makes a `ClipPlan` for each sample, in which a `Change`
 holds the random parameters of the augmentation. Then it reads the arrays, and converts them to
 tensors.
 
@@ -12,7 +12,7 @@ Shapes: B samples of a batch, T frames of a sample, C channels, H W rows and col
 
 import math
 from collections.abc import Sequence
-from typing import Any, Literal, NamedTuple
+from typing import Any
 
 import numpy as np
 import torch
@@ -20,73 +20,27 @@ from numpy.typing import NDArray
 
 from vsodpipe.models.recipe import FLOW_KEYS, Augment, Data
 from vsodpipe.stream.batching.buffers import Buffers, view_as_tensor
+from vsodpipe.stream.batching.clip_plan import (
+    ClipPlan,
+    FlowSpan,
+    SampleFrames,
+    list_video_infos,
+)
 from vsodpipe.stream.reading.clip_flow import FlowComposer
 from vsodpipe.stream.reading.readers import (
     Allocator,
-    Clip,
     Reader,
     Sample,
     describe_array,
     find_sparse_maps,
+    get_presence_key,
     is_zero_flow,
-    name_presence_key,
     to_tensors,
 )
-from vsodpipe.stream.sampling.clip_frames import LazyGenerator
 from vsodpipe.stream.transforms import clip_tensors
 from vsodpipe.stream.transforms.augmentation import augment
 
 NO_AUGMENTATION = Augment()
-FlowSpan = Literal["stored", "step", "neighbour"]
-"""The frame to which flow vectors lead; see `FlowComposer`.
-
-- "stored": as in the store, usually the next frame of the video.
-- "step": the next frame of an evenly spaced clip.
-- "neighbour": the next frame of a clip of arbitrary frames.
-"""
-
-
-class SampleFrames(NamedTuple):
-    """The frames of a sample."""
-
-    reader_index: int
-    """Index of its dataset."""
-    video: int
-    anchor: int
-    """The frame that names the sample. Frames are indices in the video."""
-    frames: tuple[int, ...]
-    valid: tuple[bool, ...]
-    """Whether each of `frames` counts in the loss."""
-    references: tuple[int, ...]
-    rng: LazyGenerator
-    """Random generator for the augmentation."""
-
-
-class _VideoInfo(NamedTuple):
-    """What a batch needs to know about a video, looked up once."""
-
-    dataset: str
-    number: int
-    name: str
-    frames: Sequence[str]
-    native_size: tuple[int, int]
-    stored_size: tuple[int, int]
-
-
-class _ClipPlan(NamedTuple):
-    """The frames of a sample and their augmentation."""
-
-    batch_index: int
-    video: _VideoInfo
-    frames: tuple[int, ...]
-    changes: list[clip_tensors.Change]
-    """One for all frames, or one per frame."""
-    flow_span: FlowSpan
-
-    @property
-    def clip(self) -> Clip:
-        """The frames, as a reader takes them."""
-        return self.video.number, self.frames
 
 
 class BatchBuilder:
@@ -123,7 +77,7 @@ class BatchBuilder:
         self._is_augmented = clip_tensors.has_augmentation(augment)
         self._maps = find_sparse_maps(readers, (*data.inputs, *data.aux_inputs), data.aux_inputs)
         self._zero_keys = [find_zero_keys(reader, data) for reader in readers]
-        self._videos = [_describe_videos(reader) for reader in readers]
+        self._videos = [list_video_infos(reader) for reader in readers]
         self._buffers = Buffers(may_pin)
 
     def build(self, samples: list[SampleFrames], size: tuple[int, int] | None = None) -> Sample:
@@ -143,7 +97,7 @@ class BatchBuilder:
         plans = [self._plan_clip(batch_index, sample) for batch_index, sample in enumerate(samples)]
         arrays = self._read_arrays(samples, plans, keys, size)
         arrays |= {
-            name_presence_key(key): self._list_map_presence(key, samples) for key in self._maps
+            get_presence_key(key): self._list_map_presence(key, samples) for key in self._maps
         }
         if data.references:
             keys = tuple(k for k in keys if k in ("img", "flow"))
@@ -159,7 +113,7 @@ class BatchBuilder:
             self._fill_zeros(batch, samples)
         videos = [self._videos[sample.reader_index][sample.video] for sample in samples]
         batch["key"] = [
-            (video.dataset, video.name, video.frames[sample.anchor])
+            (video.dataset, video.name, video.frame_names[sample.anchor])
             for video, sample in zip(videos, samples, strict=True)
         ]
         batch["size"] = [video.native_size for video in videos]
@@ -167,7 +121,7 @@ class BatchBuilder:
 
     def name_frames(self, sample: SampleFrames) -> list[str]:
         """Return the names of the frames of a sample."""
-        names = self._videos[sample.reader_index][sample.video].frames
+        names = self._videos[sample.reader_index][sample.video].frame_names
         return [names[frame] for frame in sample.frames]
 
     def count_frame_bytes(self, size: tuple[int, int]) -> int:
@@ -205,7 +159,7 @@ class BatchBuilder:
     def _read_arrays(
         self,
         samples: list[SampleFrames],
-        plans: list[_ClipPlan],
+        plans: list[ClipPlan],
         keys: tuple[str, ...],
         size: tuple[int, int],
     ) -> dict[str, NDArray[Any]]:
@@ -218,7 +172,7 @@ class BatchBuilder:
             key: self._allocate_array(key, (len(samples), clip_length, *size)) for key in keys
         }
         # clips of one dataset and stored size are read together
-        groups: dict[tuple[int, tuple[int, int]], list[_ClipPlan]] = {}
+        groups: dict[tuple[int, tuple[int, int]], list[ClipPlan]] = {}
         for sample, plan in zip(samples, plans, strict=True):
             groups.setdefault((sample.reader_index, plan.video.stored_size), []).append(plan)
         for (reader_index, stored_size), group in groups.items():
@@ -238,7 +192,7 @@ class BatchBuilder:
         return arrays
 
     def _read_features(
-        self, samples: list[SampleFrames], plans: list[_ClipPlan]
+        self, samples: list[SampleFrames], plans: list[ClipPlan]
     ) -> NDArray[np.float16]:
         """Return the cached features (B, T, C, h, w) of the samples, flipped with their frames."""
         clips = []
@@ -250,10 +204,10 @@ class BatchBuilder:
             clips.append(features)
         return np.stack(clips)
 
-    def _plan_clip(self, batch_index: int, sample: SampleFrames) -> _ClipPlan:
+    def _plan_clip(self, batch_index: int, sample: SampleFrames) -> ClipPlan:
         """Plan the clip of a sample, with one augmentation for all frames."""
         video = self._videos[sample.reader_index][sample.video]
-        return _ClipPlan(
+        return ClipPlan(
             batch_index,
             video,
             sample.frames,
@@ -261,11 +215,11 @@ class BatchBuilder:
             self._flow_span,
         )
 
-    def _plan_references(self, batch_index: int, sample: SampleFrames) -> _ClipPlan:
+    def _plan_references(self, batch_index: int, sample: SampleFrames) -> ClipPlan:
         """Plan the reference frames of a sample, with an augmentation for each."""
         changes = self._draw_augmentations(sample, len(sample.references))
         video = self._videos[sample.reader_index][sample.video]
-        return _ClipPlan(batch_index, video, sample.references, changes, "stored")
+        return ClipPlan(batch_index, video, sample.references, changes, "stored")
 
     def _draw_augmentations(self, sample: SampleFrames, count: int) -> list[clip_tensors.Change]:
         """Draw `count` random augmentations; without augmentation, return a single `NO_CHANGE`."""
@@ -277,7 +231,7 @@ class BatchBuilder:
         self,
         reader: Reader,
         has_output_size: bool,
-        plans: list[_ClipPlan],
+        plans: list[ClipPlan],
         out: dict[str, NDArray[Any]],
     ) -> None:
         """Read and augment clips of one dataset and stored size, and write them into the batch.
@@ -325,7 +279,7 @@ class BatchBuilder:
                     array[plan.batch_index] = clip[key]
 
     def _augment_into_batch(
-        self, plan: _ClipPlan, clip: clip_tensors.ClipTensors, out: dict[str, NDArray[Any]]
+        self, plan: ClipPlan, clip: clip_tensors.ClipTensors, out: dict[str, NDArray[Any]]
     ) -> None:
         """Augment and resize a clip, and write it to its place in the batch."""
         interpolation = self._data.resize
@@ -385,7 +339,7 @@ class BatchBuilder:
         return allocate(shape, dtype)
 
 
-def _compose_flow(reader: Reader, plan: _ClipPlan, key: str, flow: NDArray[Any]) -> None:
+def _compose_flow(reader: Reader, plan: ClipPlan, key: str, flow: NDArray[Any]) -> None:
     """Chain stored flow in place, so that it spans the frames that a clip skips."""
     frames = plan.frames
     step = frames[1] - frames[0] if len(frames) > 1 else 1
@@ -414,17 +368,3 @@ def find_zero_keys(reader: Reader, data: Data) -> set[str]:
         for key in (*data.aux_inputs, *FLOW_KEYS)
         if is_zero_flow(key, reader, data) or (key in data.aux_inputs and not reader.provides(key))
     }
-
-
-def _describe_videos(reader: Reader) -> list[_VideoInfo]:
-    return [
-        _VideoInfo(
-            dataset=reader.dataset,
-            number=number,
-            name=name,
-            frames=reader.frames(number),
-            native_size=reader.size(number),
-            stored_size=reader.stored_size(number),
-        )
-        for number, name in enumerate(reader.videos)
-    ]

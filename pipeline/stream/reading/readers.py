@@ -1,6 +1,6 @@
-"""`Reader`, the interface through which samples are read, and `FileReader` for image files.
+"""`Reader`, the interface through which samples are read.
 
-The main method is `Reader.read_clips`. `store_reader.py` implements the interface for stores. The
+The main method is `Reader.read_clips`. `FileReader` and `StoreReader` implement it. The
 functions at the end tell callers which arrays to allocate for it, and turn them into tensors.
 
 A *key* names an array of a sample, such as `img`, `flow` or `gt`. A *sparse* map, such as
@@ -10,8 +10,6 @@ Shapes: n frames of several clips, T frames of a clip, C channels, H W rows and 
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import replace
-from functools import cached_property
 from itertools import chain
 from typing import Any, NamedTuple, Protocol
 
@@ -21,17 +19,14 @@ from numpy.typing import NDArray
 
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
-from vsodpipe.datasets.masks import mask_decoding
-from vsodpipe.errors import DataError, UsageError
-from vsodpipe.flows.records.record import FlowAtCuts
-from vsodpipe.io import images
-from vsodpipe.manifest import freshness, hashing, maps, mask_reading
-from vsodpipe.manifest.schema import Source, Split, require_flow
+from vsodpipe.errors import DataError
+from vsodpipe.flows.records.cuts import FlowAtCuts
+from vsodpipe.manifest import maps
+from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import FLOW_KEYS, Data
-from vsodpipe.provenance import flow_at_cuts, remedies
+from vsodpipe.provenance import remedies
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import readers as stats_readers
-from vsodpipe.store import filesystem
 from vsodpipe.stream.transforms import clip_tensors
 
 Sample = dict[str, Any]
@@ -44,7 +39,7 @@ Clip = tuple[int, Sequence[int]]
 Rows = NDArray[np.int64]
 
 
-class Packing(NamedTuple):
+class StoreFacts(NamedTuple):
     """The facts about a reader's store that a training run prints and records."""
 
     url: str
@@ -108,7 +103,7 @@ class Reader(ClipReader, Protocol):
         return 1.0
 
     @property
-    def packing(self) -> Packing | None:
+    def packing(self) -> StoreFacts | None:
         """How the frames were packed; None if they are the originals."""
         return None
 
@@ -262,135 +257,6 @@ class Reader(ClipReader, Protocol):
         """Return a reader that compares the frames of `split`, a part of this dataset."""
 
 
-class FileReader(Reader):
-    """The files of a dataset in a manifest, decoded on demand. `Reader` explains the methods."""
-
-    def __init__(self, source: Source, split: Split) -> None:
-        self.source = source.of(split)
-        self.split = split
-
-    @cached_property
-    def _mask_encoding(self) -> mask_decoding.MaskEncoding:
-        return mask_reading.get_mask_reading(self.split, self.source.root)
-
-    @property
-    def dataset(self) -> str:
-        return self.split.dataset
-
-    @property
-    def videos(self) -> list[str]:
-        return [video.name for video in self.split.videos]
-
-    @cached_property
-    def is_still(self) -> bool:
-        return self.split.is_still
-
-    def holds(self, key: str) -> bool:
-        if key == "flow":
-            return self.split.flow is not None
-        return key in self.maps if arrays.is_sparse_key(key) else self.split.has_any(key)
-
-    @cached_property
-    def maps(self) -> Mapping[str, Array]:
-        return maps.list_maps(self.split, self._mask_encoding)
-
-    @cached_property
-    def has_binary_masks(self) -> bool:
-        return self.split.has_any("gt") and self._mask_encoding.foreground is not None
-
-    def list_map_presence(self, clip: Clip, key: str) -> list[bool]:
-        array = self.get_map(key)
-        video, indices = clip
-        frames = self.split.videos[video].frames
-        return [maps.find_source(frames[index], array) is not None for index in indices]
-
-    def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
-        entry = self.split.videos[video].frames[frame]
-        values = maps.read_map(entry, self.get_map(key), self.source.root, self._mask_encoding)
-        if values is not None:
-            path = self.source.path(str(maps.find_source(entry, self.get_map(key))))
-            self._check_size(path, values, video)
-        return values
-
-    def frames(self, video: int) -> list[str]:
-        return self.split.videos[video].list_names()
-
-    def annotated(self, video: int) -> list[bool]:
-        return self.split.videos[video].list_present("gt").tolist()
-
-    def has_mask(self, video: int, frame: int) -> bool:
-        return self.split.videos[video].frames[frame].gt is not None
-
-    def size(self, video: int) -> tuple[int, int]:
-        return self.split.videos[video].size
-
-    def read(self, video: int, frame: int, key: str, *, soft: bool = False) -> NDArray[np.uint8]:
-        """Return an image as uint8 RGB (H, W, 3), or `gt` as uint8 (H, W) of 0 and 1.
-
-        With `soft`, `gt` keeps its grey levels, 0 to 255. Raises DataError if the file is missing
-        or damaged, or its size differs from the manifest.
-        """
-        entry = self.split.videos[video].frames[frame]
-        relative = entry.get_file(key)
-        if relative is None:
-            frame_name = f"{self.dataset}/{self.videos[video]}/{entry.name}"
-            raise DataError(f"{self.source.file}: {frame_name} has no {key}.")
-        path = self.source.path(relative)
-        if key != "gt":
-            array = images.read_image(path)
-        else:
-            levels = mask_decoding.read_soft_mask(path, self._mask_encoding)
-            array = levels if soft else (levels > mask_decoding.THRESHOLD).view(np.uint8)
-        self._check_size(path, array, video)
-        return array
-
-    def _check_size(self, path: str, array: NDArray[Any], video: int) -> None:
-        """Raise an error if the image from `path` has another size than the manifest says."""
-        if array.shape[:2] != self.size(video):
-            remedy = "Give all files of the video one size."
-            if self.source.local_file:
-                rewrite = freshness.format_remedy(self.source, self.split)
-                remedy += f" Then write the manifest again. {rewrite}"
-            like = f"as in {self.source.file}"
-            images.check_size(path, array.shape[:2], self.size(video), like, remedy)
-
-    def cuts(self, video: int) -> Sequence[int]:
-        return self.split.videos[video].cuts or ()
-
-    def read_flow_at_cuts(self) -> FlowAtCuts:
-        if self.source.store is None:
-            return flow_at_cuts.read_from_files(self.split, self.source.root, self.split.flow)
-        store = filesystem.open_store(*self.source.store)
-        return flow_at_cuts.read_from_store(store).select_videos(self.videos)
-
-    @property
-    def weight(self) -> float:
-        return get_weight(self.split)
-
-    def check_current(self, *, with_flow: bool) -> None:
-        if hashing.is_data_available(self.source, self.split):
-            split = self.split if with_flow else self.split.model_copy(update={"flow": None})
-            manifest = self.source.manifest.model_copy(update={"datasets": (split,)})
-            freshness.check_up_to_date(replace(self.source, manifest=manifest))
-
-    def check_flow(self, flow: str) -> None:
-        if flow == "vectors":
-            raise UsageError(
-                f"flow vectors are read from a store, and {self.dataset} has none with vectors. "
-                f"Use flow='images'. {remedies.propose_vectors(self.source, self.split)}"
-            )
-        require_flow(self.split, self.source.root, self.source.local_file)
-
-    def describe_source(self) -> tuple[Source, Split]:
-        return self.source, self.split
-
-    def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
-        mask_reading.report_masks(split, self.source.root, reporter, is_known=is_known)
-
-    def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
-        return stats_readers.open_reader(self.source, split, frames_only=True)
-
-
 def require_backward_flow(reader: Reader) -> None:
     """Raise DataError unless a dataset has backward flow."""
     if not reader.holds("flow_backward"):
@@ -423,7 +289,7 @@ def find_sparse_maps(
     return sparse_maps
 
 
-def name_presence_key(key: str) -> str:
+def get_presence_key(key: str) -> str:
     """Return the key of a sample that says which of its frames have a sparse map."""
     return f"has_{key}"
 

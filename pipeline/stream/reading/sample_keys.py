@@ -12,7 +12,7 @@ from typing import Literal
 
 from vsodpipe import arrays
 from vsodpipe.errors import DataError, UsageError, few, names_of, unknown
-from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest.maps import propose_map
 from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.stream.reading.readers import Reader, find_sparse_maps, require_backward_flow
@@ -170,7 +170,7 @@ def _explain_missing_key(reader: Reader, key: str, available_keys: set[str]) -> 
     remedy = f"Leave {key} out of keys."
     if key == "flow":
         source, split = reader.describe_source()
-        command = flow_record.format_remedy(split.original_name, source.root, "", source.local_file)
+        command = format_flow_remedy(split.original_name, source.root, "", source.local_file)
         remedy = f"Leave flow out of keys, or compute it. {command}"
     if key == "occlusion":
         remedy = (

@@ -17,7 +17,8 @@ from vsodpipe.resolve import names, stores
 from vsodpipe.resolve.names import NameOrPath
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.reading import sample_keys, store_choice
-from vsodpipe.stream.reading.readers import FileReader, Reader
+from vsodpipe.stream.reading.file_reader import FileReader
+from vsodpipe.stream.reading.readers import Reader
 from vsodpipe.stream.reading.store_reader import StoreReader
 
 log = logging.getLogger(__name__)
@@ -109,7 +110,7 @@ def _open_splits(source: NameOrPath | Store) -> list[tuple[str | None, Reader]]:
         with suppress(DataError):  # a store is readable even if its list of sources is not
             change = changes.find_earliest_change(store, log.warning)
         if change is not None:
-            if change.is_wrong:
+            if change.contradicts_folder:
                 raise DataError(str(change))
             log.warning(str(change))
         return [(stores.find_split_name(store, catalogue.data_root(None)), StoreReader(store))]

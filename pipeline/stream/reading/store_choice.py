@@ -15,11 +15,18 @@ from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.provenance import remedies
-from vsodpipe.resolve.choice import ACCEPTS_ANY_FLOW, Candidate, Choice, describe_need, open_dataset
-from vsodpipe.resolve.differences import INEXACT, OUTDATED, Kind, Need
+from vsodpipe.resolve.choice import (
+    ACCEPTS_ANY_FLOW,
+    Candidate,
+    StoreChoice,
+    derive_requirements,
+    open_dataset,
+)
+from vsodpipe.resolve.differences import INEXACT, OUTDATED, Kind, StoreRequirements
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
-from vsodpipe.stream.reading.readers import FileReader, Reader
+from vsodpipe.stream.reading.file_reader import FileReader
+from vsodpipe.stream.reading.readers import Reader
 from vsodpipe.stream.reading.store_reader import StoreReader
 
 log = logging.getLogger(__name__)
@@ -37,7 +44,7 @@ def choose_fastest(reader: Reader, keys: Collection[str]) -> Reader:
     arrays = [key for key in keys if key in reader.maps]
     if "flow" in keys:
         arrays.append("flow_picture")
-    need = Need(arrays, accepts=frozenset())  # accept no difference from the files
+    need = StoreRequirements(arrays, accepts=frozenset())  # accept no difference from the files
     choice = open_dataset(source, split, need)
     if choice.store is not None:
         rows = view.locate_frames(choice.store, split)
@@ -91,7 +98,7 @@ def find_vectors(source: Source, split: Split, data: Data) -> Store | None:
     if data.takes_backward_flow:
         return open_both_directions(source, split)
     full_split = source.split(split.dataset)
-    need = describe_need(full_split, replace(data, aux_inputs=(), features=False))
+    need = derive_requirements(full_split, replace(data, aux_inputs=(), features=False))
     # any size will do, so a store that the manifest lists needs no copy
     size = None if source.store else need.size
     need = replace(need, size=size, accepts=INEXACT | {Kind.OTHER_SIZE})
@@ -116,13 +123,15 @@ def open_both_directions(
 
 def _open_with_flow(
     source: Source, split: Split, array: str, open_url: Callable[[str], Store] = Store
-) -> Choice:
+) -> StoreChoice:
     """Search for a store that has `array`, which is "flow" or "flow_backward".
 
     The result's `store` is None if no store has the array. Raises DataError if a store is refused
     for another reason, such as being damaged or outdated.
     """
-    choice = open_dataset(source, split, Need([array], accepts=ACCEPTS_ANY_FLOW), open_url)
+    choice = open_dataset(
+        source, split, StoreRequirements([array], accepts=ACCEPTS_ANY_FLOW), open_url
+    )
     for candidate in choice.refused:
         if Kind.LACKS not in candidate.kinds:
             raise DataError(remedies.explain_refusal(candidate, source, split))

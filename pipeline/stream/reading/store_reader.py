@@ -20,7 +20,7 @@ from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError, RemoteError, UsageError
 from vsodpipe.flows.files import STEPS
-from vsodpipe.flows.records.record import FlowAtCuts
+from vsodpipe.flows.records.cuts import FlowAtCuts
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import FLOW_KEYS, Data
@@ -35,7 +35,7 @@ from vsodpipe.stats import readers as stats_readers
 from vsodpipe.store.reader import Store
 from vsodpipe.store.schema import WITH_VECTORS
 from vsodpipe.store.view import StoreView
-from vsodpipe.stream.reading.readers import Allocator, Clip, Packing, Reader, Rows, get_weight
+from vsodpipe.stream.reading.readers import Allocator, Clip, Reader, Rows, StoreFacts, get_weight
 
 log = logging.getLogger(__name__)
 
@@ -73,7 +73,7 @@ class StoreReader(Reader):
         return 1.0 if self._split is None else get_weight(self._split)
 
     @property
-    def packing(self) -> Packing:
+    def packing(self) -> StoreFacts:
         """The store's sizes, compression and flow settings, which a training run records."""
         store = self.store
         sizes = ", ".join("x".join(map(str, group.size)) for group in store.groups)
@@ -85,7 +85,7 @@ class StoreReader(Reader):
         features = None if store.features is None else dict(store.features.layout.provenance)
         attributes = store.attributes
         records = {"picture": attributes["flow"], "vectors": attributes["flow_vectors"]["record"]}
-        return Packing(store.url, pixels, features, records)
+        return StoreFacts(store.url, pixels, features, records)
 
     def holds(self, key: str) -> bool:
         return self.store.holds(key)
@@ -108,7 +108,7 @@ class StoreReader(Reader):
 
     def list_map_presence(self, clip: Clip, key: str) -> list[bool]:
         """Return whether each frame of a clip, (video, frames), has the map `key`."""
-        return self.store.has(self._name_array(key, "picture"))[self.store.rows(*clip)].tolist()
+        return self.store.has(self._get_array_name(key, "picture"))[self.store.rows(*clip)].tolist()
 
     def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
         has_map = self.list_map_presence((video, [frame]), key)[0]
@@ -140,7 +140,7 @@ class StoreReader(Reader):
         """Read one image of a frame. With `soft`, `gt` has levels 0..255 instead of 0 and 1."""
         if soft and key == "gt" and self.store.has(SOFT_MASKS)[self.store.rows(video, [frame])[0]]:
             return self.store.read(video, frame, SOFT_MASKS)
-        image = self.store.read(video, frame, self._name_array(key, "picture"))
+        image = self.store.read(video, frame, self._get_array_name(key, "picture"))
         return image * WHITE if soft and key == "gt" else image
 
     def read_clips(
@@ -170,7 +170,7 @@ class StoreReader(Reader):
                 if SOFT_MASKS in targets:
                     array[has_soft_mask] = targets[SOFT_MASKS].reshape(array.shape)[has_soft_mask]
             else:
-                stored = targets.get(self._name_array(key, flow), array)
+                stored = targets.get(self._get_array_name(key, flow), array)
                 _convert_into(stored, array)
 
     def _prepare_targets(
@@ -184,7 +184,7 @@ class StoreReader(Reader):
         store = self.store
         targets = {}
         for key, array in out.items():
-            name = self._name_array(key, flow)
+            name = self._get_array_name(key, flow)
             if key == "gt" and name not in store.arrays:
                 array[...] = 0
                 continue
@@ -215,7 +215,7 @@ class StoreReader(Reader):
     def download(self, video: int, frame: int, keys: Collection[str], flow: str) -> None:
         """Download the shards of a frame to the cache. Errors surface when the frame is read."""
         store = self.store
-        arrays = {store.name_source(self._name_array(key, flow)) for key in keys}
+        arrays = {store.name_source(self._get_array_name(key, flow)) for key in keys}
         if "gt" in keys:
             arrays.add(SOFT_MASKS)
         arrays &= set(store.arrays)
@@ -255,7 +255,7 @@ class StoreReader(Reader):
     def check_flow(self, flow: str) -> None:
         """Raise UsageError unless the store has flow in this form, "picture" or "vectors"."""
         store = self.store
-        if store.name_source(self._name_array("flow", flow)) not in store.arrays:
+        if store.name_source(self._get_array_name("flow", flow)) not in store.arrays:
             missing, stored = ("vectors", "images") if flow == "vectors" else ("images", "vectors")
             remedy = f"Use flow={stored!r}, or pack it again with --flow both."
             remedy = store.choose_remedy(remedy, WITH_VECTORS)
@@ -287,7 +287,7 @@ class StoreReader(Reader):
     def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
         return stats_readers.read_from_store(self.store, split)
 
-    def _name_array(self, key: str, flow: str) -> str:
+    def _get_array_name(self, key: str, flow: str) -> str:
         """Return the name of a sample key in the store; `flow` is "picture" or "vectors"."""
         if key in self.maps:
             return self.maps[key].name

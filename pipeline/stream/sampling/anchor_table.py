@@ -17,7 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, UsageError, counted, few, similar
-from vsodpipe.stream.batching.batch import SampleFrames
+from vsodpipe.stream.batching.clip_plan import SampleFrames
 from vsodpipe.stream.reading.readers import Reader
 from vsodpipe.stream.sampling import clip_frames, clip_samplers
 from vsodpipe.stream.sampling.clip_samplers import Anchor

@@ -2,9 +2,9 @@
 
 The transform is a black box. It runs twice with the same random numbers: on a synthetic background,
 and on that background with small square *patches* drawn into every key (`img`, `gt`, `flow`, ...).
-The difference of the two results, a `Change`, shows where the patches of each key went. A key is
-*misaligned* if its patches are not where the frame's are. Further runs with shifted patches show
-how the transform turns a motion; flow that does not match is *unadapted*.
+The difference of the two results, a `PatchDifference`, shows where the patches of each key went. A
+key is *misaligned* if its patches are not where the frame's are. Further runs with shifted patches
+show how the transform turns a motion; flow that does not match is *unadapted*.
 
 `_Probe` loops over seeds and patch sizes, and a `_Trial` examines one such combination. A patch's
 *Jacobian* is the 2x2 matrix by which the transform maps a small motion there.
@@ -14,14 +14,19 @@ Shapes: n patches, H W rows and columns.
 
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import partial
 
 import numpy as np
 from torch import Tensor
 
 from vsodpipe.stream.transforms import isolation, probe_changes, typed_call
-from vsodpipe.stream.transforms.probe_changes import Change, Floats, LocalGeometry, normalise_rows
+from vsodpipe.stream.transforms.probe_changes import LocalGeometry, PatchDifference
+from vsodpipe.stream.transforms.probe_findings import Findings
+from vsodpipe.stream.transforms.probe_motion import (
+    colours_match_motion,
+    vectors_match_motion,
+)
 from vsodpipe.stream.transforms.probe_samples import MOTION, Patches, Scene, is_backward
 from vsodpipe.stream.transforms.random_state import seed_generators
 from vsodpipe.stream.transforms.state import TransformState
@@ -42,65 +47,6 @@ _LARGE_FIRST = (2, 5, 1)
 """The order of the factors for confirming wrong flow; JPEG artefacts distort small patches."""
 _MAX_ASPECT_ERROR = 0.05
 """By how much the aspect ratio of a new key may differ from a frame's, to count as an image."""
-_MAX_VECTOR_ERROR = 0.15
-"""Median error of flow vectors, as a share of their length: a rotation by 9 degrees."""
-_MAX_COLOUR_ERROR = 0.25
-"""Median error of the directions in flow images, which ignore a change of the aspect ratio."""
-_MAX_DISTORTED_ERROR = 0.8
-"""The limit after a shear or a warp, which colours cannot follow. A flip gives at least 0.89."""
-_GROSS_ERROR = 0.6
-"""Error of a single patch that no noise explains, and no normalisation by width and height."""
-_MAX_GROSS_SHARE = 0.25
-"""Share of the patches that may have such an error. Reflected padding only affects a margin."""
-_MAX_GAIN = 4.0
-"""Factor of their length beyond which vectors are in another unit, as after a division by 20."""
-
-
-@dataclass
-class Findings:
-    """The keys of a transform's result that do not fit its frames."""
-
-    frame_key: str = "img"
-    """The key of the frames."""
-    misaligned: set[str] = field(default_factory=set)
-    """Keys whose pixels went elsewhere."""
-    unadapted: set[str] = field(default_factory=set)
-    """Keys of flow that no longer shows the motion of the frames."""
-    is_complete: bool = True
-    """False if the patches of a trial were too small or hidden to show the directions of flow."""
-    reorders_frames: bool = False
-    """Whether a clip kept its length, but a frame went to another position."""
-    obstacle: str = ""
-    """Why the transform could not be checked, if it could not."""
-
-    def describe(self, *, has_frame_index: bool) -> str:
-        """Return what the transform does wrong, with remedies; empty if all is well."""
-        parts = []
-        if self.misaligned:
-            parts.append(
-                f"does not move {', '.join(sorted(self.misaligned))} together with "
-                f"{self.frame_key}. Apply each geometric change to all keys at once, and return a "
-                "new key as tv_tensors.Mask or tv_tensors.Image. RandAugment and its relatives "
-                "move only the frame."
-            )
-        if unadapted := self.unadapted - self.misaligned:
-            parts.append(
-                f"flips, rotates, resizes or reverses {self.frame_key}, but does not adapt "
-                f"{', '.join(sorted(unadapted))} to the new motion. Move flow with "
-                "torchvision.transforms.v2, and pass turn_flow=True for its colours; or adapt it "
-                "yourself, and pass turn_flow=False, which also accepts unchanged colours."
-            )
-        if self.reorders_frames and has_frame_index:
-            parts.append(
-                "reorders the frames of a clip, but frame_index and frame_names keep their order. "
-                "Choose the order in clip_sampler."
-            )
-        if self.obstacle and not parts:
-            return (
-                f"cannot be checked on synthetic samples ({self.obstacle}). Look at some samples "
-                "to see that flow and masks move with the frames."
-            )
-        return " It also ".join(parts)
 
 
 def probe_transform(
@@ -149,7 +95,7 @@ class _Result:
         self.images = {key: image for key, image in images.items() if image is not None}
         self.state = state
 
-    def find_changes(self, other: "_Result") -> dict[str, Change]:
+    def find_changes(self, other: "_Result") -> dict[str, PatchDifference]:
         """Return the change of each key that has other values in `other`."""
         return {
             key: change
@@ -232,7 +178,7 @@ class _Trial:
 
     def _find_changes(
         self, *, with_flow: bool = False, right: int = 0, down: int = 0, later: int = 0
-    ) -> dict[str, Change]:
+    ) -> dict[str, PatchDifference]:
         """Transform a sample with patches, and return how each key differs from the background.
 
         Args:
@@ -296,21 +242,25 @@ class _Trial:
         }
         return findings
 
-    def _is_misaligned(self, key: str, change: Change, frame_change: Change) -> bool:
+    def _is_misaligned(
+        self, key: str, change: PatchDifference, frame_change: PatchDifference
+    ) -> bool:
         """Return whether a key is an image whose patches are not where those of the frames are."""
         aspect = change.shape[-1] / change.shape[-2]
         errors = (aspect * h / w - 1 for h, w in (frame_change.shape[-2:], self._scene.size))
         is_image = key in self._scene.keys or min(map(abs, errors)) <= _MAX_ASPECT_ERROR
         return is_image and not probe_changes.do_patches_overlap(frame_change, change)
 
-    def _is_reversed(self, frame_key: str, frame_change: Change) -> bool:
+    def _is_reversed(self, frame_key: str, frame_change: PatchDifference) -> bool:
         """Return whether the frame after the one with the patches now comes right before it."""
         if self._scene.frame_count == 1 or len(frame_change.frames) != 1:
             return False
         later = self._find_changes(later=1).get(frame_key)
         return later is not None and later.frames == {min(frame_change.frames) - 1}
 
-    def _has_directions(self, change: Change, frame_change: Change, checks_colours: bool) -> bool:
+    def _has_directions(
+        self, change: PatchDifference, frame_change: PatchDifference, checks_colours: bool
+    ) -> bool:
         """Return whether a key that comes from flow is still flow whose directions must fit."""
         is_single = len(change.shape) == 3 or len(change.frames) == 1
         if not is_single or change.shape[-2:] != frame_change.shape[-2:]:
@@ -321,7 +271,7 @@ class _Trial:
         return channels in self._scene.flow_channels.values() and (channels == 2 or checks_colours)
 
     def _measure_geometry(
-        self, frame_key: str, frame_change: Change, shifted: Mapping[str, Change]
+        self, frame_key: str, frame_change: PatchDifference, shifted: Mapping[str, PatchDifference]
     ) -> LocalGeometry | None:
         """Measure the Jacobian at each patch; None if no patch stays fully visible.
 
@@ -335,7 +285,7 @@ class _Trial:
         geometry = probe_changes.measure_geometry(frame_change, right, down, side)
         return geometry if len(geometry.centres) else None
 
-    def _is_unadapted(self, key: str, change: Change, geometry: LocalGeometry) -> bool:
+    def _is_unadapted(self, key: str, change: PatchDifference, geometry: LocalGeometry) -> bool:
         """Return whether the flow in `key` contradicts how the transform has turned the frame."""
         flow = probe_changes.read_flow(change, geometry.centres)
         is_readable = flow.any(1)
@@ -344,56 +294,17 @@ class _Trial:
         input_keys = [key] if key in inputs else list(inputs)
         motions = [-MOTION if is_backward(name) else MOTION for name in input_keys]
         fit_colours = partial(
-            _colours_match_motion, is_distorted=self._background.state.is_distorted
+            colours_match_motion, is_distorted=self._background.state.is_distorted
         )
-        fits = _vectors_match_motion if change.shape[-3] == 2 else fit_colours
+        fits = vectors_match_motion if change.shape[-3] == 2 else fit_colours
         return bool(is_readable.any()) and not any(
             fits(flow[is_readable], geometry.jacobians[is_readable], motion) for motion in motions
         )
 
 
-def _is_in_other_frames(change: Change, frame_change: Change) -> bool:
+def _is_in_other_frames(change: PatchDifference, frame_change: PatchDifference) -> bool:
     """Return whether the patches of a key are in other frames of a clip than they should be."""
     is_comparable = (
         bool(change.frames and frame_change.frames) and change.shape[0] == frame_change.shape[0]
     )
     return is_comparable and change.frames.isdisjoint(frame_change.frames)
-
-
-def _vectors_match_motion(flow: Floats, jacobians: Floats, motion: Floats) -> bool:
-    """Return whether `flow` (n, 2) is what the geometry makes of `motion`."""
-    expected = jacobians @ motion
-    if _are_close(motion[None], expected, _MAX_VECTOR_ERROR):
-        return True  # the frame has not turned, so any change of the values is the user's choice
-    gain = np.median(np.linalg.norm(flow, axis=1) / np.linalg.norm(expected, axis=1))
-    if 1 / _MAX_GAIN < gain < _MAX_GAIN:
-        return _are_close(flow, expected, _MAX_VECTOR_ERROR)
-    return _are_close(normalise_rows(flow), normalise_rows(expected), _GROSS_ERROR)
-
-
-def _colours_match_motion(
-    directions: Floats, jacobians: Floats, motion: Floats, *, is_distorted: bool
-) -> bool:
-    """Return whether `directions` (n, 2) follow the flips and rotations of the geometry."""
-    # Without the singular values, `left @ right` is the flip and rotation, free of scaling.
-    left, _, right = np.linalg.svd(jacobians)
-    original = normalise_rows(motion[None])
-    expected = left @ right @ original[0]
-    candidates = (original, directions)  # if the frame has not turned, any colours are accepted
-    if is_distorted:
-        errors = (_measure_errors(measured, expected) for measured in candidates)
-        return any(np.median(error) <= _MAX_DISTORTED_ERROR for error in errors)
-    return any(_are_close(measured, expected, _MAX_COLOUR_ERROR) for measured in candidates)
-
-
-def _are_close(measured: Floats, expected: Floats, max_median_error: float) -> bool:
-    """Return whether vectors have a small median error, and few gross errors."""
-    errors = _measure_errors(measured, expected)
-    gross_share = np.mean(errors > _GROSS_ERROR)
-    return bool(np.median(errors) <= max_median_error and gross_share <= _MAX_GROSS_SHARE)
-
-
-def _measure_errors(measured: Floats, expected: Floats) -> Floats:
-    """Return the error of each vector, (n,), as a share of its expected length."""
-    errors: Floats = np.linalg.norm(measured - expected, axis=1) / np.linalg.norm(expected, axis=1)
-    return errors

@@ -50,7 +50,7 @@ def view_as_image(value: Tensor) -> Tensor | None:
     return value if value.ndim >= 2 and min(value.shape[-2:]) >= MIN_SIDE else None
 
 
-def find_change(before: Tensor, after: Tensor) -> "Change | None":
+def find_change(before: Tensor, after: Tensor) -> "PatchDifference | None":
     """Locate the patches in one key, by subtracting two results (..., H, W) of the transform.
 
     `before` is the result without patches, and `after` the one with them. Returns None if the two
@@ -80,7 +80,7 @@ def find_change(before: Tensor, after: Tensor) -> "Change | None":
     frames = [frame for frame, peak in peaks.items() if peak > max(peaks.values()) / 2]
     if not frames:
         return None
-    return Change(
+    return PatchDifference(
         shape=tuple(before.shape),
         frames=frozenset(frames if is_clip else ()),
         background=backgrounds[frames[0]][0],
@@ -101,7 +101,7 @@ def _to_planes(value: Tensor) -> Floats:
 
 
 @dataclass
-class Change:
+class PatchDifference:
     """What the patches have changed in one key."""
 
     shape: tuple[int, ...]
@@ -138,7 +138,7 @@ class Change:
         return bool(np.count_nonzero(slopes < 0) <= _MAX_OPPOSITE_SLOPES * np.count_nonzero(slopes))
 
 
-def do_patches_overlap(first: Change, second: Change) -> bool:
+def do_patches_overlap(first: PatchDifference, second: PatchDifference) -> bool:
     """Return whether the patches of two keys lie on each other, at the coarser of their sizes.
 
     One may cover only a part of the other, as after erasing, or in an edge map.
@@ -164,7 +164,9 @@ class LocalGeometry(NamedTuple):
     """(n, 2, 2); their columns are what a step to the right and a step down have become."""
 
 
-def measure_geometry(start: Change, right: Change, down: Change, shift: int) -> LocalGeometry:
+def measure_geometry(
+    start: PatchDifference, right: PatchDifference, down: PatchDifference, shift: int
+) -> LocalGeometry:
     """Measure how the transform maps small motions, from the centres of shifted patches.
 
     Args:
@@ -194,7 +196,7 @@ def measure_geometry(start: Change, right: Change, down: Change, shift: int) -> 
     return LocalGeometry(np.rint(origin).astype(np.intp), jacobians)
 
 
-def read_flow(change: Change, centres: NDArray[np.intp]) -> Floats:
+def read_flow(change: PatchDifference, centres: NDArray[np.intp]) -> Floats:
     """Return the flow (n, 2) at `centres`: vectors, or the directions that colours show.
 
     It is 0 where it cannot be read.

@@ -28,9 +28,15 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.stream.arguments import ADD_NORMALIZE
 from vsodpipe.stream.batching.buffers import Buffers, view_as_tensor
 from vsodpipe.stream.batching.collate import Batch
-from vsodpipe.stream.reading.readers import Allocator, name_presence_key
+from vsodpipe.stream.reading.readers import Allocator, get_presence_key
 from vsodpipe.stream.transforms import isolation
 from vsodpipe.stream.transforms.clip_tensors import MASKS
+from vsodpipe.stream.transforms.kept_frames import (
+    count_kept_frames,
+    flag_nonempty,
+    list_kept_names,
+    may_be_reordered,
+)
 from vsodpipe.stream.transforms.once import Once, WarnOnce
 from vsodpipe.stream.transforms.random_state import RandomState, keep_random_state, seed_generators
 from vsodpipe.stream.transforms.state import TransformState
@@ -199,7 +205,7 @@ class TransformRunner:
                 is_image = may_need_scaling and self._is_image(key, value, sample.get(key))
                 _copy_into(tensor, out[key][position], scale=is_image)
         if "frame_names" in batch:
-            out["frame_names"] = _list_kept_names(batch, out["frame_index"])
+            out["frame_names"] = list_kept_names(batch, out["frame_index"])
         return out
 
     def _transform_sample(
@@ -210,7 +216,7 @@ class TransformRunner:
         `sample` has the images at `position` of `batch`, from which the other entries are taken.
         """
         map_flags = {
-            key: batch[name_presence_key(key)][position] for key in self._maps if self._has_clips
+            key: batch[get_presence_key(key)][position] for key in self._maps if self._has_clips
         }
         has_mixed_flags = any(flag.any() and not flag.all() for flag in map_flags.values())
         checked_keys = self._value_check.choose_keys(sample)
@@ -308,10 +314,10 @@ class TransformRunner:
         rng_state = None if is_uniform else RandomState.capture()
         has_object = None
         if rng_state is not None and "gt" in sample:
-            has_object = _flag_nonempty(sample["gt"])
+            has_object = flag_nonempty(sample["gt"])
         channels = {key: value.shape[1] for key, value in sample.items()}
         result = self._call_transform(transform, sample)
-        frame_count = _count_frames(result, channels)
+        frame_count = count_kept_frames(result, channels)
         if frame_count is None:  # the time axis is unknown
             return {"valid": valid, **result}
         has_flow_vectors = 2 in channels.values()
@@ -321,7 +327,7 @@ class TransformRunner:
             return result
         if rng_state is None:  # all frames have the same flag
             return {**result, "valid": valid[:1].expand(frame_count)}
-        if frame_count == len(valid) and not _may_be_reordered(result, valid, has_object):
+        if frame_count == len(valid) and not may_be_reordered(result, valid, has_object):
             return {**result, "valid": valid}
         with keep_random_state():
             rng_state.restore()
@@ -350,11 +356,11 @@ class TransformRunner:
             value = result.get(key)
             if value is None or value.ndim != 4 or value.shape[1] != sample[key].shape[1]:
                 # The map is gone or has another layout, so its frames cannot be identified.
-                new_flags[name_presence_key(key)] = frame_flags
+                new_flags[get_presence_key(key)] = frame_flags
             elif frame_flags.all() or not frame_flags.any():
-                new_flags[name_presence_key(key)] = frame_flags[:1].expand(len(value))
+                new_flags[get_presence_key(key)] = frame_flags[:1].expand(len(value))
             else:
-                new_flags[name_presence_key(key)] = _flag_nonempty(traced[key].as_subclass(Tensor))
+                new_flags[get_presence_key(key)] = flag_nonempty(traced[key].as_subclass(Tensor))
         return new_flags
 
     def _trace_flags(
@@ -374,7 +380,7 @@ class TransformRunner:
                 "which are valid. Return gt, or valid."
             )
         is_one = traced == 1  # padding may have another label
-        return _flag_nonempty(is_one if is_one.any() else traced)
+        return flag_nonempty(is_one if is_one.any() else traced)
 
     def _call_transform(self, transform: Transform, sample: dict[str, Tensor]) -> dict[str, Tensor]:
         """Call the transform on torchvision's tensor types, and warn of what it did not do."""
@@ -425,52 +431,6 @@ def select_images(batch: Batch) -> dict[str, Tensor]:
 
 def _remove_types(sample: Mapping[str, Tensor]) -> dict[str, Tensor]:
     return {key: value.as_subclass(Tensor) for key, value in sample.items()}
-
-
-def _list_kept_names(batch: Batch, kept_indices: Tensor) -> list[list[str]]:
-    """Return the `frame_names` of a batch for the frames that a transform has kept, (B, T)."""
-    kept_names = []
-    for position, names in enumerate(batch["frame_names"]):
-        name_by_index = dict(zip(batch["frame_index"][position].tolist(), names, strict=True))
-        kept_names.append([name_by_index[index] for index in kept_indices[position].tolist()])
-    return kept_names
-
-
-def _count_frames(result: dict[str, Tensor], channels: dict[str, int]) -> int | None:
-    """Return T of a transformed clip; None if it has another layout, such as (C, T, H, W).
-
-    Raises UsageError if its keys have different numbers of frames.
-    """
-    counts = {
-        key: len(value)
-        for key, value in result.items()
-        if key in channels and value.ndim == 4 and value.shape[1] == channels[key]
-    }
-    if "gt" in channels and "gt" in result and "gt" not in counts and result["gt"].ndim == 4:
-        return None  # a clip of three RGB frames has the same shape in both layouts
-    if len(set(counts.values())) > 1:
-        count_list = ", ".join(f"{count} of {key}" for key, count in counts.items())
-        raise UsageError(
-            f"transform: returns different numbers of frames: {count_list}. Pick the same frames "
-            "of every key; to keep a single frame of one, drop its time axis."
-        )
-    return next(iter(counts.values()), None)
-
-
-def _flag_nonempty(masks: Tensor) -> Tensor:
-    """Return which masks of a clip are not empty, (T,)."""
-    return masks.flatten(1).ne(0).any(1)
-
-
-def _may_be_reordered(result: dict[str, Tensor], valid: Tensor, has_object: Tensor | None) -> bool:
-    """Return whether the transform may have moved valid frames, so that `valid` needs a trace.
-
-    `has_object` says which masks were non-empty before. No trace is needed if exactly the valid
-    frames have non-empty masks, both before and after. Without masks, none is possible.
-    """
-    if has_object is None or "gt" not in result or result["gt"].shape[:1] != valid.shape:
-        return False
-    return not (has_object.equal(valid) and _flag_nonempty(result["gt"]).equal(valid))
 
 
 def _copy_into(value: Tensor, out: Tensor, *, scale: bool) -> None:

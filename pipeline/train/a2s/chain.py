@@ -14,20 +14,18 @@ separate command (train, pseudo-labels, pack, test, eval). Repeating a call resu
 import json
 import os
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from vsodpipe import models, record_files
-from vsodpipe.errors import DataError, Interrupted, UsageError, VsodpipeError, WeightsError, shell
-from vsodpipe.io import derived
-from vsodpipe.io.files import read_bytes, read_json, remove, write_bytes
-from vsodpipe.manifest.schema import Source, Split, Video, read_manifest, require_flow
+from vsodpipe import record_files
+from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, WeightsError
+from vsodpipe.io.files import read_json, remove, write_bytes
+from vsodpipe.manifest.schema import Source, Split, Video, read_manifest
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.choose import (
     check_losses,
-    choose_stages,
     takes_cpu_stages,
     warn_of_full_recipe,
 )
@@ -36,7 +34,7 @@ from vsodpipe.pack import job as pack_job
 from vsodpipe.predict import job as predict_job
 from vsodpipe.provenance import remedies
 from vsodpipe.resolve.choice import open_dataset
-from vsodpipe.resolve.differences import Need
+from vsodpipe.resolve.differences import StoreRequirements
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.outcome import Outcome
@@ -45,45 +43,30 @@ from vsodpipe.score import evaluate, match_maps, protocols
 from vsodpipe.store import view
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.train.a2s import pseudo_labels
+from vsodpipe.train.a2s.chain_options import (
+    Chain,
+    ChainOptions,
+    create_or_check_run,
+    find_interrupted_chain,
+    parse_options,
+    read_options,
+)
+from vsodpipe.train.a2s.chain_recipes import (
+    check_second_input,
+    choose_stage1,
+    choose_stage2,
+    list_training_sets,
+    select_tasks,
+)
 from vsodpipe.train.one_network import train_network
 from vsodpipe.train.options import TrainOptions
-from vsodpipe.train.outputs import continuing, run_folder
+from vsodpipe.train.outputs import run_provenance
 
 NAME = "a2s-v2"
 MOCO = "moco_v2_200ep_pretrain.pth.tar"
 """The file of the published backbone weights."""
 CPU_STAGE = "cpu"
 """The stage of all three networks that runs by default without a GPU."""
-RELABEL_KEY = "relabel_from"
-"""Recipe key that only applies to stage 2, since stage 1 has no labels."""
-
-
-@dataclass(frozen=True)
-class ChainOptions:
-    """Options of a run, besides the manifest."""
-
-    task: str
-    """Task letters; several train stage 1 jointly."""
-    stage: str | None = None
-    """Replaces the stage of the task: cpu, msra or debug."""
-    assignments: tuple[str, ...] = ()
-    """Recipe changes for both stages, as for --set."""
-    backbone_weights: str | None = None
-    """MoCo-v2 weights for both stages."""
-
-
-@dataclass(frozen=True)
-class Chain:
-    """Everything that the steps of one A2S-v2 run share: options, manifest, folder and device."""
-
-    options: ChainOptions
-    source: Source
-    run: Path
-    device: str
-    workers: int | None
-    logs: tuple[str, ...] = ()
-    cluster: str | None = None
-    """Where the stages pack their stores and compute features."""
 
 
 def run(options: TrainOptions, reporter: Reporter) -> Outcome:
@@ -109,7 +92,7 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
         )
     if options.resume and options.conflicts_with_resume:
         raise UsageError("--resume uses the saved options of the run. Remove the other options.")
-    settings = read_options(options.resume) if options.resume else _parse_options(options)
+    settings = read_options(options.resume) if options.resume else parse_options(options)
     folder = options.choose_folder(f"{NAME}-{settings.task}")
     device = devices.resolve_device(options.device)
     source = options.manifest
@@ -120,7 +103,7 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
     chain = Chain(
         settings, source, folder, device, options.workers, tuple(options.log), options.cluster
     )
-    if not (options.resume or options.run) and (interrupted := _find_interrupted(chain)):
+    if not (options.resume or options.run) and (interrupted := find_interrupted_chain(chain)):
         options.warn_of_interrupted_run(interrupted, reporter)
     try:
         scores = run_parts(chain, reporter)
@@ -135,24 +118,6 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
         (*describe_scores(scores), f"scores: {folder / record_files.SCORES}"),
         options.format_command("report", *map(str, sorted(folder.glob("stage2-*")))),
     )
-
-
-def _parse_options(options: TrainOptions) -> ChainOptions:
-    """Extract the options of a new A2S-v2 run from those of `vsodpipe train`."""
-    if len(options.stage) > 1:
-        stages = ", ".join(options.stage)
-        raise UsageError(f"--stage: a2s-v2 takes one of cpu, msra and debug, got {stages}.")
-    if options.task is None:
-        raise UsageError(
-            "a2s-v2 needs --task: c (RGB), d (RGB-D), o (video), t (RGB-T), or cdot for all."
-        )
-    weights = options.backbone_weights
-    if weights:
-        file = Path(weights).expanduser()
-        if file.is_file():
-            weights = str(file.absolute())  # --resume may run in another folder
-    stage = next(iter(options.stage), None)
-    return ChainOptions(options.task, stage, tuple(options.assignments), weights)
 
 
 def _choose_default_stage(
@@ -180,18 +145,6 @@ def _choose_default_stage(
     return replace(settings, stage=CPU_STAGE) if uses_cpu_stage else settings
 
 
-def read_options(run: Path) -> ChainOptions:
-    """Return the saved options of a run folder. Raises DataError if it is not one of a2s-v2."""
-    try:
-        record = derived.read_record(run / record_files.A2S_CHAIN)
-        values = record.settings if record else {}
-        return ChainOptions(**{**values, "assignments": tuple(values["assignments"])})
-    except (TypeError, KeyError) as error:
-        raise DataError(
-            f"{run / record_files.A2S_CHAIN} is corrupt. Start a new run with --run."
-        ) from error
-
-
 def run_parts(chain: Chain, reporter: Reporter) -> dict[str, Any]:
     """Run all unfinished parts; return the scores by task, method and dataset.
 
@@ -199,9 +152,9 @@ def run_parts(chain: Chain, reporter: Reporter) -> dict[str, Any]:
     with other contents, and DataError if the manifest lacks training data of the task or the second
     input of stage 2.
     """
-    letters = _select_tasks(chain)
-    stage1 = _choose_stage1(chain.options, letters)
-    stage2_by_task = {letter: _choose_stage2(chain.options, letter) for letter in letters}
+    letters = select_tasks(chain)
+    stage1 = choose_stage1(chain.options, letters)
+    stage2_by_task = {letter: choose_stage2(chain.options, letter) for letter in letters}
     check_losses("a2s", [stage1])
     for letter, stage in stage2_by_task.items():
         check_losses(a2s_tasks.TASKS[letter].network, [stage])
@@ -211,8 +164,8 @@ def run_parts(chain: Chain, reporter: Reporter) -> dict[str, Any]:
             f"--backbone-weights {MOCO}"
         )
     for letter in letters:
-        _check_second_input(chain, letter)
-    is_new = _create_or_check_run(chain)
+        check_second_input(chain, letter)
+    is_new = create_or_check_run(chain)
     try:
         teacher = _train_stage(chain, "a2s", stage1, chain.source, chain.run / "stage1", reporter)
     except VsodpipeError:
@@ -230,7 +183,7 @@ def _run_task(
     chain: Chain, letter: str, teacher: Checkpoint, stage: recipe.Stage, reporter: Reporter
 ) -> dict[str, Any]:
     """Label the data of one task with `teacher`, train stage 2, and return the task's metrics."""
-    training_sets = _list_training_sets(chain.options, letter)
+    training_sets = list_training_sets(chain.options, letter)
     datasets = [name for name in training_sets if name in chain.source.names()]
     label_dir = chain.run / f"pseudo-{letter}"
     labelled_source = _subsample_frames(chain.source, datasets, stage.data.anchor_stride)
@@ -280,121 +233,6 @@ def _subsample_frames(source: Source, datasets: list[str], strides: Mapping[str,
     return replace(source, manifest=source.manifest.updated(thin_videos))
 
 
-def _select_tasks(chain: Chain) -> list[str]:
-    """Return the letters of the requested tasks that have training data in the manifest.
-
-    Raises DataError if there is none.
-    """
-    tasks = a2s_tasks.parse_tasks(chain.options.task)
-    requested_letters = [letter for letter, task in a2s_tasks.TASKS.items() if task in tasks]
-    names = set(chain.source.names())
-    letters = [
-        task_letter
-        for task_letter in requested_letters
-        if names.intersection(_list_training_sets(chain.options, task_letter))
-    ]
-    if not letters:
-        sets = ", ".join(
-            name
-            for task_letter in requested_letters
-            for name in _list_training_sets(chain.options, task_letter)
-        )
-        raise DataError(
-            f"{chain.source.file}: task {chain.options.task} trains on {sets}; the manifest "
-            f"has {', '.join(chain.source.names())}. Import a dataset of the task, and add it to "
-            "the manifest (for vsodpipe run: --with NAME)."
-        )
-    return letters
-
-
-def _list_training_sets(options: ChainOptions, letter: str) -> tuple[str, ...]:
-    if options.stage == "msra":
-        return models.stages("a2s")["msra"].data.datasets
-    return a2s_tasks.TASKS[letter].train
-
-
-def _choose_stage1(options: ChainOptions, letters: list[str]) -> recipe.Stage:
-    """Return the recipe of stage 1, which trains without labels on the data of all tasks.
-
-    The second input of each task (depth, flow or thermal) only goes to the loss.
-    """
-    default_name = "cdot" if len(options.task) > 1 else options.task
-    (stage,) = choose_stages("a2s", [options.stage or default_name], [], options.backbone_weights)
-    sets = tuple(name for letter in letters for name in _list_training_sets(options, letter))
-    second_inputs = {a2s_tasks.TASKS[letter].second for letter in letters}
-    all_aux_inputs = models.stages("a2s")["cdot"].data.aux_inputs
-    aux_inputs = tuple(key for key in all_aux_inputs if key in second_inputs)
-    stage = replace(
-        stage, data=replace(stage.data, datasets=sets, aux_inputs=aux_inputs, labels=False)
-    )
-    assignments = [a for a in options.assignments if a.partition("=")[0].strip() != RELABEL_KEY]
-    return recipe.override(stage, assignments)
-
-
-def _choose_stage2(options: ChainOptions, letter: str) -> recipe.Stage:
-    """Return the recipe of stage 2 for one task, whose network also takes the second input."""
-    task = a2s_tasks.TASKS[letter]
-    (stage,) = choose_stages(task.network, [options.stage or letter], [], options.backbone_weights)
-    inputs = ("img", task.second) if task.second else ("img",)
-    stage = replace(stage, data=replace(stage.data, inputs=inputs))
-    return recipe.override(stage, list(options.assignments))
-
-
-def _check_second_input(chain: Chain, letter: str) -> None:
-    """Raise DataError if a frame lacks the task's depth, flow or thermal image.
-
-    Otherwise stage 2 would fail hours later.
-    """
-    task = a2s_tasks.TASKS[letter]
-    source = chain.source
-    if task.second is None:
-        return
-    names = (*_list_training_sets(chain.options, letter), *task.test)
-    for split in (source.split(name) for name in names if name in source.names()):
-        if task.second == "flow":
-            require_flow(split, source.of(split).root, source.local_file)
-        for video in split.videos:
-            for frame in video.frames:
-                if not getattr(frame, task.second):
-                    raise DataError(
-                        f"{source.file}: {split.dataset}/{video.name}/{frame.name} has no "
-                        f"{task.second}, which {task.network} takes. Add it, and rewrite the "
-                        "manifest."
-                    )
-
-
-def _make_run_record(chain: Chain) -> derived.Record:
-    inputs = {"manifest": chain.source.sha256()}
-    return derived.Record("vsodpipe train a2s-v2", asdict(chain.options), inputs)
-
-
-def _find_interrupted(chain: Chain) -> Path | None:
-    """Return the latest unfinished run with the same options and manifest."""
-    record = _make_run_record(chain).dump()
-    for run in continuing.list_idle_runs(record_files.A2S_CHAIN):
-        is_finished = (run / record_files.SCORES).exists()
-        if not is_finished and read_bytes(run / record_files.A2S_CHAIN) == record:
-            return run
-    return None
-
-
-def _create_or_check_run(chain: Chain) -> bool:
-    """Save the options of a new run, or check those of an old one; return whether it is new."""
-    record_file = chain.run / record_files.A2S_CHAIN
-    record = _make_run_record(chain)
-    if record_file.is_file():
-        if read_bytes(record_file) != record.dump():
-            raise UsageError(
-                f"{chain.run} has a run with other options or another manifest. "
-                "Choose another folder with --run, or continue it with: --resume "
-                f"{shell(chain.run)}"
-            )
-        return False
-    run_folder.check_new(chain.run)
-    write_bytes(record_file, record.dump())
-    return True
-
-
 def _train_stage(
     chain: Chain, model: str, stage: recipe.Stage, source: Source, run: Path, reporter: Reporter
 ) -> Checkpoint:
@@ -427,7 +265,7 @@ def _pack_pseudo_dataset(
     Frame size and compression are copied from the store of the dataset `original_name`.
     """
     split = source.split(original_name)
-    choice = open_dataset(source, split, Need(is_required=True))
+    choice = open_dataset(source, split, StoreRequirements(is_required=True))
     original_store = view.select_frames(remedies.require_store(choice, source, split), split)
     video_starts = original_store.offsets[:-1].tolist()
     sizes = {original_store.stored_size(row) for row in video_starts}
@@ -446,7 +284,7 @@ def _evaluate_task(
     """
     source = chain.source
     scores_file = run / record_files.A2S_SCORES
-    digest = run_folder.hash_file(student.file)
+    digest = run_provenance.hash_file(student.file)
     if scores_file.is_file():
         saved_result = read_json(scores_file)
         if saved_result.get("weights_sha256") == digest:

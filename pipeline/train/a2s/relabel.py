@@ -46,7 +46,7 @@ class RefinedLabels:
         are resized with nearest-neighbour interpolation.
         """
         gt = sample["gt"].clone()
-        for number, name in enumerate(_name_frames(sample)):
+        for number, name in enumerate(_list_frame_keys(sample)):
             if name not in self._refined:
                 continue
             (height, width), bits = self._refined[name]
@@ -67,7 +67,7 @@ class RefinedLabels:
         low = levels.amin((1, 2, 3), keepdim=True)
         high = levels.amax((1, 2, 3), keepdim=True)
         labels = ((levels - low) / (high - low + 1e-5) > 0.5)[:, 0]
-        self._pending.append((_name_frames(sample), sample["flipped"], labels))
+        self._pending.append((_list_frame_keys(sample), sample["flipped"], labels))
 
     def discard(self) -> None:
         """Forget the labels collected in this step, which is retried."""
@@ -104,5 +104,5 @@ class RefinedLabels:
             offset += byte_count
 
 
-def _name_frames(sample: dict[str, Any]) -> list[str]:
+def _list_frame_keys(sample: dict[str, Any]) -> list[str]:
     return ["/".join(key) for key in sample["key"]]

@@ -7,7 +7,7 @@ same facts for `run.json`. So no dataset of the manifest is left out silently.
 from typing import NotRequired, TypedDict
 
 from vsodpipe.errors import counted
-from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
@@ -67,9 +67,7 @@ def explain_omission(stage: Stage, data: StageData, split: Split) -> str:
     elif split.flow is None and loader.needs_flow(stage, split):
         reasons.append("it has no flow")
         source = data.source.of(split)
-        remedy = flow_record.format_remedy(
-            split.original_name, source.root, manifest=source.local_file
-        )
+        remedy = format_flow_remedy(split.original_name, source.root, manifest=source.local_file)
         flow_command = f", after computing its flow. {remedy}"
     return f"{', and '.join(reasons)}. To include it: {' '.join(options)}{flow_command}"
 

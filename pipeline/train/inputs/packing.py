@@ -35,12 +35,17 @@ from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.provenance.records import store_record
 from vsodpipe.provenance.records.store_record import parse_settings
 from vsodpipe.resolve import store_names
-from vsodpipe.resolve.choice import Choice, describe_need, needs_exact_store, open_dataset
+from vsodpipe.resolve.choice import (
+    StoreChoice,
+    derive_requirements,
+    needs_exact_store,
+    open_dataset,
+)
 from vsodpipe.runtime.cores import count_cores, use_cores
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings, format_size
-from vsodpipe.train.outputs.run_folder import Job
+from vsodpipe.train.settings import Job
 
 MAX_DISK_SHARE = 0.25
 """Fraction of the free disk space that `train` may fill with the stores of one stage."""
@@ -80,17 +85,17 @@ class StageStore:
         """The estimated size on disk. Raises DataError if required flow vectors are missing."""
         return estimate_pack(open_listed_source(self.split, self.source.root, self._settings)).bytes
 
-    def find(self, *, is_required: bool = False) -> Choice:
-        """Look for an existing store that fits the stage. `Choice.store` is None if there is none.
+    def find(self, *, is_required: bool = False) -> StoreChoice:
+        """Look for an existing store that fits the stage. Without one, `.store` is None.
 
         `is_required` says that only an existing store will do, so any frame size is accepted. A
         damaged store that `train` can pack again counts as missing.
         """
-        need = describe_need(self.split, self.data, is_required=is_required)
+        need = derive_requirements(self.split, self.data, is_required=is_required)
         choice = open_dataset(self.source, self.split, need, self.job.open_store)
         url = choice.store.url if choice.store else ""
         is_repairable = store_names.is_sized(url) and Path(url, journal.DAMAGED).exists()
-        return Choice(store=None, accepted=[], refused=[]) if is_repairable else choice
+        return StoreChoice(store=None, accepted=[], refused=[]) if is_repairable else choice
 
     def provide(self, store: Store | None) -> Store:
         """Return a store that is ready for training, and claim it if other runs might repack it.
@@ -138,11 +143,11 @@ class StageStore:
             if self._is_safe_to_overwrite(url):
                 return url
 
-        url = store_names.name_sized_store(self.stem, self.size)
+        url = store_names.format_sized_store_path(self.stem, self.size)
         number = 1
         while os.path.exists(url):
             number += 1
-            url = store_names.name_sized_store(self.stem, self.size, number)
+            url = store_names.format_sized_store_path(self.stem, self.size, number)
         return url
 
     def _is_safe_to_overwrite(self, url: str) -> bool:
@@ -150,7 +155,7 @@ class StageStore:
         if self._has_other_settings(url) and not ledger.is_made_by_train(url):
             return False
         if _is_damaged(url):
-            return not ledger.is_read(url)  # by a running training
+            return not ledger.is_being_read(url)  # by a running training
         return not ledger.is_needed(url)  # by a running or an interrupted training
 
     def _has_other_settings(self, url: str) -> bool:
@@ -232,7 +237,7 @@ def explain_why_not_packable(stores: Sequence[StageStore]) -> str | None:
         purpose = "For a smaller one"
         commands = []
         for store in stores:
-            out = shorten_location(store_names.name_sized_store(store.stem, store.data.size))
+            out = shorten_location(store_names.format_sized_store_path(store.stem, store.data.size))
             force = os.path.exists(out)
             commands.append(store.format_command(compression="jpeg", out=out, force=force))
     return f"{cause} {purpose}: {' && '.join(commands)}" if all(commands) else cause

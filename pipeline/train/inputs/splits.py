@@ -21,7 +21,7 @@ class StageData:
 
     datasets: tuple[str, ...]
     """Datasets of the recipe that are in the manifest."""
-    lacking: tuple[str, ...]
+    missing_datasets: tuple[str, ...]
     """Datasets of the recipe that are missing in the manifest."""
     source: Source
     """The whole manifest."""

@@ -1,9 +1,8 @@
 """Prepare the data of a training stage, for `train.loop`.
 
 `select_data` picks the recipe's datasets from the manifest and checks them. `open_clips` opens
-their files or stores, and `move_to_device` makes a batch ready for the network. The `report_*` and
-`describe_*` functions tell the user what is used. A `Source` is an open manifest, and a `Split` one
-of its datasets. *Aux inputs* are arrays that only the loss reads.
+their files or stores, and `move_to_device` makes a batch ready for the network. A `Source` is an
+open manifest, and a `Split` one of its datasets. *Aux inputs* are read only by the loss.
 """
 
 from collections.abc import Container, Sequence
@@ -15,21 +14,22 @@ import torch
 
 from vsodpipe import models
 from vsodpipe.arrays import is_sparse_key
-from vsodpipe.errors import DataError, counted, shell
-from vsodpipe.flows.records import record as flow_record
+from vsodpipe.errors import DataError, shell
+from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io.files import shorten_location
-from vsodpipe.manifest import freshness, hashing, mask_reading
+from vsodpipe.manifest import freshness, hashing
 from vsodpipe.manifest.schema import Source, Split, require_flow
-from vsodpipe.models import choose, data_hooks, frozen, layout
+from vsodpipe.models import data_hooks, frozen, layout
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.resolve.choice import open_dataset
-from vsodpipe.resolve.differences import Kind, Need
+from vsodpipe.resolve.differences import Kind, StoreRequirements
 from vsodpipe.runtime.devices import copy_to_device
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import view
 from vsodpipe.stream import loader, transforms
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.reading.readers import FileReader, Reader, Sample, find_sparse_maps
+from vsodpipe.stream.reading.file_reader import FileReader
+from vsodpipe.stream.reading.readers import Reader, Sample, find_sparse_maps
 from vsodpipe.stream.reading.store_reader import StoreReader
 from vsodpipe.train.inputs import stores
 from vsodpipe.train.inputs.splits import (
@@ -38,11 +38,8 @@ from vsodpipe.train.inputs.splits import (
     is_unusable_still_dataset,
     split_off_validation,
 )
-from vsodpipe.train.outputs.run_folder import Job
 from vsodpipe.train.parallel.distributed import Distributed
-
-FEW_VIDEOS = 500
-"""Videos or still images below which a recipe that lacks some of its datasets gets a warning."""
+from vsodpipe.train.settings import Job
 
 
 def apply_training_inputs(model: str, stage: Stage) -> Stage:
@@ -132,13 +129,13 @@ def _check_inputs(
 def _require_flow(source: Source, split: Split) -> None:
     """Raise DataError if a dataset has no flow files. The error names a store with flow, if any."""
     # Any readable store with flow is worth naming, whatever its other differences.
-    need = Need(["flow_picture"], accepts=frozenset(Kind) - {Kind.LACKS, Kind.UNREADABLE})
+    need = StoreRequirements(
+        ["flow_picture"], accepts=frozenset(Kind) - {Kind.LACKS, Kind.UNREADABLE}
+    )
     flow_store = open_dataset(source, split, need).store if split.flow is None else None
     if flow_store is not None:
         store = shorten_location(flow_store.url)
-        remedy = flow_record.format_remedy(
-            split.original_name, source.root, manifest=source.local_file
-        )
+        remedy = format_flow_remedy(split.original_name, source.root, manifest=source.local_file)
         raise DataError(
             f"{split.dataset} has no flow files, but {store} has flow. Train on that store with "
             f"{shell('--manifest', store)}, name it in vsodpipe manifest, or compute the files. "
@@ -188,93 +185,6 @@ def check_current(source: Source, stages: Sequence[StageData]) -> None:
         name for name in sorted(names) if hashing.is_data_available(source, source.split(name))
     ]
     freshness.check_up_to_date(source, local)
-
-
-def report_missing_datasets(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
-    """Say if built-in stages lack datasets of their recipe; warn if little data is left."""
-    built_in = models.stages(job.model)
-    recipe_datasets: dict[str, None] = {}  # an ordered set
-    for stage in job.stages:
-        if stage.name in built_in:
-            default_datasets = built_in[stage.name].data.datasets
-            if stage.data.datasets in ((), default_datasets):  # not chosen by the user
-                recipe_datasets |= dict.fromkeys(default_datasets)
-    used_datasets = dict.fromkeys(name for stage_data in data for name in stage_data.datasets)
-    lacking = ", ".join(name for name in recipe_datasets if name not in used_datasets)
-    if not lacking:
-        return
-    if recipe_datasets.keys().isdisjoint(job.source.names()):
-        reporter.say(
-            f"note: the manifest has none of the recipe's datasets ({lacking}), so {job.model} "
-            f"trains on {', '.join(used_datasets)}"
-        )
-    video_count = sum(len(job.source.split(name).videos) for name in used_datasets)
-    cpu_stages = choose.name_cpu_stages(job.model)
-    if (
-        cpu_stages
-        and video_count < FEW_VIDEOS
-        and job.stages[0].name in models.load(job.model).CHAIN
-    ):
-        epochs = counted(sum(stage.epochs for stage in job.stages), "epoch")
-        flags = [word for name in cpu_stages for word in ("--stage", name)]
-        command = shell("vsodpipe", "train", job.model, *flags, "--manifest", job.source.file)
-        reporter.warn(
-            f"the recipe of {job.model} is meant for more data: without {lacking}, it runs "
-            f"{epochs} on {counted(video_count, 'video')}, and may overfit. For few videos, the "
-            f"measured choice is its small variant, on a GPU too: {command}"
-        )
-
-
-def describe_data(stage: Stage, data: StageData, stores: Sequence[str] = ()) -> list[str]:
-    """Return a line that describes the data of a stage, and a line per doubtful setting.
-
-    `stores` are the names of the stores that the stage reads.
-    """
-    lacking = f" (not in the manifest: {', '.join(data.lacking)})" if data.lacking else ""
-    facts = [f"trains on {', '.join(data.datasets)}{lacking}"]
-    if stores:
-        facts.append(f"streams from {', '.join(stores)}")
-    for key in stage.data.aux_inputs:
-        splits = [data.training.split(name) for name in data.datasets]
-        providers = [s.dataset for s in splits if FileReader(data.training, s).provides(key)]
-        facts.append(f"{key} for the loss: {', '.join(providers) or 'none'}")
-    notes = []
-    drops = stage.optim.step_epochs if stage.optim.schedule == "step" else ()
-    if max(drops, default=0) >= stage.epochs:
-        notes.append(
-            f"optim.step_epochs={list(drops)} is after its {stage.epochs} epochs, so the learning "
-            "rate will not drop there"
-        )
-    if data.validation:
-        facts.append(_describe_validation(stage, data.validation))
-    elif stage.validate.split == "val":
-        facts.append("no validation data, so no best.pt (--set validate.split=train adds it)")
-    return [f"stage {stage.name}: {note}" for note in ("; ".join(facts), *notes)]
-
-
-def _describe_validation(stage: Stage, splits: Sequence[Split]) -> str:
-    names = ", ".join(split.dataset for split in splits)
-    is_held_out = stage.validate.split == "train"
-    if is_held_out:
-        count = sum(len(split.videos) for split in splits)
-        text = f"{count} videos of {names} are held out for validation"
-    else:
-        text = f"{stage.name}-best.pt is chosen on {names}"
-    if len(splits) > 1:
-        text += ", with equal weight per dataset"
-    if not is_held_out and any(split.split == "test" for split in splits):
-        text += " (this is test data, so its test scores will be biased)"
-    return text
-
-
-def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter) -> None:
-    """Warn of unusual masks, and say how masks are read if no earlier command has."""
-    if not stage.data.labels:
-        return
-    for reader in clips.readers:
-        split = data.training.split(reader.dataset)
-        is_known = mask_reading.is_encoding_known(data.training, split)
-        reader.report_masks(split, reporter, is_known=is_known)
 
 
 def open_clips(
@@ -364,6 +274,8 @@ def move_to_device(batch: Sample, device: torch.device, model: str, data: Data) 
     }
     tensors |= {key: value.float() for key, value in frozen.select_features(tensors).items()}
     inputs = layout.lay_out_inputs(model, transforms.to_float(tensors, data))
-    sample = loader.fed(model, {**batch, **inputs})  # (B, T, ...) -> (B*T, ...) if it takes frames
+    sample = loader.to_network_input(
+        model, {**batch, **inputs}
+    )  # (B, T, ...) -> (B*T, ...) if it takes frames
     annotated_indices = batch["valid"].flatten().nonzero()[:, 0]
     return {**sample, "annotated": copy_to_device(annotated_indices, device)}

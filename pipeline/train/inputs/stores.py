@@ -25,7 +25,7 @@ from vsodpipe.store.reader import Store
 from vsodpipe.stream.reading import store_choice
 from vsodpipe.stream.reading.readers import is_zero_flow
 from vsodpipe.train.inputs.packing import StageStore, explain_why_not_packable
-from vsodpipe.train.outputs.run_folder import Job
+from vsodpipe.train.settings import Job
 
 
 def open_stores(
@@ -66,7 +66,7 @@ def open_stores(
         stores = list(map(_require_store, stage_stores))
     elif data.source == "files":
         if reads_soft_masks and source.store:
-            store_url = source.store[0]
+            store_url = source.store.url
             _warn_of_unread_soft_masks(job.open_store(store_url), reporter)
         return []
     else:  # "auto"

@@ -10,7 +10,7 @@ from vsodpipe.errors import VsodpipeError, shell
 from vsodpipe.io.files import write_bytes
 from vsodpipe.stream.loader import Sample
 from vsodpipe.train.optimisation.state import TrainState
-from vsodpipe.train.outputs.run_folder import Job, Position
+from vsodpipe.train.settings import Job, Position
 
 
 def check_loss(job: Job, state: TrainState, batch: Sample, position: Position, loss: float) -> None:

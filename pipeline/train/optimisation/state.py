@@ -32,18 +32,18 @@ class TrainState:
     scaler: torch.amp.GradScaler
     autocast: AbstractContextManager[Any]
     device: torch.device
-    average: nn.Module | None
+    ema_network: nn.Module | None
     """The network with the EMA of the weights, if the recipe uses one."""
     stage: Stage
     blocks: CheckpointedBlocks
     """The submodules to which gradient checkpointing applies."""
     labels: RefinedLabels | None = None
     """Predictions that replace the ground truth, if the recipe has `relabel_from`."""
-    best: float | None = None
+    best_metric: float | None = None
     """Best validation metric so far."""
     ema_updates: int = 0
     """Number of updates of the EMA."""
-    probabilities: bool = False
+    returns_probabilities: bool = False
     """Whether the user's own network returns probabilities instead of logits."""
     accumulate: int = 1
     """Micro-batches per step: those of the recipe, or more after running out of memory."""
@@ -55,7 +55,7 @@ class TrainState:
     @property
     def eval_network(self) -> nn.Module:
         """The network to validate and save: the EMA if there is one."""
-        return self.network if self.average is None else self.average
+        return self.network if self.ema_network is None else self.ema_network
 
     @property
     def is_mixed_precision(self) -> bool:
@@ -83,13 +83,15 @@ class TrainState:
             nn.utils.clip_grad_norm_(self.network.parameters(), optim.clip_norm)
         self.scaler.step(self.optimiser)
         self.scaler.update()
-        if self.average is not None:
+        if self.ema_network is not None:
             self.ema_updates += 1
             if self.stage.ema_from_start:
-                _update_ema(self.average, self.network, self.stage.ema, buffer_decay=self.stage.ema)
+                _update_ema(
+                    self.ema_network, self.network, self.stage.ema, buffer_decay=self.stage.ema
+                )
             else:  # warm up the decay, so that the EMA soon forgets the initial weights
                 decay = min(self.stage.ema, (1 + self.ema_updates) / (10 + self.ema_updates))
-                _update_ema(self.average, self.network, decay, buffer_decay=0)
+                _update_ema(self.ema_network, self.network, decay, buffer_decay=0)
 
     def no_sync_unless_last(self, *, is_last: bool) -> AbstractContextManager[Any]:
         """Return a context in which DDP synchronises gradients only for the last micro-batch."""
@@ -103,9 +105,9 @@ class TrainState:
             "optimiser": self.optimiser.state_dict(),
             "scaler": self.scaler.state_dict(),
             # With an EMA, that is saved as the model, so the trained weights are kept here.
-            "raw": None if self.average is None else self.network.state_dict(),
+            "raw": None if self.ema_network is None else self.network.state_dict(),
             "labels": None if self.labels is None else self.labels.state_dict(),
-            "best": self.best,
+            "best": self.best_metric,
             "moves": self.ema_updates,
             "accumulate": self.accumulate,
             "gradient_checkpointing": self.is_checkpointing,
@@ -121,7 +123,7 @@ class TrainState:
         self.optimiser.load_state_dict({**state["optimiser"], "param_groups": groups})
         if state["scaler"]:  # empty unless the run used fp16 so far
             self.scaler.load_state_dict(state["scaler"])
-        self.best = state["best"]
+        self.best_metric = state["best"]
         self.ema_updates = state["moves"]
         self.accumulate = state.get("accumulate", self.accumulate)
         self.is_checkpointing = state.get("gradient_checkpointing", self.is_checkpointing)
@@ -173,7 +175,7 @@ def create_state(
         scaler=scaler,
         autocast=autocast,
         device=torch_device,
-        average=average,
+        ema_network=average,
         stage=stage,
         blocks=blocks,
         labels=labels,

@@ -26,7 +26,7 @@ from vsodpipe.stream.loader import Sample
 from vsodpipe.train.inputs import stage_data as train_data
 from vsodpipe.train.optimisation import micro_batches, multiscale
 from vsodpipe.train.optimisation.state import TrainState
-from vsodpipe.train.outputs.run_folder import Job, Position
+from vsodpipe.train.settings import Job, Position
 
 TRIAL_STEPS = 3
 """Steps of a stage within which memory peaks, as the optimiser allocates its state. If one of them
@@ -102,9 +102,9 @@ def _compute_loss(model: str, state: TrainState, sample: Sample, epoch: int) -> 
     with state.autocast:
         output = state.forward(*(sample[key] for key in stage.data.inputs), **cached_features)
     if state.labels is not None and epoch >= state.labels.start:
-        logits = outputs.extract_logits(output, len(sample["gt"]), state.probabilities)
+        logits = outputs.extract_logits(output, len(sample["gt"]), state.returns_probabilities)
         state.labels.collect(sample, logits)
-    sample = {**sample, "probabilities": state.probabilities}
+    sample = {**sample, "probabilities": state.returns_probabilities}
     return module.loss(output, sample, stage.loss_weights)
 
 
@@ -164,7 +164,7 @@ def agree_on_micro_batches(job: Job, state: TrainState, batch: Sample, position:
 def detect_probabilities(
     model: str, state: TrainState, batch: Sample, say: Callable[[str], None]
 ) -> None:
-    """Set `state.probabilities` if the user's own network returns those instead of logits."""
+    """Set `state.returns_probabilities` if a user's network returns those instead of logits."""
     if not models.is_own(model) or hasattr(models.load(model), "objective"):
         return
     data = state.stage.data
@@ -179,6 +179,6 @@ def detect_probabilities(
             say,
         )
 
-    state.probabilities = micro_batches.retry_until_it_fits(
+    state.returns_probabilities = micro_batches.retry_until_it_fits(
         state, len(batch["key"]), probe, undo=lambda: None
     )

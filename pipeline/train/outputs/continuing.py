@@ -1,7 +1,7 @@
 """Check whether a `train` command matches an earlier run, which can then be resumed.
 
-`compare_recipes` and `compare_initial_weights` describe any mismatch with a given run folder.
-`find_interrupted` searches `runs/` for an unfinished run that matches.
+`find_interrupted` searches `runs/` for an unfinished run that matches. The `describe_*_mismatch`
+functions compare the command with one run, and return text for an error message.
 """
 
 from collections.abc import Iterator, Sequence
@@ -15,14 +15,14 @@ from vsodpipe.io import derived
 from vsodpipe.io.files import read_json
 from vsodpipe.models import recipe
 from vsodpipe.runtime import locks
-from vsodpipe.train.outputs import run_folder
-from vsodpipe.train.outputs.run_folder import Job
+from vsodpipe.train.outputs import run_folder, run_provenance
+from vsodpipe.train.settings import Job
 
 RUNS = Path("runs")
 """The folder of runs that are started without --run."""
 
 
-def compare_recipes(
+def describe_recipe_mismatch(
     saved_stages: Sequence[recipe.Stage], new_stages: Sequence[recipe.Stage]
 ) -> str | None:
     """Return how the stages of a command differ from those of a run; None if they do not."""
@@ -38,7 +38,7 @@ def compare_recipes(
     return None
 
 
-def compare_initial_weights(job: Job, run: Path) -> str | None:
+def describe_initial_weights_mismatch(job: Job, run: Path) -> str | None:
     """Return how `--init` differs from that of `run`; None if it does not."""
     recorded_weights: Any = read_json(run / record_files.RUN).get("initial_weights")
     # --init is recorded as {"file", "sha256"} or a list of such; other values mean no --init.
@@ -47,7 +47,9 @@ def compare_initial_weights(job: Job, run: Path) -> str | None:
     if not init_entries or not job.init:
         is_same = not init_entries and not job.init
     elif all(path.exists() for path in job.init):
-        digests = [run_folder.hash_file(file) for file in run_folder.locate_initial_weights(job)]
+        digests = [
+            run_provenance.hash_file(file) for file in run_provenance.locate_initial_weights(job)
+        ]
         is_same = digests == [entry.get("sha256") for entry in init_entries]
     else:  # a started run no longer needs the files, so they may be gone: compare the paths
         is_same = all(_is_below_any(Path(entry["file"]), job.init) for entry in init_entries)
@@ -69,7 +71,10 @@ def find_interrupted(job: Job) -> Path | None:
                 continue  # finished
             # This raises for a run of another network or on other data.
             stages = run_folder.read_saved_stages(run, job.model, job.source)
-            if not (compare_recipes(stages, job.stages) or compare_initial_weights(job, run)):
+            if not (
+                describe_recipe_mismatch(stages, job.stages)
+                or describe_initial_weights_mismatch(job, run)
+            ):
                 return run
     return None
 

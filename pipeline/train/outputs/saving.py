@@ -15,7 +15,7 @@ from vsodpipe.io.files import write_bytes
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.train.optimisation import divergence
 from vsodpipe.train.optimisation.state import TrainState
-from vsodpipe.train.outputs.run_folder import Job, Position
+from vsodpipe.train.settings import Job, Position
 from vsodpipe.train.stage_run import StageRun
 
 

@@ -12,8 +12,8 @@ from vsodpipe.runtime.progress import Counter
 from vsodpipe.stream.loader import Sample
 from vsodpipe.train.optimisation import divergence
 from vsodpipe.train.optimisation.state import TrainState
-from vsodpipe.train.outputs.run_folder import Position
 from vsodpipe.train.outputs.throughput import Throughput
+from vsodpipe.train.settings import Position
 from vsodpipe.train.stage_run import StageRun
 
 

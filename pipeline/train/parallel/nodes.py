@@ -18,9 +18,9 @@ from vsodpipe.models import recipe
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.stream.loader import Clips
 from vsodpipe.train.inputs.splits import StageData
-from vsodpipe.train.outputs import run_folder
-from vsodpipe.train.outputs.run_folder import Job, Position
+from vsodpipe.train.outputs import run_folder, run_provenance
 from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train.settings import Job, Position
 
 
 def share_saved_stages(
@@ -74,7 +74,7 @@ def check_same_data(job: Job, data: Sequence[StageData]) -> None:
     """Raise UsageError on all ranks unless their datasets have the same content."""
     if job.ranks.world == 1:
         return
-    values = job.ranks.run_on_each(lambda: run_folder.identify_data(job, data))
+    values = job.ranks.run_on_each(lambda: run_provenance.identify_data(job, data))
     _check_agreement(job.ranks, "data", values, _SAME_DATA)
 
 
@@ -82,7 +82,7 @@ def check_same_position(job: Job, clips: Sequence[Clips], position: Position) ->
     """Raise UsageError on all ranks unless the same samples come next, from the same stores."""
     if job.ranks.world == 1:
         return
-    values: dict[str, Any] = {**asdict(position), **run_folder.describe_stores(clips)}
+    values: dict[str, Any] = {**asdict(position), **run_provenance.describe_stores(clips)}
     for stage, stage_clips in zip(job.stages, clips, strict=True):
         values[f"samples of stage {stage.name}"] = stage_clips.state(epoch=0, step=0).order
     _check_agreement(job.ranks, "position in the data", values, _SAME_DATA)

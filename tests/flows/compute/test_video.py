@@ -115,11 +115,11 @@ def test_every_direction_gap_and_tail(tmp_path: Path, gap: int, tail: str, count
             assert {p.name for p in (tmp_path / "S/a").iterdir()} == {"RGB"}
             continue
         done = run(video, options)
-        assert done.entries == flow_video.count_entries(count, options)
+        assert done.entry_count == flow_video.count_entries(count, options)
         for way, name in (("forward", "FLOW_FLO"), ("backward", "FLOW_BACKWARD_FLO")):
             wanted = expected(LEVELS[:count], way, gap, tail)
             assert pairs(tmp_path / "S/a" / name) == (wanted if way in options.directions else {})
-            assert done.entries == len(wanted)
+            assert done.entry_count == len(wanted)
 
 
 @pytest.mark.slow
@@ -138,7 +138,7 @@ def test_both_directions_in_all_formats_are_computed_once(tmp_path: Path) -> Non
     for output in todo:
         record = flow_record.read_metadata(output.folder)
         assert record is not None and record["direction"] == output.way
-        assert ("colour" in record) == (output.form == "jpg")
+        assert ("colour" in record) == (output.format_name == "jpg")
         kinds.add(record["fingerprint"])
     assert len(kinds) == 8
     folder, way = tmp_path / "S/a", expected(LEVELS, "backward", 1, "backward")
@@ -163,7 +163,7 @@ def test_only_missing_flow_is_written(tmp_path: Path) -> None:
     write(video, engine, options, todo, nothing)
     assert {p.name for p in (tmp_path / "S/a").iterdir()} == {"RGB", "FLOW_BACKWARD_FLO"}
     assert engine.calls == 5
-    assert write(video, engine, options, (), nothing).entries == 5
+    assert write(video, engine, options, (), nothing).entry_count == 5
 
 
 def test_the_default_record_is_unchanged() -> None:
@@ -174,7 +174,7 @@ def test_the_default_record_is_unchanged() -> None:
         **{"version": 1, "engine": {"engine": "dis"}, "direction": "forward", "gap": 1},
         **{"tail": "backward", "colour": "frame", "format": "jpeg 95 4:4:4"},
     }
-    assert output.record == flow_record.add_fingerprint(record) and list(output.record)[
+    assert output.metadata == flow_record.add_fingerprint(record) and list(output.metadata)[
         :-1
     ] == list(record)
     for thing in (output, FlowOptions(), WrittenFlow(1, 2.0, 3)):
@@ -279,7 +279,7 @@ def test_frames_without_motion_are_counted(tmp_path: Path) -> None:
         )
     remove(tmp_path / "S/a/FLOW")
     still = [np.zeros((16, 24, 2), np.float32)] * 4
-    assert run(video, FlowOptions("repeat", "video"), Given(still)).still == 5
+    assert run(video, FlowOptions("repeat", "video"), Given(still)).still_count == 5
     assert images.read_image(tmp_path / "S/a/FLOW/f003.jpg").min() == 255
 
 

@@ -13,7 +13,7 @@ from vsodpipe.flows import Flow
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.files import write_flo, write_kitti
 from vsodpipe.flows.foreign import adoption, vector_files
-from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import split_of
@@ -129,8 +129,8 @@ def test_the_remedy_suits_the_location_of_the_data(
 ) -> None:
     (tmp_path / "data root/A").mkdir(parents=True)
     command = shell("vsodpipe", "flow", "A", "--data", tmp_path / "data root")
-    assert command in flow_record.format_remedy("A", tmp_path / "data root")
-    assert "vsodpipe import" in flow_record.format_remedy("B", tmp_path / "data root")
-    assert "vsodpipe import" in flow_record.format_remedy("B", "https://example.org/data")
+    assert command in format_flow_remedy("A", tmp_path / "data root")
+    assert "vsodpipe import" in format_flow_remedy("B", tmp_path / "data root")
+    assert "vsodpipe import" in format_flow_remedy("B", "https://example.org/data")
     monkeypatch.setenv("VSODPIPE_DATA", str(tmp_path / "data root"))
-    assert flow_record.format_remedy("A", "x") == "Run: vsodpipe flow A, then vsodpipe manifest."
+    assert format_flow_remedy("A", "x") == "Run: vsodpipe flow A, then vsodpipe manifest."

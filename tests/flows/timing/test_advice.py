@@ -80,7 +80,7 @@ def announce(engine, work, workers=1):
 
 
 def list_trials(engine, work=None):
-    found = advice.advise(engine, work or plan_work(), is_dry_run=True)
+    found = advice.estimate_and_advise(engine, work or plan_work(), is_dry_run=True)
     return {trial.options: trial for trial in found.trials}
 
 
@@ -145,7 +145,7 @@ def test_a_setting_that_fails_is_shown_as_such(machine):
 def test_random_weights_give_times_but_no_errors(machine):
     engine = create()
     engine.is_trained = False
-    lines = advice.advise(engine, plan_work(), is_dry_run=True).format_lines()
+    lines = advice.estimate_and_advise(engine, plan_work(), is_dry_run=True).format_lines()
     assert lines[0].endswith("frames.") and len(lines) == 4
     assert all("error is unknown" in line for line in lines[1:])
 

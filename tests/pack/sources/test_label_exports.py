@@ -36,7 +36,7 @@ def test_an_export_of_roboflow_has_its_masks(form: str, masks: str | None) -> No
     fingerprint = Store("s.zarr").fingerprint
     commands.pack("export", masks=masks, out="s.zarr")
     assert Store("s.zarr").fingerprint == fingerprint
-    assert changes.compare_store(Store("s.zarr")) is None
+    assert changes.find_store_change(Store("s.zarr")) is None
     commands.store("s.zarr", check=True)
 
 
@@ -68,10 +68,10 @@ def test_a_corrected_export_is_noticed_and_packed_again() -> None:
     sample = vsodpipe.VideoDataset("s.zarr", keys=("img", "object_ids"))[0]
     assert np.array_equal(sample["object_ids"].numpy().squeeze(), IDS)
     write_coco(["cat", "__ignore__"])
-    change = changes.compare_store(Store("s.zarr"))
+    change = changes.find_store_change(Store("s.zarr"))
     assert change and change.commands == ["vsodpipe pack clips/cat --out s.zarr --masks drawn.json"]
     commands.pack("clips/cat", masks="drawn.json", out="s.zarr")
-    assert changes.compare_store(Store("s.zarr")) is None
+    assert changes.find_store_change(Store("s.zarr")) is None
     sample = vsodpipe.VideoDataset("s.zarr", keys=("img", "gt", "ignore"))[0]
     assert np.array_equal(sample["gt"].numpy().squeeze(), FIRST)
     assert np.array_equal(sample["ignore"].numpy().squeeze(), SECOND)

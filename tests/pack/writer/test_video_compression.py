@@ -22,7 +22,13 @@ from vsodpipe.pack import summary
 from vsodpipe.pack.sources.decoded import decode
 from vsodpipe.pack.writer import shard_writer
 from vsodpipe.provenance.records import store_record
-from vsodpipe.resolve.differences import Difference, Inputs, Kind, Need, compare
+from vsodpipe.resolve.differences import (
+    Difference,
+    InputHashes,
+    Kind,
+    StoreRequirements,
+    find_store_differences,
+)
 from vsodpipe.store import h264
 from vsodpipe.store.reader import Store
 
@@ -295,10 +301,14 @@ def test_a_store_does_not_stand_in_for_other_flow_images(run, data_root):
     run("pack", "TINY_train", "--flow", "vectors", "--size", "32")
     store = Store("datasets/TINY_train.zarr")
     split = read_manifest("manifests/tiny.json").split("TINY_train")
-    assert Difference(Kind.OTHER_FLOW) not in compare(store, split, False, Inputs({}, {}), Need())
+    assert Difference(Kind.OTHER_FLOW) not in find_store_differences(
+        store, split, False, InputHashes({}, {}), StoreRequirements()
+    )
     for change in ({"gap": 2}, {"colour": "video"}):
         other = split.model_copy(update={"flow": {**split.flow, **change}})
-        assert Difference(Kind.OTHER_FLOW) in compare(store, other, False, Inputs({}, {}), Need())
+        assert Difference(Kind.OTHER_FLOW) in find_store_differences(
+            store, other, False, InputHashes({}, {}), StoreRequirements()
+        )
 
 
 @pytest.mark.slow

@@ -19,7 +19,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.reading import whole_video
-from vsodpipe.stream.reading.readers import Packing
+from vsodpipe.stream.reading.readers import StoreFacts
 from vsodpipe.stream.sampling.clip_samplers import Anchor
 from vsodpipe.stream.spec import specify_stage
 
@@ -32,7 +32,7 @@ class Accelerating(Made):
 
     @property
     def packing(self):
-        return Packing("", "", None, {"vectors": {"gap": self.gap}})
+        return StoreFacts("", "", None, {"vectors": {"gap": self.gap}})
 
     def cuts(self, video):
         return [8]

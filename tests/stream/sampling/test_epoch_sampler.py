@@ -16,7 +16,7 @@ from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.stream import loader
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.reading.prefetch import ShardWindow
-from vsodpipe.stream.reading.readers import Packing
+from vsodpipe.stream.reading.readers import StoreFacts
 from vsodpipe.stream.sampling import clip_samplers, order
 from vsodpipe.stream.spec import specify_stage
 from vsodpipe.stream.transforms import clip_tensors
@@ -172,7 +172,7 @@ def test_all_remaining_samples_are_downloaded_ahead(start):
 def test_vectors_are_composed_only_for_clips_that_skip_frames(frame_step, expected):
     class Vectors(Made):
         has_vectors = True
-        packing = Packing("", "", None, {"vectors": None})
+        packing = StoreFacts("", "", None, {"vectors": None})
 
         def read_clips(self, clips, out, *_, **__):
             for array in out.values():

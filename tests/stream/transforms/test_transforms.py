@@ -18,7 +18,7 @@ from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.flows.colour import flow_to_picture, turned
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.reading import readers
+from vsodpipe.stream.reading.file_reader import FileReader
 from vsodpipe.stream.transforms import augmentation, clip_tensors, flow_changes
 from vsodpipe.stream.transforms.state import TransformState, use_state
 from vsodpipe.stream.transforms.tensor_types import Flow
@@ -198,7 +198,7 @@ def test_looked_up_colours_equal_the_formula(mirrored, angle):
 @pytest.mark.parametrize("soft", [False, True])
 def test_augmentations_equal_those_of_torchvision(source, size, soft):
     reference = runpy.run_path(str(ROOT / "benchmarks/stream_augment.py"))["augment"]
-    files = readers.FileReader(source, source.split("TINY_train"))
+    files = FileReader(source, source.split("TINY_train"))
     clip = files.load_clip(0, [0, 1], ("img", "flow", "gt"), soft=soft)
     options = models.stages("dbsnet")["finetune"].augment
     for seed in range(12):

@@ -27,11 +27,15 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream.loader import Clips
+from vsodpipe.train import epoch_loop
 from vsodpipe.train import loop as train_loop
 from vsodpipe.train.a2s import chain as a2s_chain
+from vsodpipe.train.a2s import chain_options
+from vsodpipe.train.inputs import data_report
 from vsodpipe.train.inputs import stage_data as train_data
-from vsodpipe.train.outputs import run_folder
+from vsodpipe.train.outputs import run_provenance
 from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train.settings import Job
 
 Run = Callable[..., tuple[int, str, str]]
 SIZE = (48, 64)
@@ -124,7 +128,7 @@ def test_a_missing_second_image_is_zero(mini: Source, quiet: Reporter) -> None:
         assert found["thermal"][3:].mean() > 0.3 and not found["thermal"][:3].any()
         assert not found["flow"].any()
     chosen = train_data.select_data(stage, mini)
-    assert train_data.describe_data(stage, chosen)[0].split("; ")[1:4] == [
+    assert data_report.describe_data(stage, chosen)[0].split("; ")[1:4] == [
         "depth for the loss: RGBD-TR_train",
         "flow for the loss: none",
         "thermal for the loss: VT5000_train",
@@ -143,7 +147,7 @@ def test_stage_1_needs_no_ground_truth(tmp_path: Path, quiet: Reporter) -> None:
     source = read_manifest(write_manifest(made, tmp_path, tmp_path / "d")[0])
     stage = models.stages("a2s")["d"]
     assert not stage.data.labels and stage.data.aux_inputs == ("depth",)
-    job = run_folder.Job("a2s", source, (stage,), tmp_path / "run", "cpu", 0)
+    job = Job("a2s", source, (stage,), tmp_path / "run", "cpu", 0)
     small = replace(stage, data=replace(stage.data, size=(32, 32)), batch=1)
     clips = train_data.open_clips(
         small, train_data.select_data(small, source), job, Distributed(), quiet
@@ -187,7 +191,7 @@ def test_the_chain_of_rgb_d(
             assert linked.samefile(mini.path(str(getattr(own.frames[0], key)))), key
     whose = json.loads((run / "pseudo-d" / "provenance.json").read_text())["settings"]
     weights = run / "stage1" / "checkpoints" / "last.pt"
-    assert whose["checkpoint_sha256"] == run_folder.hash_file(weights)
+    assert whose["checkpoint_sha256"] == run_provenance.hash_file(weights)
     assert whose["crf"]["name"] == "a2s" and whose["crf"]["iterations"] == 10
     assert crf.find("a2s").median == whose["crf"]["median"]
     # all parts exist, so nothing is computed again
@@ -226,10 +230,10 @@ def test_a_chain_that_was_killed_continues(
     mini: Source, tmp_path: Path, quiet: Reporter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assignments = ("steps_per_epoch=1", "data.size=[64,64]", "data.source=files", "relabel_from=0")
-    options = a2s_chain.ChainOptions("t", "debug", assignments)
+    options = chain_options.ChainOptions("t", "debug", assignments)
 
-    def chain(name: str) -> a2s_chain.Chain:
-        return a2s_chain.Chain(options, mini, tmp_path / name, "cpu", 0)
+    def chain(name: str) -> chain_options.Chain:
+        return chain_options.Chain(options, mini, tmp_path / name, "cpu", 0)
 
     whole = a2s_chain.run_parts(chain("whole"), quiet)
     video, calls = manifest_maps._predict_video, []
@@ -244,7 +248,7 @@ def test_a_chain_that_was_killed_continues(
     with pytest.raises(KeyboardInterrupt):
         a2s_chain.run_parts(chain("cut"), quiet)
     assert not (tmp_path / "cut" / "pseudo-t" / "pseudo.json").exists()
-    assert a2s_chain.read_options(tmp_path / "cut") == options
+    assert chain_options.read_options(tmp_path / "cut") == options
     # killed in stage 2 before its first step
     write_bytes(tmp_path / "cut" / "stage2-t" / "checkpoints" / "last.pt", b"half")
     assert a2s_chain.run_parts(chain("cut"), quiet) == whole
@@ -389,7 +393,7 @@ def test_hints_can_be_pasted(
     place = tmp_path / "my manifest.json"
     text = json.loads(Path(mini.file).read_text()) | {"root": "datasets"}
     place.write_text(json.dumps(text))
-    real, calls = train_loop.train_step, []
+    real, calls = epoch_loop.train_step, []
 
     def killed(*given: object) -> float:
         calls.append(given)
@@ -397,7 +401,7 @@ def test_hints_can_be_pasted(
             raise KeyboardInterrupt
         return real(*given)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(train_loop, "train_step", killed)
+    monkeypatch.setattr(epoch_loop, "train_step", killed)
     call = ("train", "a2s-v2", "--task", "t", "--manifest", place, "--run", "my run", *SMALL)
     code, _, err = vsodpipe(*call)
     assert code == 130

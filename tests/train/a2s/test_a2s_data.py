@@ -30,7 +30,7 @@ from vsodpipe.predict.inference.batches import load_sample
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.reading.readers import FileReader
+from vsodpipe.stream.reading.file_reader import FileReader
 from vsodpipe.train.inputs import stage_data as train_data
 
 Expected = dict[str, NDArray[Any]]

@@ -15,11 +15,13 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.recipe import Augment
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.train import epoch_loop
 from vsodpipe.train import loop as train_loop
 from vsodpipe.train.a2s.relabel import RefinedLabels
 from vsodpipe.train.optimisation import step as step_module
 from vsodpipe.train.outputs import run_folder
 from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train.settings import Job
 
 QUIET = Reporter(quiet=True)
 SMALL = ("data.datasets=['TINY_train']", "data.size=[32,32]", "batch=3", "steps_per_epoch=0")
@@ -103,9 +105,9 @@ def test_processes_share_their_labels(monkeypatch: pytest.MonkeyPatch) -> None:
     assert len(both[0]) == 2 and equal(both[0].state_dict(), both[1].state_dict())
 
 
-def job(source: Source, run: Path, *assignments: str) -> run_folder.Job:
+def job(source: Source, run: Path, *assignments: str) -> Job:
     stage = recipe.override(models.stages("cornet")["debug"], [*SMALL, *assignments])
-    return run_folder.Job("cornet", source, (stage,), run, "cpu", 0)
+    return Job("cornet", source, (stage,), run, "cpu", 0)
 
 
 def equal(a: Any, b: Any) -> bool:
@@ -121,7 +123,7 @@ def test_a_run_killed_among_refined_labels_continues_with_them(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Nine frames, three steps per epoch, three epochs; the third uses labels of the second."""
-    monkeypatch.setattr(train_loop, "SAVE_SECONDS", 0.0)
+    monkeypatch.setattr(epoch_loop, "SAVE_SECONDS", 0.0)
     given = ("epochs=3", "relabel_from=1", "augment.flip=0.5")
     real, seen = step_module._compute_loss, []
 
@@ -137,7 +139,7 @@ def test_a_run_killed_among_refined_labels_continues_with_them(
     ]  # fmt: skip
     by_epoch = [sum(gt for e, _, gt in seen if e == epoch) for epoch in range(3)]
     assert by_epoch[0] == by_epoch[1] != by_epoch[2], "wrong number of foreground pixels"
-    step = train_loop.train_step
+    step = epoch_loop.train_step
     taken: list[int] = []
 
     def killed(*arguments: Any) -> float:
@@ -146,11 +148,11 @@ def test_a_run_killed_among_refined_labels_continues_with_them(
         taken.append(1)
         return step(*arguments)
 
-    monkeypatch.setattr(train_loop, "train_step", killed)
+    monkeypatch.setattr(epoch_loop, "train_step", killed)
     begun = job(source, tmp_path / "killed", *given)
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(begun, QUIET)
-    monkeypatch.setattr(train_loop, "train_step", step)
+    monkeypatch.setattr(epoch_loop, "train_step", step)
     assert len(checkpoint.read(begun.last, "cornet").training["labels"]["names"]) == 3
     resumed = replace(
         begun, stages=run_folder.read_saved_stages(begun.run, "cornet", source), workers=1
@@ -171,5 +173,5 @@ def test_recipes_that_cannot_refine_labels(source: Source, tmp_path: Path) -> No
     stage = recipe.override(models.stages("a2s")["debug"], [*SMALL, "data.labels=true"])
     stage = replace(stage, relabel_from=0)
     with pytest.raises(UsageError, match="a2s does not use labels"):
-        train_loop.train(run_folder.Job("a2s", source, (stage,), tmp_path / "run", "cpu", 0), QUIET)
+        train_loop.train(Job("a2s", source, (stage,), tmp_path / "run", "cpu", 0), QUIET)
     assert not (tmp_path / "run").exists()

@@ -8,7 +8,7 @@ from torchvision.transforms import v2
 import vsodpipe as vp
 from vsodpipe.errors import UsageError
 from vsodpipe.models import checkpoint
-from vsodpipe.train import loop
+from vsodpipe.train import epoch_loop
 
 NORMALISATION = {"data.mean": (0.5, 0.5, 0.5), "data.std": (0.25, 0.25, 0.25)}
 
@@ -71,7 +71,7 @@ def test_threads_and_an_interruption_do_not_change_the_weights(fit, monkeypatch)
     hooks = {"clip_sampler": lambda anchor, rng: rng.choice(anchor.shot, 2)}
     network = make_network([], frames_per_clip=2, sample_transform=v2.RandomCrop(24), **hooks)
     whole = checkpoint.read(fit(network, "whole", threads=0), "Net").state_dict
-    train_step = loop.train_step
+    train_step = epoch_loop.train_step
 
     def stop_in_second_epoch(job, state, batch, position):
         if position.epoch and position.step:
@@ -79,7 +79,7 @@ def test_threads_and_an_interruption_do_not_change_the_weights(fit, monkeypatch)
         return train_step(job, state, batch, position)
 
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
-        patch.setattr(loop, "train_step", stop_in_second_epoch)
+        patch.setattr(epoch_loop, "train_step", stop_in_second_epoch)
         fit(network)
     torch.testing.assert_close(
         checkpoint.read(fit(network), "Net").state_dict, whole, rtol=0, atol=0

@@ -10,7 +10,7 @@ import torch
 
 from helpers.slow import slow_except
 from vsodpipe.store.reader import Store
-from vsodpipe.train import loop
+from vsodpipe.train import epoch_loop
 
 STORE = "datasets/TINY_train.exact.zarr"
 SOFT = "data.masks=soft"
@@ -24,7 +24,7 @@ def blur_mask(file):
 def train(vsodpipe, with_flow, monkeypatch):
     """Train; return the messages, and the batches that the network has seen."""
     blur_mask(with_flow / "TINY_train/cube/GT/00002.png")
-    train_step = loop.train_step
+    train_step = epoch_loop.train_step
     numbers = count()
 
     def run(*settings, manifest="TINY_train", network="plainnet"):
@@ -34,7 +34,7 @@ def train(vsodpipe, with_flow, monkeypatch):
             batches.append({k: v.clone() for k, v in batch.items() if torch.is_tensor(v)})
             return train_step(job, state, batch, position)
 
-        monkeypatch.setattr(loop, "train_step", record_step)
+        monkeypatch.setattr(epoch_loop, "train_step", record_step)
         words = [word for setting in ("epochs=1", *settings) for word in ("--set", setting)]
         words += ["--stage", "debug", "--run", f"run{next(numbers)}"]
         code, _, err = vsodpipe("train", network, "--manifest", manifest, *words)

@@ -12,7 +12,7 @@ from vsodpipe.errors import UsageError
 from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.resolve.names import open_source
 from vsodpipe.store.reader import Store
-from vsodpipe.train import loop
+from vsodpipe.train import epoch_loop, loop
 from vsodpipe.train.inputs import packing, stores
 
 STORE = Path("datasets/TINY_train.32x32.zarr")
@@ -93,7 +93,7 @@ def test_a_run_that_began_on_files_resumes_on_files(train, monkeypatch, masks):
 
     with monkeypatch.context() as patch:
         set_free_bytes(patch, 1)
-        patch.setattr(loop, "train_step", interrupt)
+        patch.setattr(epoch_loop, "train_step", interrupt)
         train(*words, code=130)
     assert "because the run began with them" in train(*words)
     assert not list(STORE.parent.glob("*.zarr"))
@@ -170,7 +170,7 @@ def test_an_interrupted_run_keeps_its_store_until_it_is_deleted(train, monkeypat
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch:
-        patch.setattr(loop, "train_step", interrupt)
+        patch.setattr(epoch_loop, "train_step", interrupt)
         train("--run", "first", code=130)
     correct_mask()
     assert f"streams from {SECOND}" in train() and STORE.exists()

@@ -15,8 +15,8 @@ from vsodpipe.train.inputs.stage_data import move_to_device
 from vsodpipe.train.optimisation import micro_batches, multiscale, step
 from vsodpipe.train.optimisation import state as train_state
 from vsodpipe.train.optimisation.gradient_checkpointing import CheckpointedBlocks
-from vsodpipe.train.outputs.run_folder import Position
 from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train.settings import Position
 
 JOB = SimpleNamespace(model="Noisy", ranks=Distributed())
 
@@ -78,7 +78,7 @@ def test_each_scale_takes_a_step_and_the_loss_is_their_mean(batch):
     masks = batch["gt"], F.interpolate(batch["gt"], 64, mode="bilinear")
     assert loss.allclose(sum(map(F.binary_cross_entropy_with_logits, outputs, masks)) / 2)
     assert (state.ema_updates, state.steps_since_start) == (2, 1)
-    assert state.average.body[0].running_mean.equal(state.network.body[0].running_mean)
+    assert state.ema_network.body[0].running_mean.equal(state.network.body[0].running_mean)
 
 
 @pytest.mark.parametrize("scale, size", [(1, (20, 500)), (0.5, (32, 256)), (3, (64, 1504))])
@@ -170,11 +170,15 @@ def test_a_loaded_state_goes_on_like_the_saved_one(batch):
     saved, loaded = states = [make_state("ema=0.9", "relabel_from=0") for _ in range(2)]
     for state in states:
         state.scaler = torch.amp.GradScaler("cpu", 4, growth_interval=1)
-    saved.best, saved.accumulate, saved.is_checkpointing = 0.5, 2, True
+    saved.best_metric, saved.accumulate, saved.is_checkpointing = 0.5, 2, True
     step.train_step(JOB, saved, batch, Position())
-    loaded.average.load_state_dict(saved.eval_network.state_dict())
+    loaded.ema_network.load_state_dict(saved.eval_network.state_dict())
     loaded.load_state_dict(deepcopy(saved.state_dict()))
-    assert (loaded.best, loaded.is_checkpointing, loaded.scaler.get_scale()) == (0.5, True, 8)
+    assert (loaded.best_metric, loaded.is_checkpointing, loaded.scaler.get_scale()) == (
+        0.5,
+        True,
+        8,
+    )
     for state in states:
         step.train_step(JOB, state, batch, Position(step=1))
     assert_same_weights(saved.eval_network, loaded.eval_network)

@@ -16,9 +16,10 @@ from vsodpipe.manifest.schema import Frame, Split, Video
 from vsodpipe.models import checkpoint
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import loop, validate
+from vsodpipe.train import epoch_loop, loop, validate
 from vsodpipe.train.inputs import data_hashes
 from vsodpipe.train.outputs import loggers, run_folder
+from vsodpipe.train.settings import Position
 
 
 @pytest.fixture
@@ -34,14 +35,14 @@ def job(source, tmp_path, monkeypatch):
 @pytest.fixture
 def interrupted(job, quiet, monkeypatch):
     """That job, stopped by a signal in its third step."""
-    train_step = loop.train_step
+    train_step = epoch_loop.train_step
 
     def signal_once(job, state, batch, position):
-        if position == run_folder.Position(0, 1, 0):
+        if position == Position(0, 1, 0):
             signal.raise_signal(signal.SIGINT)
         return train_step(job, state, batch, position)
 
-    monkeypatch.setattr(loop, "train_step", signal_once)
+    monkeypatch.setattr(epoch_loop, "train_step", signal_once)
     with pytest.raises(KeyboardInterrupt):
         loop.train(job, quiet)
     return job
@@ -94,8 +95,8 @@ def test_checkpoints_events_and_logs_follow_the_progress(interrupted, monkeypatc
 )
 def test_a_run_saves_after_each_epoch_and_when_overdue(job, quiet, monkeypatch, seconds, expected):
     save_last = Mock()
-    monkeypatch.setattr(loop, "SAVE_SECONDS", seconds)
-    monkeypatch.setattr(loop.saving, "save_last", save_last)
+    monkeypatch.setattr(epoch_loop, "SAVE_SECONDS", seconds)
+    monkeypatch.setattr(epoch_loop.saving, "save_last", save_last)
     stage = job.stages[0]
     stage = replace(stage, validate=replace(stage.validate, every=2))
     loop.train(replace(job, stages=(stage,)), quiet)

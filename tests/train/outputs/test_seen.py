@@ -15,9 +15,11 @@ from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.train import epoch_loop
 from vsodpipe.train import loop as train_loop
+from vsodpipe.train.inputs import data_report
 from vsodpipe.train.inputs import stage_data as train_data
-from vsodpipe.train.outputs import run_folder
+from vsodpipe.train.outputs import run_provenance
 
 QUIET = Reporter(quiet=True)
 
@@ -65,7 +67,7 @@ def test_held_out_videos_are_not_seen(source: Source, tmp_path: Path) -> None:
 def test_checkpoints_record_their_progress(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    real, taken = train_loop.train_step, []
+    real, taken = epoch_loop.train_step, []
 
     def killed(*arguments: object) -> float:
         taken.append(1)
@@ -73,14 +75,14 @@ def test_checkpoints_record_their_progress(
             raise KeyboardInterrupt
         return real(*arguments)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(train_loop, "train_step", killed)
+    monkeypatch.setattr(epoch_loop, "train_step", killed)
     run = tmp_path / "run"
     given = ("epochs=40", "steps_per_epoch=4", "validate.split=TINY_test", "validate.every=2")
     with pytest.raises(KeyboardInterrupt):
         train_loop.train(job(source, run, *given), QUIET)
     assert trained.describe_unfinished(read(run)) == "epoch 2 of 40"
     assert trained.describe_unfinished(read(run, "best")) == "epoch 2 of 40"
-    monkeypatch.setattr(train_loop, "train_step", real)
+    monkeypatch.setattr(epoch_loop, "train_step", real)
     whole = tmp_path / "whole"
     chain = job(source, whole, "epochs=2", "steps_per_epoch=1", "validate.split=TINY_test")
     chain = replace(chain, stages=(chain.stages[0], replace(chain.stages[0], name="second")))
@@ -92,7 +94,7 @@ def test_checkpoints_record_their_progress(
 
 def told(source: Source, *assignments: str) -> str:
     (stage,) = stages(*assignments)
-    return "\n".join(train_data.describe_data(stage, train_data.select_data(stage, source)))
+    return "\n".join(data_report.describe_data(stage, train_data.select_data(stage, source)))
 
 
 def test_best_weights_chosen_on_test_videos_are_reported(source: Source) -> None:
@@ -116,7 +118,7 @@ def test_flow_records_are_those_of_the_videos_that_are_trained_on(source: Source
     (stage,) = stages('data.datasets=["DUTS_train", "TINY_train"]', "data.clip=1")
     feeds = [train_data.select_data(stage, given)]
     clips = [SimpleNamespace(readers=(), count_by_dataset=lambda: [2, 9])]
-    origin = run_folder.build_provenance(
+    origin = run_provenance.build_provenance(
         replace(job(given, Path("r")), stages=(stage,)), feeds, clips
     )
     assert origin["flow_records"] == {"TINY_train": first.flow}

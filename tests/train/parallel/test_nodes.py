@@ -14,18 +14,18 @@ pytestmark = pytest.mark.slow
 
 PLUGIN = f"""
 from vsodpipe.models import networks
-from vsodpipe.train import loop
+from vsodpipe.train import epoch_loop
 networks.__path__.append({str(TESTS / "extra_models")!r})
-loop.SAVE_SECONDS = 0.0
+epoch_loop.SAVE_SECONDS = 0.0
 """
 KILL = """
 import os, signal
-real = loop.train_step
+real = epoch_loop.train_step
 def step(job, state, batch, position):
-    if job.ranks.rank == 1 and position == loop.Position(1, 1, 1):
+    if job.ranks.rank == 1 and position == epoch_loop.Position(1, 1, 1):
         os.kill(os.getpid(), signal.SIGKILL)
     return real(job, state, batch, position)
-loop.train_step = step
+epoch_loop.train_step = step
 """
 
 

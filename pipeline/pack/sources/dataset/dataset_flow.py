@@ -1,7 +1,8 @@
 """Inspecting the flow files that `vsodpipe flow` or another program has written for a dataset.
 
-The planner asks `DatasetFlow` whether `pack` can copy these files (`find_misfit`), and which files
-have to be computed first (`plan_completion`). The answers come from the `flow.json` of each video.
+The planner asks `DatasetFlow` whether `pack` can copy these files (`find_mismatch`), and which
+files have to be computed first (`plan_completion`). The answers come from the `flow.json` of each
+video.
 """
 
 from collections.abc import Mapping, Sequence
@@ -17,6 +18,7 @@ from vsodpipe.flows.compute.compute_video import find_video_cuts
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.cuts import read_cuts
 from vsodpipe.resolve.store_inputs import VECTOR_FORMATS
 from vsodpipe.store.settings import Flow
 
@@ -31,7 +33,7 @@ _FLOW_ONLY_OPTIONS = ("gap", "tail", "colour")
 """Options of `vsodpipe flow` that `pack` does not have."""
 
 
-class Misfit(StrEnum):
+class FlowMismatch(StrEnum):
     """Why flow files cannot fill a store."""
 
     NO_VECTORS = "have no vectors"
@@ -42,22 +44,22 @@ class Misfit(StrEnum):
 
 
 @dataclass(frozen=True)
-class FlowFiles:
+class FlowInFormat:
     """The flow of a dataset in one file format."""
 
-    form: str
+    format_name: str
     """The name of the file format, a key of `FLOW_FORMATS`."""
     records: list[dict[str, Any]]
     """The flow.json of each video that has one."""
 
 
 @dataclass(frozen=True)
-class Completion:
+class MissingFlow:
     """The flow that a dataset's files lack."""
 
     jobs: tuple[flow_job.JobOptions, ...]
     """The jobs of `vsodpipe flow` that compute the missing files like the existing ones."""
-    videos: int
+    video_count: int
     """The number of videos without flow."""
 
 
@@ -108,19 +110,19 @@ class DatasetFlow:
 
     def list_recorded_cut_videos(self) -> list[str]:
         """Return the videos in which `vsodpipe flow` has found cuts."""
-        return [video.name for video in self._videos if flow_record.read_cuts(video)]
+        return [video.name for video in self._videos if read_cuts(video)]
 
     def find_cut_videos(self) -> list[str]:
         """Return the videos with cuts. This reads the frames of videos without recorded cuts."""
         names = []
         for video in self._videos:
-            cuts = flow_record.read_cuts(video)
+            cuts = read_cuts(video)
             has_cuts = bool(find_video_cuts(video) if cuts is None else cuts)
             if has_cuts:
                 names.append(video.name)
         return names
 
-    def find_misfit(self, flow: Flow, engine: Mapping[str, Any]) -> Misfit | None:
+    def find_mismatch(self, flow: Flow, engine: Mapping[str, Any]) -> FlowMismatch | None:
         """Return why the flow files cannot be copied into a store; None if they can.
 
         Args:
@@ -130,16 +132,18 @@ class DatasetFlow:
         for formats in reversed(NEEDED_FORMATS[flow]):
             files = self._find_files(formats)
             if files is None:
-                return Misfit.NO_VECTORS if formats == VECTOR_FORMATS else Misfit.NO_IMAGES
+                return (
+                    FlowMismatch.NO_VECTORS if formats == VECTOR_FORMATS else FlowMismatch.NO_IMAGES
+                )
             if not all(_is_same_engine(r.get("engine", {}), engine) for r in files.records):
-                return Misfit.OTHER_ENGINE
+                return FlowMismatch.OTHER_ENGINE
             if any("store" in record for record in files.records):  # resized, and perhaps lossy
-                return Misfit.UNPACKED
+                return FlowMismatch.UNPACKED
             if len({record["fingerprint"] for record in files.records}) > 1:
-                return Misfit.MIXED
+                return FlowMismatch.MIXED
         return None
 
-    def plan_completion(self, flow: Flow, options: flow_job.JobOptions) -> Completion:
+    def plan_completion(self, flow: Flow, options: flow_job.JobOptions) -> MissingFlow:
         """Return the jobs of `vsodpipe flow` that give all videos the files for `flow`.
 
         Formats that hold the same flow share a job, so that the engine runs once.
@@ -147,26 +151,26 @@ class DatasetFlow:
         jobs: dict[tuple[int, str], flow_job.JobOptions] = {}  # by `--gap` and `--tail`
         videos_without_flow = 0
         for formats in NEEDED_FORMATS[flow]:
-            files = self._find_files(formats) or FlowFiles(formats[0], [])
+            files = self._find_files(formats) or FlowInFormat(formats[0], [])
             videos_without_flow = max(videos_without_flow, len(self._videos) - len(files.records))
             flow_only_options = _read_flow_only_options(files.records[0] if files.records else {})
-            job = replace(options, formats=(files.form,), **flow_only_options)
+            job = replace(options, formats=(files.format_name,), **flow_only_options)
             if same_flow_job := jobs.get((job.gap, job.tail)):
-                job = replace(same_flow_job, formats=(*same_flow_job.formats, files.form))
+                job = replace(same_flow_job, formats=(*same_flow_job.formats, files.format_name))
             jobs[job.gap, job.tail] = job
-        return Completion(tuple(jobs.values()), videos_without_flow)
+        return MissingFlow(tuple(jobs.values()), videos_without_flow)
 
-    def _find_files(self, formats: Sequence[str]) -> FlowFiles | None:
+    def _find_files(self, formats: Sequence[str]) -> FlowInFormat | None:
         """Return the flow in the first of `formats` that any video has."""
         for name in formats:
             file_format = FLOW_FORMATS[name]
             records = []
             for video in self._videos:
-                folder = video.flow_beside(file_format.folder)
+                folder = video.flow_beside(file_format.folder_suffix)
                 if record := flow_record.read_metadata(folder, video.name):
                     records.append(record)
-            if any(record.get("format") == file_format.words for record in records):
-                return FlowFiles(name, records)
+            if any(record.get("format") == file_format.description for record in records):
+                return FlowInFormat(name, records)
         return None
 
 

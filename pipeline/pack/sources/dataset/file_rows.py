@@ -42,9 +42,9 @@ class FileRows(RowReader):
 
     files: str
     """[frame names, array -> the `FrameFile` of each frame], compressed to keep tasks small."""
-    native: Size
+    native_size: Size
     """The size that all files must have, before resizing."""
-    reading: MaskEncoding
+    encoding: MaskEncoding
     """How masks are read."""
 
     def read_rows(
@@ -76,15 +76,17 @@ class FileRows(RowReader):
             if array == "flow":
                 flow, crc = vectors.read_flow(file, name)
                 remedy = "Run vsodpipe flow with --force."
-                images.check_size(file, flow.shape[:2], self.native, "flow like its frame", remedy)
-                row[array] = Cell(scale_flow(resize_frame(flow, size), self.native), crc)
+                images.check_size(
+                    file, flow.shape[:2], self.native_size, "flow like its frame", remedy
+                )
+                row[array] = Cell(scale_flow(resize_frame(flow, size), self.native_size), crc)
             elif array == "gt":
                 row |= self._read_mask(file, size)
             elif isinstance(file, str):
                 may_copy = context.settings.choose_codec(array) == "jpeg"
                 row[array] = self._read_image(file, array, size, may_copy)
             else:  # `object_ids` and `ignore` both follow from the masks, which are decoded once
-                joined_objects = joined_objects or objects.join_objects(file, self.reading)
+                joined_objects = joined_objects or objects.join_objects(file, self.encoding)
                 values = resize_frame(getattr(joined_objects, array), size, is_discrete=True)
                 row[array] = Cell(values, compute_source_crc(array, list(file), name, vectors))
         return row
@@ -99,7 +101,7 @@ class FileRows(RowReader):
         for file in [files] if isinstance(files, str) else files:
             data = read_bytes(file)
             object_mask = mask_decoding.pixels_to_levels(
-                mask_decoding.decode_pixels(file, data), self.reading
+                mask_decoding.decode_pixels(file, data), self.encoding
             )
             self._check_size(file, object_mask)
             object_masks.append(resize_frame(object_mask, size, is_discrete=True))
@@ -120,23 +122,23 @@ class FileRows(RowReader):
         """
         data = read_bytes(file)
         crc = shards.crc32c(data)
-        if may_copy and size == self.native and is_copyable_jpeg(data, size):
+        if may_copy and size == self.native_size and is_copyable_jpeg(data, size):
             images.check_jpeg(file, data)
             return Cell(data, crc)
-        image = array_files.decode_array(get_array(array), file, data, self.reading)
+        image = array_files.decode_array(get_array(array), file, data, self.encoding)
         self._check_size(file, image)
         return Cell(resize_frame(image, size, get_array(array).role.is_discrete), crc)
 
     def _check_size(self, file: str, image: NDArray[Any]) -> None:
         remedy = f"Give all files of the video one size. {REWRITE}"
-        images.check_size(file, image.shape[:2], self.native, "as in the manifest", remedy)
+        images.check_size(file, image.shape[:2], self.native_size, "as in the manifest", remedy)
 
 
 def plan_file_rows(
     names: Sequence[str],
     files: Mapping[str, Sequence[FrameFile]],
     native: Size,
-    reading: MaskEncoding,
+    encoding: MaskEncoding,
 ) -> FileRows:
     """Return a reader for consecutive frames of a video.
 
@@ -144,6 +146,6 @@ def plan_file_rows(
         names: The name of each frame, by which its flow vectors are looked up.
         files: Array -> the file of each frame, or None for a frame without one.
         native: The size that all files must have.
-        reading: Which pixel values of a mask are foreground.
+        encoding: Which pixel values of a mask are foreground.
     """
-    return FileRows(compress([names, files]), native, reading)
+    return FileRows(compress([names, files]), native, encoding)

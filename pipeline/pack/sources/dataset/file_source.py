@@ -2,12 +2,9 @@
 
 The store records no paths. It records *inputs*: one fingerprint for each video and kind of file,
 under keys such as `bear/img`. An update compares these inputs, and reads only the changed files.
-`pack/source.py` explains the methods that the writer calls. The public functions at the end
-also serve the sources that read such a store: `copied` and `remainder`.
+`pack/source.py` explains the methods that the writer calls.
 """
 
-import hashlib
-import json
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -15,12 +12,12 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from vsodpipe.arrays import SOFT_MASKS, Array, get_array, get_file_array, sort_names
+from vsodpipe.arrays import Array, get_file_array, sort_names
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.flows.output.formats import FLOW_FORMATS
-from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.cuts import FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.fingerprints import compute_fingerprints
@@ -28,6 +25,12 @@ from vsodpipe.manifest import hashing, inheritance, maps, mask_reading
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
+from vsodpipe.pack.sources.dataset.file_video import (
+    FileVideo,
+    collect_input_hashes,
+    flatten_input_hashes,
+    load_file_videos,
+)
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.pack.writer.tasks import split_tasks
 from vsodpipe.provenance import flow_at_cuts
@@ -38,62 +41,17 @@ from vsodpipe.resolve.store_inputs import (
     MASK_READING,
     VectorFolders,
     find_vectors,
-    list_folder_files,
-    name_input,
+    get_input_kind,
+    index_folder_files,
 )
 from vsodpipe.runtime.background import check_cancelled
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings, Size
 
 MAX_VIDEOS_PER_TASK = 64
 """Maximum videos whose files one task checks."""
-
-
-@dataclass(frozen=True, slots=True)
-class FileVideo:
-    """A video of a manifest, or of a store that was packed from one; a `PackVideo`."""
-
-    name: str
-    size: Size
-    cuts: tuple[int, ...] | None
-    names: tuple[str, ...]
-    """The name of each frame."""
-    present: Mapping[str, Sequence[bool]]
-    """For each of its arrays, which frames have it."""
-    inputs: Mapping[str, str]
-    """Kind of file, such as `img` -> the fingerprint of the video's files of that kind."""
-    shared: Mapping[str, str]
-    """The inputs that all videos share: the mask encoding and the fingerprint of the flow."""
-
-    @property
-    def count(self) -> int:
-        """Number of its frames."""
-        return len(self.names)
-
-    def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
-        """Return for each array a hash of the inputs that decide its content; see `PackVideo`."""
-        unknown = f"? {self.name}"  # for a store that has recorded no fingerprint
-        hashes = {array: self.inputs.get(name_input(array), unknown) for array in self.present}
-        for array, key in (("gt", MASK_READING), ("flow_picture", FLOW_KIND)):
-            if array in hashes:
-                hashes[array] += f" {self.shared.get(key)}"
-        for array in hashes:
-            if get_array(array).origin == "objects":  # such an array follows from the masks
-                hashes[array] += f" {hashes.get('gt')}"
-        if "flow" in hashes:  # its fingerprint covers a folder, in which frames are found by name
-            hashes["flow"] += _hash_json(self.names)
-        return hashes
-
-    def list_names(self) -> Sequence[str]:
-        """Return the name of each frame."""
-        return self.names
-
-    def list_present(self, array: str) -> Sequence[bool]:
-        """Return whether each frame has `array`, which is one of the video's."""
-        return self.present[array]
 
 
 @dataclass(frozen=True)
@@ -144,7 +102,7 @@ class FileSource:
     @property
     def _shared_inputs(self) -> dict[str, str]:
         return {
-            MASK_READING: str(self._mask_reading),
+            MASK_READING: str(self._mask_encoding),
             FLOW_KIND: str((self.split.flow or {}).get("fingerprint")),
         }
 
@@ -153,7 +111,7 @@ class FileSource:
         return {video.name: video for video in self.split.videos}
 
     @cached_property
-    def _mask_reading(self) -> MaskEncoding:
+    def _mask_encoding(self) -> MaskEncoding:
         return mask_reading.get_mask_reading(self.split, self.root)
 
     @cached_property
@@ -174,7 +132,7 @@ class FileSource:
     def _file_arrays(self) -> dict[str, Array]:
         """Kind of file -> its array in the store. This includes maps derived from the masks."""
         array_by_kind = {kind: get_file_array(kind) for kind in self._kinds}
-        for array in maps.list_maps(self.split, self._mask_reading).values():
+        for array in maps.list_maps(self.split, self._mask_encoding).values():
             paths = (f.get_file(array.kind) for video in self.split.videos for f in video.frames)
             files = (f"{self.root}/{path}" for path in paths if path)
             array_by_kind[array.kind] = array_files.choose_stored_array(array, files)
@@ -202,7 +160,7 @@ class FileSource:
             for array in self._file_arrays.values()
         }
         if vectors := self._vectors:
-            suffix = FLOW_FORMATS[vectors.form].suffix
+            suffix = FLOW_FORMATS[vectors.format_name].extension
             folder = vectors.folders[name]
             # A format without a suffix is read through the folder of the whole video.
             files["flow"] = [f"{folder}/{f.name}{suffix}" if suffix else folder for f in frames]
@@ -217,9 +175,9 @@ class FileSource:
         inputs = hashing.fingerprint_videos(source, self.split, self._kinds)
         if self._vectors:
             folders = self._vectors.folders
-            fingerprints = compute_fingerprints(map(list_folder_files, folders.values()))
+            fingerprints = compute_fingerprints(map(index_folder_files, folders.values()))
             for name, fingerprint in zip(folders, fingerprints, strict=True):
-                inputs[name][name_input("flow")] = fingerprint
+                inputs[name][get_input_kind("flow")] = fingerprint
         return inputs
 
     def load_stored(self, url: str) -> list[FileVideo]:
@@ -257,7 +215,7 @@ class FileSource:
 
     def _make_comparison_key(self, videos: Sequence[FileVideo]) -> list[object]:
         """Return a value that is equal for two lists of videos if they give the same store."""
-        return [list_inputs(videos), [video.cuts or () for video in videos]]
+        return [collect_input_hashes(videos), [video.cuts or () for video in videos]]
 
     def _find_bad_videos(
         self,
@@ -307,16 +265,20 @@ class FileSource:
         files = self.list_files(video.name, start, stop)
         requested_files = {array: urls for array, urls in files.items() if array in arrays}
         return [
-            plan_file_rows(video.names[start:stop], requested_files, video.size, self._mask_reading)
+            plan_file_rows(
+                video.names[start:stop], requested_files, video.size, self._mask_encoding
+            )
         ]
 
     def check_unchanged(self, url: str) -> None:
         """Raise DataError if a file has changed between listing the videos and now."""
-        before = _flatten({video.name: video.inputs for video in self.videos})
+        before = flatten_input_hashes({video.name: video.inputs for video in self.videos})
         record = Record("vsodpipe pack", {}, before)
-        derived.check_unchanged(url, record, lambda: _flatten(self._fingerprint_files()))
+        derived.check_unchanged(
+            url, record, lambda: flatten_input_hashes(self._fingerprint_files())
+        )
 
-    def _read_flow_at_cuts(self) -> flow_record.FlowAtCuts:
+    def _read_flow_at_cuts(self) -> FlowAtCuts:
         """Return how the flow was computed at scene changes, for the store's record."""
         if vectors := self._vectors:
             return flow_at_cuts.read_from_files(
@@ -329,8 +291,8 @@ class FileSource:
         vectors = self._vector_record
         settings = {"dataset": self.dataset, **self.settings.as_record()}
         at_cuts = self._read_flow_at_cuts().select_videos([video.name for video in listing.videos])
-        cuts_matter = at_cuts.stops or any(video.cuts for video in listing.videos)
-        details = at_cuts.as_made() if cuts_matter else {}
+        cuts_matter = at_cuts.stops_at_cuts or any(video.cuts for video in listing.videos)
+        details = at_cuts.to_record_entry() if cuts_matter else {}
         if self.origin:
             details[ORIGIN] = self.origin
         return Provenance(
@@ -341,7 +303,7 @@ class FileSource:
             flow_error=self.settings.flow_error,
             is_colored_first=True,
             part=self._part_attribute,
-            record=Record("vsodpipe pack", settings, list_inputs(listing.videos), details),
+            record=Record("vsodpipe pack", settings, collect_input_hashes(listing.videos), details),
             skipped=listing.skipped or None,
         )
 
@@ -358,7 +320,7 @@ class FileSource:
         first = self.split.videos[0]
         names = [frame.name for frame in first.frames[:frames]]
         files = self.list_files(first.name, 0, frames)
-        reader = plan_file_rows(names, files, first.size, self._mask_reading)
+        reader = plan_file_rows(names, files, first.size, self._mask_encoding)
         arrays = sort_names(present)
         return SourceSample(len(self.split.videos), counts, arrays, first.size, [reader])
 
@@ -388,50 +350,3 @@ class _FileChecker:
 def is_colored_first(store: Store) -> bool:
     """Return whether the flow images of a store were rendered before the flow was resized."""
     return "after" not in str(store.attributes.get("resize"))
-
-
-def load_file_videos(store: Store) -> list[FileVideo]:
-    """Return the videos of a store that was packed from files. Raises DataError."""
-    record = derived.parse_record(store.attributes.get("packed_from"), store.url, schema.REPACK)
-    shared = {key: record.inputs.get(key, "") for key in (MASK_READING, FLOW_KIND)}
-    tables = {array: store.has(array) for array in store.arrays if array != SOFT_MASKS}
-    input_keys = [name_input(array) for array in tables]
-    videos = []
-    for number, name in enumerate(store.videos):
-        rows = slice(store.offsets[number], store.offsets[number + 1])
-        present = {array: table[rows].tolist() for array, table in tables.items()}
-        keys = (key for key in input_keys if f"{name}/{key}" in record.inputs)
-        video = FileVideo(
-            name=name,
-            size=store.size(number),
-            cuts=tuple(store.cuts(number)) if store.attributes["has_cuts"] else None,
-            names=tuple(store.frames(number)),
-            present={array: flags for array, flags in present.items() if any(flags)},
-            inputs={key: record.inputs[f"{name}/{key}"] for key in keys},
-            shared=shared,
-        )
-        videos.append(video)
-    return videos
-
-
-def list_inputs(videos: Sequence[FileVideo]) -> dict[str, str]:
-    """Return all fingerprints that a store of `videos` records, as its `packed_from.inputs`."""
-    names = [(video.name, video.size, video.names) for video in videos]
-    inputs = _flatten({video.name: video.inputs for video in videos})
-    vector_keys = [key for key in inputs if key.endswith(name_input("flow"))]
-    vector_inputs = {key: inputs.pop(key) for key in vector_keys}
-    shared = videos[0].shared if videos else {}
-    return {"names of frames": _hash_json(names), **shared, **inputs, **vector_inputs}
-
-
-def _flatten(inputs_by_video: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
-    """Return all fingerprints under keys VIDEO/KIND."""
-    return {
-        f"{video}/{kind}": fingerprint
-        for video, inputs in inputs_by_video.items()
-        for kind, fingerprint in inputs.items()
-    }
-
-
-def _hash_json(values: object) -> str:
-    return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:16]

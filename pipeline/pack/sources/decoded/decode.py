@@ -1,7 +1,7 @@
 """Decoding a range of frames of a video, and computing their flow shot by shot.
 
-`plan_decoding` creates the reader for the frames of one shard, and the reader runs on a worker. It
-yields one row for each frame: a dict from array name to pixels; see `pack.writer.rows`.
+`plan_decoded_rows` creates the reader for the frames of one shard, and the reader runs on a worker.
+It yields one row for each frame: a dict from array name to pixels; see `pack.writer.rows`.
 """
 
 from bisect import bisect_left, bisect_right
@@ -138,7 +138,7 @@ def _restore_size(flow: Flow, native: Size, stored: Size) -> Flow:
     return flow if is_shrunk else upscale_flow(flow, native)
 
 
-def plan_decoding(
+def plan_decoded_rows(
     video: ScannedVideo, start: int, stop: int, arrays: Collection[str]
 ) -> DecodedRows:
     """Return a reader for the stored frames `start` to `stop` - 1 of a video.

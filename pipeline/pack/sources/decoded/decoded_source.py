@@ -38,7 +38,7 @@ from vsodpipe.pack.sources.decoded import (
     scan,
 )
 from vsodpipe.pack.sources.decoded.credentials import Credentials, redact_video
-from vsodpipe.pack.sources.decoded.mask_matching import MaskSettings
+from vsodpipe.pack.sources.decoded.label_reading import MaskSettings
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.pack.writer.tasks import split_tasks
 from vsodpipe.provenance.records import source_list
@@ -234,7 +234,7 @@ class DecodedSource:
         """Scan again the stored videos that the command has not named, and drop unreadable ones."""
         stored_ids = {id(video) for video in context.stored}  # a named video is a new object
         unlisted_videos = [video for video in videos if id(video) in stored_ids]
-        found_videos = list(listing.find_again(unlisted_videos))
+        found_videos = list(listing.to_found_videos(unlisted_videos))
         scans, _ = self._scan_videos(found_videos, context, skip_bad=True)
         scan_by_url = {video.url: video for video in scans}
         remaining_videos = []
@@ -262,7 +262,7 @@ class DecodedSource:
         """Return readers for `arrays` of the stored frames `start` to `stop` - 1."""
         readers: list[RowReader] = []
         if computed := [array for array in arrays if array not in video.labels.arrays]:
-            readers.append(decode.plan_decoding(video, start, stop, computed))
+            readers.append(decode.plan_decoded_rows(video, start, stop, computed))
         if len(computed) < len(arrays):
             readers += _plan_label_readers(video, start, stop, arrays)
         return readers
@@ -381,8 +381,8 @@ def _plan_label_readers(
         is_missing = {name: [not file for file in files[name]] for name in mask_arrays}
         readers.append(mask_rows.EmptyRows(is_missing))
     if mask_arrays and cut_outs.is_lossy(encoding):  # such masks are compared with their frames
-        frames = decode.plan_decoding(video, start, stop, ["img"])
-        masks = label_arrays.number_masks(video.labels)[start:stop]
+        frames = decode.plan_decoded_rows(video, start, stop, ["img"])
+        masks = label_arrays.assign_object_ids(video.labels)[start:stop]
         readers.append(mask_rows.CutOutRows(frames, masks, mask_arrays, encoding))
         files = {name: urls for name, urls in files.items() if name not in mask_arrays}
     # only vectors are looked up by the name of their frame
@@ -414,4 +414,4 @@ def _describe_selection(
 
 
 # The tasks of a video follow each other, so one cached video is enough.
-_list_sources = lru_cache(maxsize=1)(label_arrays.list_sources)
+_list_sources = lru_cache(maxsize=1)(label_arrays.collect_source_files)

@@ -1,8 +1,8 @@
 """From the *labels* of scanned videos, their mask and map files, to the arrays of a store.
 
-`complete_arrays` decides which arrays each video gets. `list_sources` then gives the files from
-which each array is read. Arrays with the origin `objects`, such as object IDs, can be derived from
-the masks.
+`complete_arrays` decides which arrays each video gets. `collect_source_files` then gives the files
+from which each array is read. Arrays with the origin `objects`, such as object IDs, can be derived
+from the masks.
 """
 
 import os
@@ -57,10 +57,10 @@ def _has_files(labels: Labels) -> bool:
     return "://" in first or os.path.exists(first)
 
 
-def list_sources(labels: Labels) -> dict[str, list[FrameFile]]:
+def collect_source_files(labels: Labels) -> dict[str, list[FrameFile]]:
     """Return the file of each stored frame, for each array of the `labels`."""
     files = labels.list_files()
-    numbered_masks = number_masks(labels)
+    numbered_masks = assign_object_ids(labels)
     sources: dict[str, list[FrameFile]] = {}
     for array in map(get_array, labels.arrays):
         array_sources = files.get(array.kind) or [None] * len(numbered_masks)
@@ -73,7 +73,7 @@ def list_sources(labels: Labels) -> dict[str, list[FrameFile]]:
     return sources
 
 
-def number_masks(labels: Labels) -> list[dict[str, int] | None]:
+def assign_object_ids(labels: Labels) -> list[dict[str, int] | None]:
     """Return for each stored frame a dict from mask file to object ID; None without a mask.
 
     The ID is 0 if a file does not belong to one particular object.

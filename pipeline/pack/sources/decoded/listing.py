@@ -1,7 +1,7 @@
 """Helpers that `pack` needs before it scans videos.
 
 - `is_video_argument` tells video files from datasets and manifests.
-- `find_again` and `add_dataset_masks` look up the current files of stored videos.
+- `to_found_videos` and `add_dataset_masks` look up the current files of stored videos.
 - `add_stamps` gives each folder of frames a *stamp*, the fingerprint of its images. The scan skips
   a video whose stamp is unchanged; a video file has its size and time as its stamp.
 """
@@ -58,7 +58,7 @@ def _is_remote_video_folder(url: str) -> bool:
     return False
 
 
-def find_again(videos: Sequence[ScannedVideo]) -> Iterator[FoundVideo]:
+def to_found_videos(videos: Sequence[ScannedVideo]) -> Iterator[FoundVideo]:
     """Yield each stored video in the form that a scan takes, as if the user had named it again.
 
     Folders of frames are listed anew, and left out if they are gone.

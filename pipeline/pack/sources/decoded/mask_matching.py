@@ -12,48 +12,29 @@ pattern replaces them. No file is decoded if all stamps (sizes and times) are un
 The result is a `Labels` record, which `label_arrays` turns into the arrays of the store.
 """
 
-import hashlib
-import json
 import os
-import tempfile
-import zlib
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
-from pathlib import Path
 from typing import Any
 
-import numpy as np
-
-from vsodpipe.arrays import get_file_array, sort_names
-from vsodpipe.datasets import array_files
+from vsodpipe.arrays import sort_names
 from vsodpipe.datasets.discovery import locations, patterns
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.locations import get_folder
 from vsodpipe.datasets.discovery.matching import FrameMatch, Matcher
 from vsodpipe.datasets.importing.mask_rules import LOSSLESS
-from vsodpipe.datasets.masks import mask_survey, objects
-from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding, read_mask
+from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.errors import DataError, counted, shell
-from vsodpipe.io import images
-from vsodpipe.io.files import read_bytes
-from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.pack.sources.decoded import mask_rows
-from vsodpipe.pack.sources.decoded.label_arrays import number_masks, to_file_list
-from vsodpipe.provenance.records.scanned import Frames, Labels, ScannedVideo, compress
+from vsodpipe.pack.sources.decoded.label_arrays import assign_object_ids, to_file_list
+from vsodpipe.pack.sources.decoded.label_reading import (
+    MaskSettings,
+    add_mask_details,
+    hash_json,
+    read_labels,
+)
+from vsodpipe.provenance.records.scanned import Frames, Labels, ScannedVideo
 from vsodpipe.redaction import redact
-
-
-@dataclass(frozen=True)
-class MaskSettings:
-    """How to read masks."""
-
-    choice: str | None = None
-    """The value of `--masks-as`."""
-    is_official: bool = False
-    """Whether they belong to a published dataset, whose background is dark."""
-    unlabelled: str | None = None
-    """The value of `--unlabelled`; with None, each stored video stays as it is."""
 
 
 def scan_labels(
@@ -81,8 +62,8 @@ def scan_labels(
     is_filled = settings.unlabelled == "empty" if settings.unlabelled else stored_labels.is_filled
 
     # 1. Choose among layout masks, new masks and earlier masks.
-    files = _list_layout_files(source)
-    earlier_masks = _list_earlier_masks(stored_video)
+    files = _index_layout_files(source)
+    earlier_masks = _index_earlier_masks(stored_video)
     new_masks = _choose_new_masks(source, stored_labels, earlier_masks)
     new_stamps = new_masks.read_stamps()
     if new_stamps:  # new masks replace layout masks
@@ -121,19 +102,19 @@ def scan_labels(
     if not new_masks.placed:  # a plain folder: pass its files, so that it is not listed again
         new_masks = replace(new_masks, folder=None, files=tuple(new_stamps))
     match = _merge_new_and_earlier_masks(source, frames, new_masks, earlier_masks, earlier_listings)
-    dropped = _list_earlier_masks(stored_video).keys() - match.files.keys()
+    dropped = _index_earlier_masks(stored_video).keys() - match.files.keys()
     if dropped and pattern != stored_labels.pattern:
         match.notes.append(f"{counted(len(dropped), 'frame')} lost the mask of earlier --masks")
     files["gt"] |= {name: list(urls) for name, urls in match.files.items()}
     video = ScannedVideo(source.url, source.name, source.stamp or "", frames)
-    labels = _read_labels(files, video, settings, has_layout_masks=not mask_stamps)
+    labels = read_labels(files, video, settings, has_layout_masks=not mask_stamps)
     if "gt" in labels.arrays:
-        labels = _add_mask_details(labels, frames, match.object_ids, is_filled)
+        labels = add_mask_details(labels, frames, match.object_ids, is_filled)
     note = "; ".join(match.notes)
     return replace(labels, stamp=stamp, note=note, doubt=match.doubt, pattern=pattern)
 
 
-def _list_layout_files(source: FoundVideo) -> dict[str, dict[str, Any]]:
+def _index_layout_files(source: FoundVideo) -> dict[str, dict[str, Any]]:
     """Return kind -> frame name -> file, for the masks and maps that lie beside the frames."""
     map_kinds = [kind for frame in source.frames for kind in frame.maps]
     files: dict[str, dict[str, Any]] = {kind: {} for kind in sort_names(["gt", *map_kinds])}
@@ -169,7 +150,7 @@ class _LabelInputs:
         values += [self.frames.numbers, self.frames.size]
         if not is_legacy:
             values += [self.pattern, self.is_filled]
-        return _hash_json(values)
+        return hash_json(values)
 
 
 def _compare_with_stored(
@@ -242,7 +223,7 @@ def _restore_pattern_masks(stored: ScannedVideo, frames: Frames) -> FileSet:
             f"{shell('--masks', labels.pattern)} again."
         )
     placed = []
-    for name, masks in zip(stored.list_names(), number_masks(labels), strict=True):
+    for name, masks in zip(stored.list_names(), assign_object_ids(labels), strict=True):
         for file, object_id in (masks or {}).items():
             if "://" not in file and not os.path.exists(file):
                 raise _make_loss_error(stored.url, file)
@@ -250,118 +231,7 @@ def _restore_pattern_masks(stored: ScannedVideo, frames: Frames) -> FileSet:
     return FileSet(placed=tuple(placed), source=labels.pattern)
 
 
-def _add_mask_details(
-    labels: Labels, frames: Frames, object_ids: Mapping[str, int], is_filled: bool
-) -> Labels:
-    """Add to `labels` the object ID of each mask file, and whether objects overlap.
-
-    With `is_filled` (`--unlabelled empty`), all frames count as annotated.
-    """
-    masks = [to_file_list(files or ()) for files in labels.list_files()["gt"]]
-    encoding = MaskEncoding.parse(labels.reading)
-    has_overlap = any(
-        objects.have_overlap([np.flatnonzero(read_mask(file, encoding)) for file in files])
-        for files in masks
-        if len(files) > 1
-    )
-    ids = compress([[object_ids[file] for file in files] for files in masks]) if object_ids else ""
-    if not (ids or has_overlap or is_filled):
-        return labels
-    ends = labels.ends
-    if is_filled and frames.count < frames.total:
-        pairs = zip(frames.list_names(), frames.list_numbers(), strict=True)
-        ends = tuple(name for name, number in pairs if number in (0, frames.total - 1))
-    content = _hash_json([labels.content, ids, has_overlap, is_filled])
-    return replace(
-        labels,
-        content=content,
-        object_ids=ids,
-        has_overlap=has_overlap,
-        is_filled=is_filled,
-        ends=ends,
-    )
-
-
-def _detect_mask_encoding(
-    files: Sequence[str | list[str] | None], video: ScannedVideo, settings: MaskSettings
-) -> mask_survey.Survey:
-    """Detect which pixel values are foreground, given the mask files of each stored frame.
-
-    Frames are decoded on demand, to recognise masks that are frames with a painted background.
-    """
-    positions = {
-        url: position for position, urls in enumerate(files) for url in to_file_list(urls or ())
-    }
-    with tempfile.TemporaryDirectory(prefix="vsodpipe-frames-") as folder:
-        return mask_survey.survey_masks(
-            list(positions),
-            choice=settings.choice,
-            expected=WHITE_ON_BLACK if settings.is_official else None,
-            official=settings.is_official,
-            image_files=mask_rows.FramesOnDemand(video, list(positions.values()), Path(folder)),
-        )
-
-
-def _read_labels(
-    files: Mapping[str, Mapping[str, Any]],
-    video: ScannedVideo,
-    settings: MaskSettings,
-    has_layout_masks: bool,
-) -> Labels:
-    """Decode and check the masks and maps of the stored frames, and return their record.
-
-    `files` maps array -> frame name -> a file, or a list with one mask for each object. Only files
-    that lie beside the frames get fingerprints: maps, and masks if `has_layout_masks`.
-    """
-    frames = video.frames
-    names = frames.list_names()
-    stored_files = {
-        array: [_unpack_single(urls.get(name)) for name in names] for array, urls in files.items()
-    }
-    stored_files = {array: urls for array, urls in stored_files.items() if any(urls)}
-    mask_files = [file for file in stored_files.get("gt", ()) if file]
-    survey = _detect_mask_encoding(stored_files.get("gt", ()), video, settings)
-    checksums: dict[str, list[Any]] = {array: [] for array in stored_files}
-    layout_files = {}
-    for array, urls in stored_files.items():
-        for entry in urls:
-            crcs = [
-                _verify_and_checksum(url, array, frames, survey.reading)
-                for url in to_file_list(entry or ())
-            ]
-            checksums[array].append(_unpack_single(crcs) if entry else entry)
-        if array != "gt" or has_layout_masks:
-            layout_files[array] = {str(position): url for position, url in enumerate(urls) if url}
-
-    # `--stride` and `--fps` may skip frames that have masks.
-    left_out = len(files["gt"]) - len(mask_files)
-    skipped_masks = [to_file_list(files["gt"][name]) for name in files["gt"].keys() - set(names)]
-    has_object_files = any(len(frame_masks) > 1 for frame_masks in skipped_masks)
-    # Evaluation protocols skip the first and last annotated frame, so record them if stored.
-    annotated = sorted(files["gt"], key=images.natural_key)
-    ends = tuple(name for name in annotated[:1] + annotated[-1:] if name in names)
-    return Labels(
-        content=_hash_json([checksums, str(survey.reading)]),
-        arrays=tuple(stored_files),
-        files=compress(stored_files),
-        reading=str(survey.reading),
-        foreground=survey.foreground,
-        fingerprints=tuple(
-            zip(layout_files, compute_fingerprints(layout_files.values()), strict=True)
-        ),
-        left_out=left_out,
-        left_out_files=sum(map(len, skipped_masks)) if has_object_files else None,
-        ends=ends if left_out else None,
-        doubtful_levels=survey.doubtful_levels,
-    )
-
-
-def _unpack_single(values: Any) -> Any:
-    """Return the only item of a list, and anything else as it is."""
-    return values[0] if isinstance(values, list) and len(values) == 1 else values
-
-
-def _list_earlier_masks(video: ScannedVideo | None) -> dict[str, list[str]]:
+def _index_earlier_masks(video: ScannedVideo | None) -> dict[str, list[str]]:
     """Return frame name -> mask files of a stored video; empty if it has layout masks."""
     if video is None or "gt" not in video.labels.arrays or video.labels.has_layout_masks:
         return {}
@@ -413,15 +283,3 @@ def _check_numbering(url: str, positions: Sequence[int], frames: Frames) -> None
             f"frames that --stride or --fps selects, not all {frames.total}. Number each mask as "
             "its frame in the whole video; if they are, remove those of frames that are not stored."
         )
-
-
-def _verify_and_checksum(url: str, array: str, frames: Frames, reading: MaskEncoding) -> int:
-    """Return the checksum of a file. Raises DataError unless it decodes to the frames' size."""
-    data = read_bytes(url)
-    size = array_files.decode_array(get_file_array(array), url, data, reading).shape[:2]
-    images.check_size(url, size, frames.size, "like its frame", "Export it at that size.")
-    return zlib.crc32(data)
-
-
-def _hash_json(values: object) -> str:
-    return hashlib.sha256(redact(json.dumps(values)).encode()).hexdigest()[:16]

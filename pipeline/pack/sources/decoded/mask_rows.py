@@ -43,7 +43,7 @@ class FramesOnDemand(Sequence[Path]):
         position = self._positions[index]
         file = self._folder / f"{position}.png"
         if not file.exists():
-            reader = decode.plan_decoding(self._video, position, position + 1, ["img"])
+            reader = decode.plan_decoded_rows(self._video, position, position + 1, ["img"])
             (image,) = reader.decode_frames()
             file.write_bytes(images.encode_png(image))
         return file
@@ -57,7 +57,7 @@ class CutOutRows(RowReader):
     masks: Sequence[Mapping[str, int] | None]
     """For each frame: its cut-outs, each with the ID of its object or 0."""
     arrays: tuple[str, ...]
-    reading: MaskEncoding
+    encoding: MaskEncoding
 
     def read_rows(
         self, context: ReadContext, size: Size, decoded: Iterator[Image]
@@ -75,7 +75,7 @@ class CutOutRows(RowReader):
             return {}
         regions = []
         for file, object_id in files.items():
-            mask = cut_outs.compare_with_frame(file, image, self.reading).mask
+            mask = cut_outs.compare_with_frame(file, image, self.encoding).mask
             regions.append((object_id or 1, np.flatnonzero(mask)))
         ids = resize_frame(objects.paint_objects(regions, image.shape[:2]), size, is_discrete=True)
         values = {

@@ -24,7 +24,7 @@ from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.video import Location, video_index
 from vsodpipe.manifest import inheritance
 from vsodpipe.pack.source import BadVideo
-from vsodpipe.pack.sources.decoded import mask_matching
+from vsodpipe.pack.sources.decoded import label_reading, mask_matching
 from vsodpipe.pack.sources.decoded.credentials import redact_video
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.provenance.records.scanned import (
@@ -62,7 +62,7 @@ class Scanner:
 
     journal: PackJournal
     settings: DecodeSettings
-    masks: mask_matching.MaskSettings
+    masks: label_reading.MaskSettings
     skip_bad: bool
 
     def __call__(

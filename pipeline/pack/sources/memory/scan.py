@@ -69,7 +69,7 @@ class MemoryVideo:
         return list(self.present[array].tolist())
 
 
-def list_columns(videos: Videos, name: str) -> dict[str, Column]:
+def collect_columns(videos: Videos, name: str) -> dict[str, Column]:
     """Return the columns of a video by the names of their arrays. Raises UsageError."""
     video = videos[name]
     keys = list(video.keys()) if is_mapping(video) else []
@@ -101,7 +101,7 @@ def scan_video(
     """Validate and hash all frames of a video, and find its cuts.
 
     Args:
-        columns: The result of `list_columns`.
+        columns: The result of `collect_columns`.
         settings: The settings of the store, with its stride.
         max_frames: Stop after this many stored frames, as a dry run does.
 

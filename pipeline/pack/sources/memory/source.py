@@ -103,7 +103,7 @@ class MemorySource:
 
     def _list_columns(self, name: str) -> dict[str, Column]:
         """Return the columns of a video. Raises UsageError if its flow does not fit the store."""
-        columns = scan.list_columns(self.videos, name)
+        columns = scan.collect_columns(self.videos, name)
         if "flow" in columns and self.settings.engine is not None:
             raise make_two_flows_error(name)
         if ("flow" in columns) != self.settings.has_given_flow:
@@ -143,7 +143,7 @@ class MemorySource:
         """Return the metadata that the store records about this source."""
         settings = self.settings
         inputs = {
-            _name_input(video.name, array): video.hashes[array]
+            _make_input_key(video.name, array): video.hashes[array]
             for video in listing.videos
             for array in sort_names(video.hashes)
         }
@@ -204,7 +204,7 @@ def make_two_flows_error(video: str) -> UsageError:
     )
 
 
-def _name_input(video: str, array: str) -> str:
+def _make_input_key(video: str, array: str) -> str:
     """Return the key of an array's hash in the record.
 
     It avoids the form `VIDEO/img`, which marks the files of a dataset.
@@ -216,8 +216,12 @@ def _load_video(store: Store, record: derived.Record, number: int) -> MemoryVide
     name = store.videos[number]
     rows = slice(store.offsets[number], store.offsets[number + 1])
     # the maps of `pack --map` have a record of their own
-    recorded_arrays = (array for array in store.arrays if _name_input(name, array) in record.inputs)
-    hashes = {array: record.inputs[_name_input(name, array)] for array in ("img", *recorded_arrays)}
+    recorded_arrays = (
+        array for array in store.arrays if _make_input_key(name, array) in record.inputs
+    )
+    hashes = {
+        array: record.inputs[_make_input_key(name, array)] for array in ("img", *recorded_arrays)
+    }
     return MemoryVideo(
         name=name,
         size=store.size(number),

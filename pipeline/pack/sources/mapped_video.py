@@ -1,0 +1,74 @@
+"""`MappedVideo`: a video to pack, together with its maps from `--map KEY=FOLDER`.
+
+A *map* is an extra image per frame, such as edges or depth. `added_maps.MappedSource` wraps the
+videos of another source in this class. `PackVideo` in `pack/source.py` explains the methods.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from vsodpipe.arrays import get_array
+from vsodpipe.store.settings import PackSettings, Size
+
+
+@dataclass(frozen=True, slots=True)
+class VideoMap:
+    """One map of one video."""
+
+    content_hash: str
+    """A hash of the map files."""
+    present: Sequence[bool]
+    """Whether each frame has the map."""
+    files: Sequence[str | None] = field(default=(), compare=False)
+    """The file of each frame. Empty if the map can only be copied from the store."""
+
+
+@dataclass(frozen=True, slots=True)
+class MappedVideo:
+    """A video of the wrapped source together with its maps; a `PackVideo`."""
+
+    video: Any
+    """The `PackVideo` of the wrapped source."""
+    maps: Mapping[str, VideoMap]
+    """The maps of this video, by the names of their arrays."""
+    keys: Collection[str]
+    """The keys of all added maps. They replace what the other source has under such a key."""
+
+    @property
+    def name(self) -> str:
+        """The name of the video in the store."""
+        return self.video.name
+
+    @property
+    def size(self) -> Size:
+        """The size of the frames before they are resized."""
+        return self.video.size
+
+    @property
+    def count(self) -> int:
+        """The number of stored frames."""
+        return self.video.count
+
+    @property
+    def cuts(self) -> Sequence[int] | None:
+        """The stored frames that begin a new shot; None if cuts were not searched for."""
+        return self.video.cuts
+
+    def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
+        """Return a hash for each array of the video, which changes if its content does."""
+        hashes = self.video.hash_arrays(settings)
+        inner_hashes = {
+            name: hashes[name] for name in hashes if get_array(name).key not in self.keys
+        }
+        return inner_hashes | {
+            name: video_map.content_hash for name, video_map in self.maps.items()
+        }
+
+    def list_names(self) -> Sequence[str]:
+        """Return the name of each stored frame."""
+        return self.video.list_names()
+
+    def list_present(self, array: str) -> Sequence[bool]:
+        """Return for each stored frame whether it has `array`."""
+        return self.maps[array].present if array in self.maps else self.video.list_present(array)

@@ -1,0 +1,64 @@
+"""The argument and the result of `write.pack_store`, which creates or updates a store."""
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Generic
+
+from vsodpipe.datasets.user_maps import MapName
+from vsodpipe.pack.source import Listing, PackSource, V
+from vsodpipe.pack.writer.layout import ShardLayout
+from vsodpipe.pack.writer.tasks import ShardTask
+
+
+@dataclass(frozen=True)
+class PackRequest(Generic[V]):
+    """What to pack, and where."""
+
+    source: PackSource[V]
+    url: str
+    force: bool = False
+    remove: Sequence[str] = ()
+    """Names of videos to remove; see `datasets.removal`."""
+    root: Path | None = None
+    """The data root. A video may be dropped from the store if its dataset there still has it."""
+    is_disposable: bool = False
+    """Whether the store is only a cache for a training, so that it may lose videos and arrays."""
+    announce: Callable[[Sequence[ShardTask], ShardLayout[V]], None] | None = None
+    """Called with the tasks of the missing shards before they start."""
+    maps: Mapping[MapName, Path] = field(default_factory=dict)
+    """The folders of `--map`."""
+
+
+@dataclass(frozen=True)
+class PackResult:
+    """The store after a job."""
+
+    path: str
+    attributes: dict[str, Any]
+    layout: ShardLayout[Any]
+    listing: Listing[Any]
+    computed: int
+    """The number of videos that are new in the store, or have new frames."""
+    removed: Sequence[str]
+    kept: bool
+    """Whether the store was up to date."""
+
+    @property
+    def frames(self) -> int:
+        """Number of frames."""
+        return self.layout.offsets[-1]
+
+    @property
+    def shards(self) -> int:
+        """Number of shards per array."""
+        return len(self.layout.shards)
+
+    @property
+    def bytes(self) -> int:
+        """Size of all shards, or of the HDF5 file."""
+        if self.layout.settings.container == "hdf5":
+            return os.path.getsize(self.path)
+        groups = self.attributes["groups"]
+        return sum(sum(sizes) for group in groups for sizes in group["bytes"].values())

@@ -1,0 +1,105 @@
+"""The shell commands that `changes.py` proposes for updating an outdated store.
+
+`propose_dataset_commands` serves a store of a dataset folder, and `propose_pack_commands` a store
+that was packed from videos. Nothing is run here.
+"""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from vsodpipe.datasets.importing import source_record
+from vsodpipe.io.files import shorten_location
+from vsodpipe.provenance import dataset_changes, video_search
+from vsodpipe.provenance.pack_options import PackOptions
+from vsodpipe.provenance.records import mask_choices, source_arguments
+from vsodpipe.provenance.records.mask_choices import contains
+from vsodpipe.provenance.video_changes import VideoComparison
+from vsodpipe.store.reader import Store
+
+MAX_NAMED_VIDEOS = 20
+"""A proposed command lists up to this many videos. For more, it names their folder."""
+
+
+def propose_dataset_commands(store: Store, videos: VideoComparison, data_root: Path) -> list[str]:
+    """Return the commands that pack a store's dataset again, once for each changed `--masks`."""
+    commands = []
+    for mask_source in dict.fromkeys(video.masks for video in videos.changed if video.masks):
+        masks = shorten_location(mask_source)
+        commands += dataset_changes.propose_update(store, (), data_root, masks=masks)
+    return commands or dataset_changes.propose_update(store, (), data_root)
+
+
+def propose_pack_commands(store: Store, videos: VideoComparison) -> list[str]:
+    """Return the `pack` commands for the changed and added videos, one for each `--masks`."""
+    arguments_by_masks: dict[str | None, list[str]] = {
+        masks: sorted(arguments) for masks, arguments in videos.outdated_exports.items()
+    }
+    for video in videos.changed:
+        arguments_by_masks.setdefault(video.masks, []).append(video.argument)
+    for file in videos.added:
+        # A new video gets the first known mask folder with a subfolder of its name, if any.
+        roots = (root for root in videos.mask_roots if Path(root, Path(file).stem).is_dir())
+        arguments_by_masks.setdefault(next(roots, None), []).append(file)
+    commands = []
+    for masks, urls in _widen_to_earlier_arguments(store, arguments_by_masks).items():
+        if len(urls) > MAX_NAMED_VIDEOS and len(videos.mask_roots) <= 1:
+            urls = source_arguments.replace_with_folders(store.url, store.attributes, urls)
+        commands.append(_format_pack_command(store, urls, masks))
+    return commands
+
+
+def _widen_to_earlier_arguments(
+    store: Store, arguments_by_masks: Mapping[str | None, list[str]]
+) -> dict[str | None, list[str]]:
+    """Replace single videos by the folders that were packed with their mask pattern or export.
+
+    The pattern or export may by now label further videos of the folder, and the name of a video
+    may depend on its neighbours. Both mappings lead from a value of `--masks` to video arguments.
+    """
+    watched_arguments = source_arguments.read_arguments(store.url, store.attributes)
+    earlier_commands: list[tuple[str, list[str]]] = []  # (--masks, video folders), newest first
+    for choice in reversed(mask_choices.read_choices(store.url, store.attributes)):
+        earlier_masks = choice.pattern or choice.export
+        if earlier_masks and source_record.exists(earlier_masks):
+            folders = [source for source in choice.sources if source in watched_arguments]
+            earlier_commands.append((earlier_masks, list(filter(source_record.exists, folders))))
+
+    widened: dict[str | None, list[str]] = {}
+    for masks, arguments in arguments_by_masks.items():
+        for argument in arguments:
+            for earlier_masks, folders in earlier_commands:
+                if masks in (None, earlier_masks) and any(
+                    contains(path, argument) for path in folders
+                ):
+                    widened.setdefault(earlier_masks, []).extend(folders)
+                    break
+            else:  # no earlier command covers this video
+                widened.setdefault(masks, []).append(argument)
+    return {masks: list(dict.fromkeys(arguments)) for masks, arguments in widened.items()}
+
+
+def _format_pack_command(store: Store, arguments: Sequence[str], masks: str | None) -> str:
+    """Return the command that packs `arguments` into `store`, with `masks` as `--masks`.
+
+    The command repeats `--remove` and `--skip-bad`, so that videos that were left out stay out.
+    """
+    left_out_by_argument = source_arguments.read_arguments(store.url, store.attributes)
+    left_out_videos = []
+    for argument in arguments:
+        left_out_urls = set(left_out_by_argument.get(argument, ()))
+        if not left_out_urls:
+            continue
+        for video in video_search.rediscover(argument):
+            if video.url in left_out_urls and video.name not in store.videos:
+                left_out_videos.append(video)
+    bad_urls = {entry["video"] for entry in store.attributes.get("skipped") or ()}
+    first_argument, *other_arguments = map(shorten_location, arguments)
+    options = PackOptions(
+        first_argument,
+        other_arguments,
+        out=shorten_location(store.url),
+        masks=shorten_location(masks) if masks else masks,
+        remove=[video.name for video in left_out_videos if video.url not in bad_urls],
+        skip_bad=any(video.url in bad_urls for video in left_out_videos),
+    )
+    return options.format_command()

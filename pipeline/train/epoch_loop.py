@@ -1,0 +1,174 @@
+"""Train the epochs of one stage (`train_epochs`), for `loop.train`.
+
+    for each epoch:
+        for each batch: set the learning rate -> `train_step` -> log -> save now and then
+        validate -> save
+
+`StageRun` has what stays the same during the stage, and `TrainState` the network and optimiser.
+A `Position` is the (stage, epoch, step) to train next. `job.ranks` coordinates the DDP processes.
+"""
+
+import time
+from dataclasses import dataclass, field
+
+from vsodpipe.runtime import devices
+from vsodpipe.runtime.signals import Stop, catch_stop_signals
+from vsodpipe.stream.loader import Sample, loader
+from vsodpipe.train import validate
+from vsodpipe.train.inputs import leaks
+from vsodpipe.train.optimisation import micro_batches, optimisers
+from vsodpipe.train.optimisation.gradients import GradientWatch
+from vsodpipe.train.optimisation.state import TrainState
+from vsodpipe.train.optimisation.step import (
+    agree_on_micro_batches,
+    detect_probabilities,
+    train_step,
+)
+from vsodpipe.train.outputs import run_folder, saving
+from vsodpipe.train.outputs.step_log import PendingStep, StepLog
+from vsodpipe.train.outputs.throughput import Throughput
+from vsodpipe.train.settings import Position
+from vsodpipe.train.stage_run import StageRun
+
+SAVE_SECONDS = 300.0
+"""Maximum time between two saves of last.pt."""
+
+
+def train_epochs(run: StageRun, start: Position, state: TrainState) -> None:
+    """Train the epochs of one stage from `start` on."""
+    job = run.job
+    stage = run.stage
+    total = run.clips.steps() * stage.epochs
+    finished_steps = start.epoch * run.clips.steps() + start.step
+    # Leaks are evaluation frames in the training data. A slow search waits for the first epoch.
+    are_leaks_deferred = leaks.report_leaks(run, may_defer=True)
+    previews = validate.choose_previews(run) if run.loggers else []
+    title = f"train {job.model}" if stage.name == "train" else f"train {job.model} {stage.name}"
+    with (
+        run.reporter.task(title, total, "step", finished_steps) as counter,
+        open(job.events, "a", encoding="utf-8", buffering=1) as events,
+        catch_stop_signals(run.reporter.say) as stop,
+    ):
+        log = StepLog(run, state, events, counter, Throughput(stage.batch, state.device))
+        gradients = GradientWatch(state.network)
+        trainer = _StageTrainer(
+            run, state, log, gradients, stop, previews, first_step=finished_steps
+        )
+        for epoch in range(start.epoch, stage.epochs):
+            trainer.run_epoch(start if epoch == start.epoch else Position(start.stage, epoch))
+            if are_leaks_deferred and epoch == start.epoch:
+                leaks.report_leaks(run, may_defer=False)
+
+
+@dataclass
+class _StageTrainer:
+    """Runs the epochs of one stage. Raises KeyboardInterrupt after saving, if a signal asks to."""
+
+    run: StageRun
+    state: TrainState
+    log: StepLog
+    gradients: GradientWatch
+    stop: Stop
+    previews: list[tuple[str, Sample]]
+    """Samples whose predictions are logged as images after each epoch, with their names."""
+    first_step: int
+    """The step of the stage at which this process starts or resumes."""
+    saved_at: float = field(default_factory=time.monotonic)
+
+    def run_epoch(self, start: Position) -> None:
+        """Train from `start` to the end of its epoch; then validate and save."""
+        run = self.run
+        epoch = start.epoch
+        batches = self.log.throughput.time_batches(
+            loader(run.clips, epoch, start.step, run.job.workers)
+        )
+        for step, batch in enumerate(batches, start.step):
+            position = Position(start.stage, epoch, step)
+            self._run_step(batch, position)
+            self._save_if_needed(position)
+        self.log.log_pending()
+        if run.needs_validation(epoch):
+            self._validate_epoch(epoch)
+        self._log_previews(epoch)
+        self._save_last(run.advance_epoch(start))
+        if epoch + 1 < run.stage.epochs or run.later_steps:
+            (stop_share,) = run.job.ranks.all_reduce_mean([self.stop.requested])
+            if stop_share > 0:  # a signal arrived during the validation
+                raise KeyboardInterrupt
+
+    def _run_step(self, batch: Sample, position: Position) -> None:
+        """Set the learning rate, train on one batch, and queue the step for logging."""
+        job = self.run.job
+        stage = self.run.stage
+        state = self.state
+        steps_per_epoch = self.run.clips.steps()
+        stage_step = position.epoch * steps_per_epoch + position.step
+        lr = optimisers.compute_learning_rate(
+            stage.optim, stage_step, steps_per_epoch * stage.epochs, position.epoch
+        )
+        optimisers.set_learning_rate(state.optimiser, lr, position.epoch)
+        # After running out of memory, the step changes these two settings, which is reported below.
+        accumulate_before = state.accumulate
+        was_checkpointing = state.is_checkpointing
+        if stage_step == self.first_step:
+            detect_probabilities(job.model, state, batch, self.run.reporter.say)
+            agree_on_micro_batches(job, state, batch, position)
+        read_loss = devices.start_copy_to_host(train_step(job, state, batch, position))
+        if warning := self.gradients.check_step(
+            is_last=stage_step + 1 == steps_per_epoch * stage.epochs
+        ):
+            self.run.reporter.warn(f"stage {stage.name}: {warning}")
+        self.log.log_pending()  # the previous step, while the GPU computes this one
+        if state.is_checkpointing and not was_checkpointing:
+            self.run.reporter.say(micro_batches.describe_checkpointing(state))
+        if state.accumulate != accumulate_before:
+            self.run.reporter.warn(micro_batches.describe_fallback(state, len(batch["key"])))
+            run_folder.record_accumulate(job, stage, state.accumulate)
+        measurements = {"lr": lr, **self.log.throughput.measure_step()}
+        if state.accumulate != stage.accumulate:
+            measurements["accumulate"] = state.accumulate
+        self.log.pending = PendingStep(position, batch, read_loss, measurements)
+
+    def _save_if_needed(self, position: Position) -> None:
+        """Save after the step at `position` if a signal asks to stop, or SAVE_SECONDS are over."""
+        run = self.run
+        is_last_step = position.step + 1 == run.clips.steps()
+        epoch_end_saves = is_last_step and not run.needs_validation(position.epoch)
+        is_overdue = time.monotonic() - self.saved_at > SAVE_SECONDS and not epoch_end_saves
+        # If one rank stops or saves, all must. A mean above 0 says that some rank has the flag.
+        stop_share, overdue_share = run.job.ranks.all_reduce_mean([self.stop.requested, is_overdue])
+        if stop_share > 0 or overdue_share > 0:
+            self.log.log_pending()
+            self._save_last(run.advance_step(position))
+        if stop_share > 0:
+            raise KeyboardInterrupt
+
+    def _save_last(self, resume_at: Position) -> None:
+        self.log.events.flush()
+        saving.save_last(self.run, self.state, resume_at)
+        self.saved_at = time.monotonic()
+
+    def _validate_epoch(self, epoch: int) -> None:
+        """Validate after `epoch`, log the metrics, and save the weights if they are the best."""
+        run = self.run
+        state = self.state
+        steps = run.clips.steps()
+        metrics = validate.compute_metrics(run.job, state, run.data.validation, run.reporter.say)
+        is_best = validate.is_better(run.stage, metrics, state.best_metric)
+        # "proxy", because these metrics only approximate those of `vsodpipe eval`
+        scalars = {f"proxy_{name}": value for name, value in metrics.items()}
+        for logger in run.loggers:
+            logger.log_scalars(run.compute_global_step(epoch, steps - 1), scalars)
+        text = ", ".join(f"{name} {value:.3f}" for name, value in metrics.items())
+        run.reporter.say(f"epoch {epoch + 1}: proxy {text}{' (best so far)' if is_best else ''}")
+        if is_best:
+            state.best_metric = metrics[run.stage.validate.metric]
+            saving.save_best(run, state, epoch, metrics)
+        self.log.write_event(epoch, steps, {"proxy": metrics})
+
+    def _log_previews(self, epoch: int) -> None:
+        run = self.run
+        for name, sample in self.previews:
+            image = validate.render_preview(run.job.model, self.state, sample)
+            for logger in run.loggers:
+                logger.log_image(run.compute_global_step(epoch, run.clips.steps() - 1), name, image)
