@@ -30,8 +30,9 @@ import numpy as np
 from vsodpipe import synthetic
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import build_manifests, write_manifest
+from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.faults import DatasetCheck
+from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Frame, Manifest, Split, Video, read_manifest
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import job as pack_job

@@ -28,7 +28,7 @@ import numpy as np
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import check as manifest_check
-from vsodpipe.manifest.build import write_manifest
+from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Frame, Manifest, Split, Video, read_manifest
 from vsodpipe.runtime.progress import Reporter
 

@@ -156,7 +156,9 @@ def _propose_next(options: JobOptions, root: Path) -> str:
             return " && ".join(packs)
         return manifest_commands.format_conversion(list(map(Path, options.names)))
     splits = {name for word in options.names for name in catalogue.list_group(word, root)}
-    names = [name for name in catalogue.present(root) if name in options.names or name in splits]
+    names = [
+        name for name in catalogue.list_datasets(root) if name in options.names or name in splits
+    ]
     if options.out is not None or not names:
         return ""
     return next_step.propose_command([next_step.inspect_folder(name, root) for name in names])

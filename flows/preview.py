@@ -50,7 +50,7 @@ class VideoWithFlow(NamedTuple):
     def list_flow_images(self) -> dict[str, Path]:
         """Return its flow images by frame, in order."""
         if not self.video.is_flat:
-            return folders.list_frames(self.folder)
+            return folders.index_frames(self.folder)
         by_video = flat.group_by_video(folders.list_images(self.folder))
         return frame_names.sort_frames(by_video.get(self.video.flow_inner, ()))
 

@@ -29,7 +29,7 @@ If deleted: edited sources can go unnoticed until the next import.
 DECODED_FRAMES = ".source.json"
 """In a folder of decoded frames: their video file and stride.
 
-Writer: `datasets.importing.user_videos`.
+Writer: `datasets.importing.video_importer`.
 Reader: later imports.
 If deleted: the next import of the video refuses the folder.
 """
@@ -37,7 +37,7 @@ If deleted: the next import of the video refuses the folder.
 CONVERTED_MASKS = ".import.json"
 """In a folder of imported masks: their source files and encoding.
 
-Writer: `datasets.importing.data_folder`.
+Writer: `datasets.importing.mask_writer`.
 Reader: later imports.
 If deleted: the next import of the video refuses the folder.
 """
@@ -46,7 +46,7 @@ UNFINISHED_IMPORT = ".unfinished"
 """In a dataset folder while it is being imported.
 
 Writer: `datasets.importing.data_folder`.
-Reader: `datasets.catalogue`, which refuses the dataset.
+Reader: `datasets.scanning`, which refuses the dataset.
 If deleted: the dataset is used, although videos may be missing.
 """
 

@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
-from vsodpipe.datasets.naming import flat, folders, frame_names
+from vsodpipe.datasets.naming import flat, folders, frame_pairing
 from vsodpipe.errors import DataError, few
 from vsodpipe.flows.foreign import alignment, conversion
 from vsodpipe.flows.foreign.vector_files import detect_format, read_vectors
@@ -222,9 +222,9 @@ def _match_by_number(names: Sequence[str], files: Sequence[Path]) -> dict[str, P
 
     Raises DataError for surplus or missing files. Only the first or the last frame may lack one.
     """
-    matches = frame_names.match_files(names, files)
+    matches = frame_pairing.match_files(names, files)
     if matches.extra and len(files) == len(names) - 1:  # N - 1 flows may be numbered differently
-        matches = frame_names.match_files(names[:-1], files)
+        matches = frame_pairing.match_files(names[:-1], files)
     by_frame = matches.require_one_per_frame()
     if matches.extra:
         raise DataError(

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from vsodpipe.datasets.masks.mask_survey import UnclearMasksError
+from vsodpipe.datasets.masks.background_value import UnclearMasksError
 from vsodpipe.manifest import check as manifest_check
 from vsodpipe.manifest import pixels
 from vsodpipe.manifest.faults import Fault

@@ -47,7 +47,7 @@ def check_fraction(fraction: float) -> None:
         raise UsageError(f"--hold-out {fraction:g}: expected a fraction between 0 and 1, as 0.2.")
 
 
-def name_sides(dataset: str) -> tuple[str, str]:
+def name_train_and_val(dataset: str) -> tuple[str, str]:
     """Return the names (train, val): lab_train and lab_val, for a dataset lab or lab_train."""
     if dataset.lower().endswith("_train"):
         return dataset, f"{dataset[: -len('_train')]}_val"
@@ -179,7 +179,7 @@ def choose_videos(
 
 
 def _check_names_are_free(dataset: str, source: Source) -> None:
-    for name in name_sides(dataset):
+    for name in name_train_and_val(dataset):
         if name != dataset and name in source.names():
             raise UsageError(
                 f"--hold-out would make {name} from {dataset}, but there is one already. Name only "
@@ -275,7 +275,7 @@ def _split_dataset(
     split: Split, held_out: Collection[str], hold_out: HoldOut, reporter: Reporter
 ) -> list[Split]:
     """Return NAME_train, and NAME_val with the videos `held_out`. An empty side is left out."""
-    train_name, val_name = name_sides(split.dataset)
+    train_name, val_name = name_train_and_val(split.dataset)
     option = f"--hold-out {hold_out.fraction:g} --seed {hold_out.seed}"
     train = subset.keep_videos(split, [v for v in split.videos if v.name not in held_out], option)
     val = subset.keep_videos(split, [v for v in split.videos if v.name in held_out], option)

@@ -9,17 +9,18 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from vsodpipe.curate import read_back
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, scanning, video_layouts
 from vsodpipe.datasets.card import load_cards
 from vsodpipe.datasets.hints import flow_hints, next_step
 from vsodpipe.datasets.importing import update
-from vsodpipe.datasets.importing.data_folder import ImportSettings, lock_data_root
+from vsodpipe.datasets.importing.data_folder import lock_data_root
 from vsodpipe.datasets.importing.import_record import ImportCall, is_imported
+from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.user_videos import import_own
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.datasets.naming import folders
-from vsodpipe.datasets.pixels import pixel_check
+from vsodpipe.datasets.pixels import pixel_check, sampled_video
 from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.io import images
 from vsodpipe.runtime.outcome import Outcome
@@ -94,12 +95,12 @@ def _warn_of_pixels(folder: Path, reporter: Reporter) -> None:
     """Warn if a sample of an imported dataset has frames that seem wrongly ordered or paired."""
     # Spell the paths as `vsodpipe manifest` does, so that it can reuse the cached result.
     folder = folder.parent.resolve() / folder.name
-    layout = catalogue.LAYOUTS[0]  # the layout that imports write
-    names = catalogue.video_names(folder, layout)
+    layout = video_layouts.LAYOUTS[0]  # the layout that imports write
+    names = video_layouts.list_video_names(folder, layout)
 
-    def open_video(number: int) -> pixel_check.CheckedVideo:
-        frames = catalogue.read_video(folder, layout, names[number]).frames
-        return pixel_check.CheckedVideo(
+    def open_video(number: int) -> sampled_video.CheckedVideo:
+        frames = scanning.scan_video(folder, layout, names[number]).frames
+        return sampled_video.CheckedVideo(
             names[number],
             images.image_size(frames[0].img),
             [str(frame.img) for frame in frames],
@@ -131,7 +132,7 @@ def _check_removal(options: ImportOptions, root: Path) -> None:
             "the videos, or leave out the other options."
         )
     if not (root / options.name).is_dir():
-        raise unknown("dataset", options.name, catalogue.present(root))
+        raise unknown("dataset", options.name, catalogue.list_datasets(root))
 
 
 def _check_official(options: ImportOptions) -> None:

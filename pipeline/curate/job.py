@@ -25,7 +25,7 @@ from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.io.text import LIST_SUFFIXES
-from vsodpipe.manifest import build, hashing, mask_reading, pixels, progress, subset
+from vsodpipe.manifest import build, hashing, mask_encodings, pixels, progress, saving, subset
 from vsodpipe.manifest.layouts.read import read_layout
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.resolve import compact, stores
@@ -114,7 +114,7 @@ def save_source(source: Source, out: Path, root: Path, reporter: Reporter) -> li
     Returns the written files, the JSON file first.
     """
     source = replace(source, manifest=hashing.add_fingerprints(source))
-    manifest = build.relocate(source, out)
+    manifest = saving.relocate_manifest(source, out)
     if isinstance(source.file, Path) and source.file.is_dir():
         # A folder that is read where it lies does not move with the project: keep its full path.
         manifest = manifest.model_copy(update={"root": source.root})
@@ -123,7 +123,7 @@ def save_source(source: Source, out: Path, root: Path, reporter: Reporter) -> li
         subset.remove_stale_lists(manifest, out)
     is_data_root = source.root == os.path.realpath(root)
     data = compact.encode_manifest(manifest, out)
-    return build.write_manifest(manifest, out, root if is_data_root else source.root, data)
+    return saving.write_manifest(manifest, out, root if is_data_root else source.root, data)
 
 
 def _run_check(options: ManifestOptions, root: Path, reporter: Reporter) -> Outcome:
@@ -193,7 +193,9 @@ def _collect_sources(
 
 def _path_to_dataset_name(name: str, root: Path) -> str:
     """Turn a path in the data root, as `datasets/cars.zarr`, into `cars`; keep other names."""
-    if catalogue.is_bare(name) or os.path.realpath(Path(name).parent) != os.path.realpath(root):
+    if catalogue.is_plain_name(name) or os.path.realpath(Path(name).parent) != os.path.realpath(
+        root
+    ):
         return name
     by_file = {path.name: dataset for dataset, path in locate_datasets(root).items()}
     return by_file.get(Path(name).name, name)
@@ -205,7 +207,7 @@ def _check_lists_not_overwritten(source: Source, options: ManifestOptions) -> No
     The user's lists are the inputs, and the lists beside them in a folder without any manifest.
     """
     lists = [Path(name) for name in options.names if is_list(name)]
-    for file in filter(is_list, build.locate_txt_lists(source.manifest, options.out).values()):
+    for file in filter(is_list, saving.locate_txt_lists(source.manifest, options.out).values()):
         is_beside = any(file.parent.samefile(input_list.parent) for input_list in lists)
         is_input = any(file.samefile(input_list) for input_list in lists)
         manifest_headers = map(manifest_commands.read_head, options.out.glob("*.json"))
@@ -244,8 +246,8 @@ def _report_manifest(
         weight = "" if split.weight is None else f", weight {split.weight:g}"
         count = f"{counted(len(split.videos), 'video')}, {counted(split.frames, 'frame')}"
         reporter.say(f"{split.dataset}: {count}, {flow_text}{weight}")
-        is_known = not is_settled and mask_reading.is_encoding_known(source, split)
-        mask_reading.report_masks(
+        is_known = not is_settled and mask_encodings.is_encoding_known(source, split)
+        mask_encodings.report_masks(
             split, source.of(split).root, reporter, is_settled=is_settled, is_known=is_known
         )
     reporter.say(f"wrote {', '.join(files)}")

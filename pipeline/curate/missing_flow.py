@@ -16,7 +16,7 @@ from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import shell
 from vsodpipe.flows.records.remedy import format_flow_remedy
-from vsodpipe.manifest import build, progress
+from vsodpipe.manifest import progress, saving
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.runtime.progress import Reporter
 
@@ -30,7 +30,7 @@ def list_missing_flow(source: Source, options: ManifestOptions) -> list[tuple[Sp
     for split in source.manifest.datasets:
         if split.flow is not None:
             continue
-        dataset = progress.describe_dataset(source, split)
+        dataset = progress.inspect_dataset(source, split)
         if dataset.has_videos and dataset.flow == "none":
             split_root = source.of(split).root
             displayed_root = root if split_root == os.path.realpath(root) else split_root
@@ -73,7 +73,7 @@ def propose_flow_of_lists(source: Source, splits: Sequence[Split], options: Mani
     Only the datasets `splits` are considered. Returns "" if none of them is such a list.
     """
     input_lists = {Path(name).stem.lower(): Path(name) for name in options.names if is_list(name)}
-    output_lists = build.locate_txt_lists(source.manifest, options.out)
+    output_lists = saving.locate_txt_lists(source.manifest, options.out)
     lists = []
     for split in splits:
         input_list = input_lists.get(split.original_name.lower())

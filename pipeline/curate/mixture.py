@@ -85,7 +85,7 @@ def build_mixture(
 def _is_whole_group(source: Source, root: Path) -> bool:
     """Return whether `source` is named after a group and has all its frames, without weights."""
     cards = catalogue.load_cards(root)
-    groups = {name: catalogue.group_in(cards, name)[0] for name in locate_datasets(root)}
+    groups = {name: catalogue.get_group_and_split(cards, name)[0] for name in locate_datasets(root)}
     if {name for name in groups if groups[name] == source.manifest.name} != set(source.names()):
         return False
     whole = open_groups([source.manifest.name], root, Reporter(quiet=True))[source.manifest.name]

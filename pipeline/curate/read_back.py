@@ -10,10 +10,10 @@ from dataclasses import replace
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import Dataset
 from vsodpipe.datasets.importing import update
-from vsodpipe.datasets.importing.data_folder import ImportedDataset
+from vsodpipe.datasets.importing.import_types import ImportedDataset
 from vsodpipe.errors import DataError, few
 from vsodpipe.io.text import make_name_key
-from vsodpipe.manifest import build, schema
+from vsodpipe.manifest import dataset_entry, schema
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -78,10 +78,10 @@ def _validate_videos(dataset: Dataset, videos: Sequence[catalogue.VideoFiles]) -
     if not videos:
         return
     root = dataset.root.parent
-    files = build.list_files(replace(dataset, videos=tuple(videos)), root)
+    files = dataset_entry.collect_files(replace(dataset, videos=tuple(videos)), root)
     for video_files in files.videos.values():
         video_files.pop("flow", None)
     with schema.valid(str(dataset.root), "Rename the files."):
-        build.build_split(
+        dataset_entry.build_split(
             files, root, catalogue.load_cards(root), Reporter(quiet=True), masks_as=None
         )

@@ -23,7 +23,13 @@ from PIL import Image, ImageSequence
 
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
-from vsodpipe.datasets.masks import mask_decoding, mask_survey, mask_values, objects
+from vsodpipe.datasets.masks import (
+    encoding_detection,
+    mask_decoding,
+    mask_survey,
+    mask_values,
+    objects,
+)
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.io import images, numpy_files
@@ -310,7 +316,7 @@ def detect_role(files: Sequence[str | Path]) -> str:
     if np.count_nonzero(levels) <= 1 and levels[0] == 0:
         return "mask"
     is_8_bit = all(values.dtype == np.uint8 for values in maps)
-    may_be_ids = levels[-1] <= (mask_survey.MAX_OBJECT_ID if is_8_bit else objects.MAX_ID)
+    may_be_ids = levels[-1] <= (encoding_detection.MAX_OBJECT_ID if is_8_bit else objects.MAX_ID)
     if may_be_ids and levels[0] >= 0 and len(levels) <= MAX_LABELS and _has_uniform_regions(maps):
         return "labels"
     return "scalar" if is_8_bit else "float"

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from vsodpipe.datasets import card as dataset_cards
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, file_model
 from vsodpipe.datasets.card import Card, CardSplit
 from vsodpipe.datasets.importing.import_record import read_stride
 from vsodpipe.errors import DataError, counted, shell
@@ -53,7 +53,7 @@ def inspect_datasets(root: Path, only: str | None = None) -> list[DatasetState]:
                 states.append(_inspect_dataset(root, card.get_dataset_name(name), card, split))
     card_names = {state.dataset for state in states} | {card.name for card in cards.values()}
     if only not in cards:
-        for name in catalogue.present(root):
+        for name in catalogue.list_datasets(root):
             if name not in card_names and only in (None, name):
                 states.append(_inspect_dataset(root, name, None, CardSplit()))
     return states
@@ -106,7 +106,7 @@ def _count_strided_frames(card: Card, split: CardSplit, stride: int) -> int | No
 
 
 def _describe_missing_videos(
-    videos: Sequence[catalogue.VideoFiles], split: CardSplit
+    videos: Sequence[file_model.VideoFiles], split: CardSplit
 ) -> str | None:
     """Describe videos that are broken links, or that the card lists in vain; else return None."""
     if broken := [video.name for video in videos if not video.frames[0].img.exists()]:

@@ -36,7 +36,7 @@ class SourceImages:
     dataset: str
     pairs: tuple[tuple[Path, Path], ...]
     """File of each image and of its mask."""
-    reading: mask_decoding.MaskEncoding
+    encoding: mask_decoding.MaskEncoding
     """How the mask files encode the foreground."""
 
     def fingerprint(self) -> str:
@@ -54,7 +54,7 @@ def find_images(dataset: str, root: Path) -> SourceImages:
     if not pairs:
         raise DataError(f"--images {dataset}: has no masks. Name a dataset such as DUTS_train.")
     survey = mask_survey.survey_masks([mask for _, mask in pairs])
-    return SourceImages(dataset, pairs, survey.reading)
+    return SourceImages(dataset, pairs, survey.encoding)
 
 
 def render_clip(
@@ -74,7 +74,7 @@ def render_clip(
     rng = np.random.default_rng([seed, number, 1])  # the 1 gives this choice its own random stream
     for index in rng.permutation(len(images.pairs)):
         image_file, mask_file = images.pairs[index]
-        if cutout := _load_object(image_file, mask_file, images.reading):
+        if cutout := _load_object(image_file, mask_file, images.encoding):
             objects.append(cutout)
         if len(objects) == IMAGES_PER_CLIP:
             break

@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, file_model
 from vsodpipe.errors import UsageError, few
 from vsodpipe.io.images.in_memory import to_rgb
 
@@ -45,7 +45,7 @@ def read_frames(video: Video) -> Iterator[NDArray[np.uint8]]:
     return find_single_video(video).images()
 
 
-def find_single_video(video: str | os.PathLike[str]) -> catalogue.VideoFiles:
+def find_single_video(video: str | os.PathLike[str]) -> file_model.VideoFiles:
     """Return the video at a path. Raises UsageError for a folder with several."""
     dataset = catalogue.find(os.fspath(video), catalogue.data_root(None))
     if len(dataset.videos) != 1:

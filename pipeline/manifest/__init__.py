@@ -3,5 +3,5 @@
 Read `schema.py` first, which defines the format. `build`, `txt` and `layouts` make manifests from
 dataset folders, txt lists and the folders of published code. `subset` selects and joins them.
 `hashing` hashes the listed files, `freshness` finds outdated manifests, and `check` validates all
-listed files.
+listed files. `saving` writes manifests to disk.
 """

@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from vsodpipe.datasets.card import find_card
+from vsodpipe.datasets.masks.background_value import UnclearMasksError
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
-from vsodpipe.datasets.masks.mask_survey import UnclearMasksError
 from vsodpipe.errors import DataError
-from vsodpipe.manifest import freshness, mask_reading
+from vsodpipe.manifest import freshness, mask_encodings
 from vsodpipe.manifest.faults import NO_DIGEST, PROBLEMS, DatasetCheck, Fault
 from vsodpipe.manifest.schema import Frame, Source, Video
 from vsodpipe.runtime.background import map_ahead
@@ -159,7 +159,7 @@ def _check_files(
     split = checker.split
     try:
         if not checker.quick:
-            encoding = mask_reading.get_mask_reading(split, checker.source.root)
+            encoding = mask_encodings.find_encoding(split, checker.source.root)
     except UnclearMasksError as error:
         yield Fault("mask", split.dataset, str(error).rstrip("."))
     except DataError:  # missing or corrupt files are reported below

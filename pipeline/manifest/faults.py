@@ -24,7 +24,7 @@ from vsodpipe.datasets import array_files
 from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
-from vsodpipe.datasets.naming import frame_names
+from vsodpipe.datasets.naming import frame_names, frame_pairing
 from vsodpipe.errors import DataError
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
@@ -139,7 +139,7 @@ class DatasetCheck:
             # In a video, a file may also match its frame by number, as mask_7 matches 00007.
             match_exactly = is_still or all(frame == stem for frame, stem in stems.items())
             frame_by_stem = (
-                {} if match_exactly else frame_names.match_names(names, stems.values()).frames
+                {} if match_exactly else frame_pairing.match_names(names, stems.values()).frames
             )
             for frame in video.frames:
                 path = paths.get(frame.name, "")

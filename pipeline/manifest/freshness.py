@@ -14,14 +14,14 @@ from pathlib import Path
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import manifest_commands
-from vsodpipe.datasets.masks import mask_decoding, mask_survey
+from vsodpipe.datasets.masks import background_value, mask_decoding, mask_survey
 from vsodpipe.errors import DataError, shell
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io import images
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.text import make_name_key
-from vsodpipe.manifest import mask_reading
+from vsodpipe.manifest import mask_encodings
 from vsodpipe.manifest.hashing import fingerprint_videos, hash_file_names
 from vsodpipe.manifest.schema import REWRITE, Source, Split
 from vsodpipe.runtime.progress import Reporter
@@ -93,13 +93,13 @@ def _find_encoding_change(source: Source, split: Split) -> str | None:
         if video.contents is not None
         and video.contents.get("gt") != fingerprints[video.name].get("gt")
     ]
-    files = mask_reading.list_masks(changed_videos, source.root)
+    files = mask_encodings.list_masks(changed_videos, source.root)
     if not files:
         return None
     recorded_encoding = mask_decoding.MaskEncoding.parse(split.masks)
     try:
-        detected_encoding = mask_survey.survey_masks(files).reading
-    except mask_survey.UnclearMasksError:
+        detected_encoding = mask_survey.survey_masks(files).encoding
+    except background_value.UnclearMasksError:
         return None  # ambiguous masks: the user has chosen the encoding
     if detected_encoding == recorded_encoding:
         return None

@@ -6,9 +6,9 @@
 
 There are three kinds of copies:
 
-- A store keeps a `StoredPart` among its attributes: see `describe_part` and `read_part`.
-- A folder from `unpack` or `export` has a `FolderRecord` beside its frames. `describe_folder` makes
-  the record, and `apply_records` restores the metadata when a manifest of the folder is built.
+- A store keeps a `StoredPart` among its attributes: see `make_stored_part` and `read_part`.
+- A folder from `unpack` or `export` has a `FolderRecord` beside its frames. `make_folder_record`
+  makes the record, and `apply_records` restores the metadata when the folder's manifest is built.
 - A txt list gets the metadata from its manifest: see `copy_inherited_metadata`.
 """
 
@@ -44,7 +44,7 @@ class StoredPart(BaseModel):
         return self.model_dump(mode="json", exclude_defaults=True) or None
 
 
-def describe_part(split: Split) -> StoredPart:
+def make_stored_part(split: Split) -> StoredPart:
     """Return the origin, selections and ends of `split`, to be saved in a store."""
     ends = {video.name: video.ends for video in split.videos if video.ends is not None}
     return StoredPart(origin=split.origin, selections=split.selections, ends=ends)
@@ -56,7 +56,7 @@ def read_part(attributes: Mapping[str, Any], url: str) -> StoredPart:
         return StoredPart.model_validate(attributes.get(ATTRIBUTE) or {})
 
 
-def is_only_rate(steps: Sequence[Selection]) -> bool:
+def only_lowers_frame_rate(steps: Sequence[Selection]) -> bool:
     """Return whether all selection steps only lower the frame rate (`--stride`, `--fps`).
 
     Such a dataset still counts as whole. True if there are no steps.
@@ -81,7 +81,7 @@ class FolderRecord(BaseModel):
         return "" if is_empty else self.model_dump_json(exclude_defaults=True, indent=1) + "\n"
 
 
-def describe_folder(
+def make_folder_record(
     split: Split, videos: Iterable[tuple[Video, Mapping[str, str]]]
 ) -> FolderRecord:
     """Return the record for a folder into which some videos of `split` are written.
@@ -109,7 +109,7 @@ def describe_folder(
     )
 
 
-def read_folder(folder: Path) -> FolderRecord:
+def read_folder_record(folder: Path) -> FolderRecord:
     """Return the record of a folder of frames; an empty one if it has none. Raises DataError."""
     file = folder / record_files.INHERITED
     if not file.is_file():
@@ -120,7 +120,7 @@ def read_folder(folder: Path) -> FolderRecord:
 
 def apply_records(split: Split, root: Path) -> Split:
     """Return `split` with the metadata from the records in its frame folders below `root`."""
-    read_once = cache(read_folder)
+    read_once = cache(read_folder_record)
     records = [read_once((root / video.frames[0].img).parent) for video in split.videos]
     videos = tuple(map(_apply_record, split.videos, records))
     recorded_split = next((record.split for record in records if record.split), None)

@@ -8,8 +8,8 @@ as with shuffled frames or masks of other frames. `warn_of_files` checks a sampl
 from collections.abc import Iterator
 from functools import partial
 
-from vsodpipe.datasets.pixels import pixel_check
-from vsodpipe.manifest import mask_reading
+from vsodpipe.datasets.pixels import pixel_check, sampled_video
+from vsodpipe.manifest import mask_encodings
 from vsodpipe.manifest.faults import Fault
 from vsodpipe.manifest.schema import Source, Split, full_path
 from vsodpipe.runtime.progress import Reporter
@@ -18,7 +18,7 @@ from vsodpipe.runtime.progress import Reporter
 def warn_of_files(split: Split, root: str, reporter: Reporter) -> None:
     """Warn if a sample of a local dataset has frames that seem wrongly ordered or paired."""
     if "://" not in root and not split.is_filtered:
-        open_video = partial(_describe_video, split, root)
+        open_video = partial(_make_checked_video, split, root)
         pixel_check.warn_of_dataset(split.dataset, len(split.videos), open_video, reporter)
 
 
@@ -27,23 +27,23 @@ def find_faults(source: Source, split: Split) -> Iterator[Fault]:
     if split.is_filtered:  # after --where, consecutive frames may be far apart in time
         return
     source = source.of(split)
-    open_video = partial(_describe_video, split, source.root)
+    open_video = partial(_make_checked_video, split, source.root)
     for finding in pixel_check.judge_each_video(len(split.videos), open_video):
         # For frames in a store, show the store's path instead of the internal URL.
         text = finding.text.replace(source.path(""), source.format_path("")).rstrip(".")
         yield Fault("pixels", f"{split.dataset}/{finding.videos[0]}", text)
 
 
-def _describe_video(split: Split, root: str, video_index: int) -> pixel_check.CheckedVideo:
+def _make_checked_video(split: Split, root: str, video_index: int) -> sampled_video.CheckedVideo:
     """Return the image and mask paths of the video at `video_index`, as `pixel_check` takes
     them.
     """
     video = split.videos[video_index]
     frames = list(video.frames)
-    return pixel_check.CheckedVideo(
+    return sampled_video.CheckedVideo(
         video.name,
         video.size,
         [full_path(root, frame.img) for frame in frames],
         [full_path(root, frame.gt) if frame.gt else None for frame in frames],
-        mask_reading.get_mask_reading(split, root),
+        mask_encodings.find_encoding(split, root),
     )

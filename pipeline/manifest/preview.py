@@ -14,7 +14,7 @@ from vsodpipe.arrays import Array
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.io import contact_sheet, images
-from vsodpipe.manifest import maps, mask_reading
+from vsodpipe.manifest import maps, mask_encodings
 from vsodpipe.manifest.schema import Frame, Source, Split, full_path
 
 CELL_HEIGHT = 120
@@ -41,7 +41,7 @@ def write_preview(file: Path, source: Source, count: int) -> None:
     for split in source.manifest.datasets:
         root = source.of(split).root
         frames = _select_frames(split, count)
-        encoding = mask_reading.get_mask_reading(split, root)
+        encoding = mask_encodings.find_encoding(split, root)
         map_arrays = maps.list_maps(split, encoding).values()
         for video, frame in frames:
             rows.append(_read_row(split.dataset, video, frame, root, encoding, map_arrays))

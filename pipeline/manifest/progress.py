@@ -25,13 +25,13 @@ def propose_after(source: Source, network: Sequence[str] = (), command: str = ""
         command: The command that rewrites the manifest. Needed only if it has options that the
             manifest does not record, such as `--masks-as`.
     """
-    datasets = [describe_dataset(source, split) for split in source.manifest.datasets]
-    manifest = describe_manifest(source)
+    datasets = [inspect_dataset(source, split) for split in source.manifest.datasets]
+    manifest = inspect_manifest(source)
     manifest = replace(manifest, command=command or manifest.command)
     return next_step.propose_command(datasets, manifest, network=network)
 
 
-def describe_dataset(source: Source, split: Split) -> DatasetProgress:
+def inspect_dataset(source: Source, split: Split) -> DatasetProgress:
     """Return how far one dataset of a manifest is prepared: its masks, flow and store."""
     source = source.of(split)
     has_all_flow = all(video.list_present("flow").all() for video in split.videos)
@@ -60,7 +60,7 @@ def describe_dataset(source: Source, split: Split) -> DatasetProgress:
     return replace(progress, flow="none")
 
 
-def describe_manifest(source: Source) -> ManifestProgress:
+def inspect_manifest(source: Source) -> ManifestProgress:
     """Return the manifest's name on a command line, and the command that rewrites its file."""
     file = Path(source.file)
     if source.is_built or "://" in source.root or file.suffix != ".json":

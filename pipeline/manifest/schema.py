@@ -86,7 +86,7 @@ FlowRecord = Annotated[
     AfterValidator(flow_record.validate_metadata),
     Field(json_schema_extra={"required": ["fingerprint"]}),
 ]
-MaskReading = Annotated[str, AfterValidator(lambda text: str(MaskEncoding.parse(text)))]
+MaskEncodingText = Annotated[str, AfterValidator(lambda text: str(MaskEncoding.parse(text)))]
 
 
 class _StrictModel(BaseModel):
@@ -264,7 +264,7 @@ class _SplitHead(_StrictModel):
     store: Fingerprint | None = None
     """The fingerprint of the store, if this dataset's `root` is a store."""
     flow: FlowRecord | None = None
-    masks: MaskReading | None = None
+    masks: MaskEncodingText | None = None
     """How masks are read, such as `grey background=0 foreground=255`; if absent, it is detected."""
     files: Text | None = None
     """A hash of the file names in the dataset's folder; absent for lists, layouts and stores."""

@@ -15,12 +15,13 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.catalogue import get_group_and_split
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, few, shell, unknown, use_slashes
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import remove
 from vsodpipe.io.text import make_name_key
-from vsodpipe.manifest.build import group_in, locate_txt_lists
+from vsodpipe.manifest.saving import locate_txt_lists
 from vsodpipe.manifest.schema import (
     Frame,
     Manifest,
@@ -140,7 +141,7 @@ def parse_weights(texts: Sequence[str]) -> dict[str, float]:
 
 
 def join_sources(parts: Sequence[Source], name: str) -> Source:
-    """Combine several manifests into one called `name`. Before saving it, call `build.relocate`.
+    """Combine manifests into one called `name`. Before saving, call `saving.relocate_manifest`.
 
     The new root is the common parent folder or URL of all files; each store remains a separate
     root. Stores with the same dataset name are renamed after their files. Raises UsageError if a
@@ -179,7 +180,7 @@ def _collect_datasets(parts: Sequence[Source]) -> list[tuple[Source, Split]]:
     members: dict[str, tuple[Source, Split]] = {}
     for part, split in pairs:
         if part.store and len(locations[split.dataset]) > 1:
-            split = _name_after_store(split, part.location)
+            split = _rename_after_store(split, part.location)
         if split.dataset in members:
             first, _ = members[split.dataset]
             can_rename = (first.store or part.store) and first.location != part.location
@@ -191,7 +192,7 @@ def _collect_datasets(parts: Sequence[Source]) -> list[tuple[Source, Split]]:
     return list(members.values())
 
 
-def _name_after_store(split: Split, location: str) -> Split:
+def _rename_after_store(split: Split, location: str) -> Split:
     """Rename a dataset after its store at `location`: to `cars` for `data/cars.zarr`.
 
     A store that is only a copy for a selection or a training stage, such as `NAME.small.zarr` or
@@ -290,7 +291,7 @@ def check_name_is_not_reserved(manifest: Manifest, root: Path) -> None:
     """Raise UsageError if a selection takes the name of its complete manifest, such as davis."""
     cards = catalogue.load_cards(root)
     for split in manifest.datasets:
-        if group_in(cards, split.dataset)[0] == manifest.name:
+        if get_group_and_split(cards, split.dataset)[0] == manifest.name:
             raise UsageError(
                 f"--name {manifest.name}: reserved for the complete manifest of {split.dataset}. "
                 "Choose another name."

@@ -21,13 +21,9 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.cuts import read_cuts
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest import inheritance
-from vsodpipe.manifest.build import (
-    DatasetFiles,
-    Files,
-    attach_published_flow,
-    build_split,
-    group_in,
-)
+from vsodpipe.manifest.build import get_group_and_split
+from vsodpipe.manifest.dataset_entry import DatasetFiles, Files, build_split
+from vsodpipe.manifest.published_flow import attach_published_flow
 from vsodpipe.manifest.schema import Manifest, valid
 from vsodpipe.runtime.progress import Reporter
 
@@ -73,7 +69,9 @@ def read_txt_manifest(
         videos = tuple(inheritance.add_cuts(v, cuts.get(v.name, ())) for v in split.videos)
         split = split.model_copy(update={"videos": videos})
         return Manifest(
-            name=group_in(cards, frame_list.name)[0], root=frame_list.root, datasets=(split,)
+            name=get_group_and_split(cards, frame_list.name)[0],
+            root=frame_list.root,
+            datasets=(split,),
         )
 
 
@@ -89,7 +87,7 @@ def _add_flow(
     Raises DataError if the flow is incomplete, has mixed settings, or was made from other frames.
     """
     # A list may leave out frames, whereas flow belongs to the whole videos.
-    whole_dataset = attach_computed_flow(frame_list.describe_whole())
+    whole_dataset = attach_computed_flow(frame_list.make_whole_dataset())
     existing_flow = flow_others.find_existing_flow(whole_dataset, reporter)
     flow_metadata = flow_record.get_common_metadata(frame_list.name, existing_flow.records, file)
     if flow_metadata is None:

@@ -158,7 +158,7 @@ def _has_deleted_frames(source: Source, video: Video) -> bool:
     if all(image_file.with_stem(name).exists() for name in unlisted_frames):
         return False
     # The copy of a selection lacks frames on purpose.
-    return not inheritance.read_folder(image_file.parent).selections
+    return not inheritance.read_folder_record(image_file.parent).selections
 
 
 def find_changed_list(source: Source) -> Change | None:

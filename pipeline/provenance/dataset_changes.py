@@ -137,7 +137,7 @@ def _find_added_and_removed(
     if error_messages := tuple(faults[name] for name in store.videos if name in faults):
         return [Difference(Kind.UNREADABLE, (error_messages[0].removesuffix("."),))]
     part = inheritance.read_part(store.attributes, store.url)
-    if part.origin or not inheritance.is_only_rate(part.selections or ()):
+    if part.origin or not inheritance.only_lowers_frame_rate(part.selections or ()):
         return []  # the store of a selection or split lacks frames on purpose
     lengths = (store.offsets[1:] - store.offsets[:-1]).tolist()
     stored_lengths = dict(zip(store.videos, lengths, strict=True))
@@ -176,7 +176,7 @@ def propose_update(
     part = inheritance.read_part(store.attributes, store.url)
     # A store of decoded videos applies its `--stride` or `--fps` itself, and needs no manifest.
     is_whole = not part.selections or (
-        is_decoded(store) and inheritance.is_only_rate(part.selections)
+        is_decoded(store) and inheritance.only_lowers_frame_rate(part.selections)
     )
     if is_whole and not part.origin:
         return [

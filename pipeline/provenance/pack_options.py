@@ -70,7 +70,7 @@ class PackOptions(EngineOptions):
     @property
     def is_dataset(self) -> bool:
         """Whether one dataset of the data root is named, and nothing else."""
-        if self.more or not catalogue.is_bare(self.name):
+        if self.more or not catalogue.is_plain_name(self.name):
             return False
         return (catalogue.data_root(self.data) / self.name).is_dir()
 

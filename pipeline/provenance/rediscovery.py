@@ -87,7 +87,7 @@ class Rediscovery:
         """Return whether an earlier argument still exists, and is not a video of `--remove`."""
         if os.path.isfile(source) and locations.is_video_file(source):
             return source in self._number_by_url
-        return "://" in source or source_record.exists(source)
+        return "://" in source or source_record.has_match(source)
 
     def compare_frames(
         self, reported_urls: Collection[str], choose_masks: Callable[[str], str | None]

@@ -60,9 +60,9 @@ def _widen_to_earlier_arguments(
     earlier_commands: list[tuple[str, list[str]]] = []  # (--masks, video folders), newest first
     for choice in reversed(mask_choices.read_choices(store.url, store.attributes)):
         earlier_masks = choice.pattern or choice.export
-        if earlier_masks and source_record.exists(earlier_masks):
+        if earlier_masks and source_record.has_match(earlier_masks):
             folders = [source for source in choice.sources if source in watched_arguments]
-            earlier_commands.append((earlier_masks, list(filter(source_record.exists, folders))))
+            earlier_commands.append((earlier_masks, list(filter(source_record.has_match, folders))))
 
     widened: dict[str | None, list[str]] = {}
     for masks, arguments in arguments_by_masks.items():

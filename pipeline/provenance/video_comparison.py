@@ -117,7 +117,7 @@ class VideoSources:
         exists = list(map(os.path.isfile, self._mask_files))
         if all(exists):
             return False
-        return any(exists) or any(map(mask_folders.list_masks, self._exclusive_mask_folders))
+        return any(exists) or any(map(mask_folders.read_mask_stamps, self._exclusive_mask_folders))
 
     def describe_change(self, files: list[str]) -> ChangedVideo:
         """Return the change in these `files`, with the options that pack the video again."""
@@ -192,7 +192,7 @@ class VideoSources:
         )
         # a later folder may have replaced masks of an earlier one, which are still there
         is_countable = is_skipped_count_known and (len(self._mask_folders) < 2 or has_object_files)
-        counts = {folder: len(mask_folders.list_masks(folder)) for folder in folders}
+        counts = {folder: len(mask_folders.read_mask_stamps(folder)) for folder in folders}
         if is_countable and sum(counts.values()) > len(set(self._mask_files)) + skipped_count:
             return [folder for folder, count in counts.items() if count]
         return []

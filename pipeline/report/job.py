@@ -66,10 +66,10 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
     if folders:
         evaluation = report_scores.load_or_evaluate(folders, options, reporter, options.scores)
     strips, thumbnails, notes = report_strips.build_strips(evaluation, folders, reporter)
-    statistics, omissions = report_statistics.describe_videos(folders, reporter)
+    statistics, omissions = report_statistics.build_statistics_section(folders, reporter)
     notes += omissions
     evaluated_sources = [source for source in sources if _has_maps(source, folders)]
-    datasets = {row["name"]: row for row in report_scores.describe_datasets(evaluation, folders)}
+    datasets = {row["name"]: row for row in report_scores.build_score_tables(evaluation, folders)}
     if options.quoted is not None:
         for name, rows in published_scores.read_published_scores(options.quoted, datasets).items():
             datasets[name]["quoted"] = rows
@@ -89,12 +89,12 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         },
         "manifests": [str(source.file) for source in evaluated_sources],
         "datasets": list(datasets.values()),
-        "comparison": _compare_methods(evaluation),
-        "differences": _compare_runs(runs, folders, reporter),
+        "comparison": _test_significance(evaluation),
+        "differences": _list_run_differences(runs, folders, reporter),
         "statistics": statistics,
         "strips": strips,
         "notes": [*notes, *warnings],
-        "runs": [report_runs.describe_run(run) for run in runs],
+        "runs": [report_runs.read_run_description(run) for run in runs],
         "fingerprints": report_runs.list_fingerprints(folders, evaluated_sources or sources, runs),
         "commands": reproduce.list_commands(
             folders, evaluated_sources or sources, runs, options.words
@@ -150,7 +150,7 @@ def _find_inputs(
     return list(dict.fromkeys(runs)), sources, folders
 
 
-def _compare_methods(result: Mapping[str, Any]) -> list[dict[str, Any]]:
+def _test_significance(result: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Return significance tests of each dataset's first method against each other method."""
     return [
         {
@@ -164,7 +164,7 @@ def _compare_methods(result: Mapping[str, Any]) -> list[dict[str, Any]]:
     ]
 
 
-def _compare_runs(
+def _list_run_differences(
     runs: Sequence[Path], folders: Sequence[Folder], reporter: Reporter
 ) -> list[dict[str, Any]]:
     """Return what differs between the first run and each other one, with or without maps."""
@@ -184,7 +184,7 @@ def _warn_of_older_data(runs: Sequence[Path], reporter: Reporter) -> list[str]:
     """Warn of each run whose training data has changed since, and return the warnings."""
     notes = []
     for run in runs:
-        data = training_data.compare_run_data(run)
+        data = training_data.inspect_run_data(run)
         if data.fault:
             notes.append(f"{run} cannot be reproduced from today's {data.manifest}: {data.fault}.")
             reporter.warn(notes[-1])

@@ -1,8 +1,8 @@
 """Read what `report` and `trace` show of a training run.
 
 A run folder has `run.json` (provenance: network, manifest, hashes of the data), `recipe.toml` (the
-hyperparameters of each training stage) and `events.jsonl` (a row per step). `describe_run` reads
-these files for the page. `list_fingerprints` makes the page's table of hashes.
+hyperparameters of each training stage) and `events.jsonl` (a row per step). `read_run_description`
+reads these files for the page. `list_fingerprints` makes the page's table of hashes.
 """
 
 import json
@@ -59,7 +59,7 @@ def read_run_record(run: Path) -> dict[str, Any]:
     return record
 
 
-def describe_run(run: Path) -> RunDescription:
+def read_run_description(run: Path) -> RunDescription:
     """Return name, record, recipe and curves of a run. Raises DataError if it is invalid."""
     recipe = run / record_files.RECIPE
     text = read_text(recipe) if recipe.is_file() else ""

@@ -1,6 +1,6 @@
 """The metric tables of the report.
 
-`load_or_evaluate` gets the metrics in the JSON form of `vsodpipe eval`, and `describe_datasets`
+`load_or_evaluate` gets the metrics in the JSON form of `vsodpipe eval`, and `build_score_tables`
 rearranges them for `report.js`. `rank_videos` serves the choice of example images. A `Folder` is
 the saliency maps of one method on one dataset. An argument `methods` maps the name of each method
 to its evaluation on one dataset.
@@ -48,7 +48,9 @@ def load_or_evaluate(
     return evaluate.collected(folders, saved_scores | new_scores, reporter)
 
 
-def describe_datasets(result: Mapping[str, Any], folders: Sequence[Folder]) -> list[dict[str, Any]]:
+def build_score_tables(
+    result: Mapping[str, Any], folders: Sequence[Folder]
+) -> list[dict[str, Any]]:
     """Return the protocol and scores of each dataset, as shown on the page.
 
     Control characters in names are escaped, and curves are rounded to 5 digits.
@@ -70,7 +72,7 @@ def describe_datasets(result: Mapping[str, Any], folders: Sequence[Folder]) -> l
                 "headline": main_metrics,
                 "still": is_still,
                 "methods": [
-                    _describe_method(method, evaluation, folder_by_method[method], videos)
+                    _build_method_row(method, evaluation, folder_by_method[method], videos)
                     for method, evaluation in methods.items()
                 ],
             }
@@ -78,7 +80,7 @@ def describe_datasets(result: Mapping[str, Any], folders: Sequence[Folder]) -> l
     return rows
 
 
-def _describe_method(
+def _build_method_row(
     method: str, evaluation: Mapping[str, Any], folder: Folder, videos: Sequence[str]
 ) -> dict[str, Any]:
     """Return the table row of one method on one dataset, with the metrics of `videos`."""

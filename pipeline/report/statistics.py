@@ -20,7 +20,7 @@ MAX_VIDEOS = 2000
 """With more videos than this, the section is omitted, to keep the page small."""
 
 
-def describe_videos(
+def build_statistics_section(
     folders: Sequence[Folder], reporter: Reporter
 ) -> tuple[dict[str, Any] | None, list[str]]:
     """Compute the report's statistics section for the video datasets of `folders`.

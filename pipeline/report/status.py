@@ -26,7 +26,7 @@ from vsodpipe.pack.maintenance import ledger
 from vsodpipe.provenance import changes, dataset_changes, origin_changes
 from vsodpipe.report.runs import read_run_record
 from vsodpipe.report.trace import Step
-from vsodpipe.report.training_data import compare_run_data
+from vsodpipe.report.training_data import inspect_run_data
 from vsodpipe.resolve import compact, source_files, store_names, stores
 from vsodpipe.resolve.differences import Difference, Kind, is_decoded
 from vsodpipe.resolve.names import open_source
@@ -91,7 +91,7 @@ def trace_project() -> Status:
     # The preferred order: manifests of files, stores, then the remaining manifests.
     data_paths = [*file_manifests, *_list_all_stores(root, stores_by_manifest), *stores_by_manifest]
 
-    for name in catalogue.present(root):
+    for name in catalogue.list_datasets(root):
         add_part("dataset", root / name, _add_dataset)
     for path in _sort_by_sources(data_paths, stores_by_manifest):
         if path in stores_by_manifest:
@@ -312,7 +312,7 @@ def _propose_rewrite(
 def _add_run(status: Status, run: Path) -> None:
     """Add a run. Changed data is mentioned but is no fault, since a run is a finished result."""
     summary = [str(read_run_record(run).get("model"))]
-    if compare_run_data(run).fault:
+    if inspect_run_data(run).fault:
         summary.append("trained on older data")
     if (file := run / record_files.SCORES).is_file() and not _has_current_scores(file):
         summary.append(f"evaluated on older data; see {shell('vsodpipe', 'trace', run)}")

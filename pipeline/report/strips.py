@@ -20,7 +20,7 @@ from PIL import Image as PILImage
 from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.io import images
 from vsodpipe.io.images.in_memory import Image
-from vsodpipe.manifest import mask_reading
+from vsodpipe.manifest import mask_encodings
 from vsodpipe.report.scores import collect_video_scores, rank_videos
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, tables
@@ -191,12 +191,12 @@ class _VideoReader:
             frames = [frame for frame in frames if (video.name, frame.name) in map_files]
         self.frames = frames
         self.has_flow = any(frame.flow is not None for frame in self.frames)
-        mask_encoding = mask_reading.get_mask_reading(split, source.root)
+        mask_encoding = mask_encodings.find_encoding(split, source.root)
         map_surveys = (
             mask_survey.survey_masks(list(files.values()), maps=True) for files in self._maps
         )
         self._rules = [
-            Rules(resize=True, masks=mask_encoding, maps=survey.reading) for survey in map_surveys
+            Rules(resize=True, masks=mask_encoding, maps=survey.encoding) for survey in map_surveys
         ]
 
     def read_pair(self, method_index: int, frame_index: int) -> tuple[Image, NDArray[np.bool_]]:

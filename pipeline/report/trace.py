@@ -28,7 +28,7 @@ from vsodpipe.manifest import freshness, hashing
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source, Split
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.provenance import changes
-from vsodpipe.report.training_data import compare_training_data
+from vsodpipe.report.training_data import inspect_stage_data
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved, tables
 from vsodpipe.score.protocols import METRICS
@@ -213,7 +213,7 @@ def _trace_weights(file: Path, expected_sha256: str | None = None) -> Iterator[S
         yield Step("recipe", str(recipe), "")
     if saved_weights.provenance.get("manifest"):
         stages = [saved_weights.stage.name]
-        yield Step("training", *compare_training_data(saved_weights.provenance, stages, file))
+        yield Step("training", *inspect_stage_data(saved_weights.provenance, stages, file))
 
 
 def _trace_dataset(source: Source, split: Split) -> Iterator[Step]:

@@ -1,7 +1,7 @@
 """Check whether the data that a network was trained on has changed since.
 
-Training saves hashes of its data in `run.json` and in each checkpoint. `compare_run_data` checks a
-whole run folder, and `compare_training_data` the given stages of such a record.
+Training saves hashes of its data in `run.json` and in each checkpoint. `inspect_run_data` checks a
+whole run folder, and `inspect_stage_data` the given stages of such a record.
 """
 
 from collections.abc import Collection, Mapping
@@ -30,13 +30,13 @@ class TrainingData(NamedTuple):
     """How the data has changed since the training; None if it is unchanged."""
 
 
-def compare_run_data(run: Path) -> TrainingData:
+def inspect_run_data(run: Path) -> TrainingData:
     """Describe the training data of all stages of a run, and whether that data has changed."""
     record = read_run_record(run)
-    return compare_training_data(record, record.get("trained_on", ()), run / record_files.RUN)
+    return inspect_stage_data(record, record.get("trained_on", ()), run / record_files.RUN)
 
 
-def compare_training_data(
+def inspect_stage_data(
     provenance: Mapping[str, Any], stages: Collection[str], file: Path
 ) -> TrainingData:
     """Describe the training data of `stages`, and compare its hashes with the current data.

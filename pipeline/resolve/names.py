@@ -18,14 +18,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from vsodpipe.datasets import card, catalogue
+from vsodpipe.datasets import card, catalogue, lookup_errors
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.importing import repair
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io import images
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key
-from vsodpipe.manifest import build, inheritance, mask_reading, subset
+from vsodpipe.manifest import build, inheritance, mask_encodings, saving, subset
 from vsodpipe.manifest import txt as manifest_txt
 from vsodpipe.manifest.layouts import read as layouts_read
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source
@@ -86,7 +86,7 @@ def open_source(
             )
         return _describe_store(store, root, masks_as)
     if "://" in location:
-        return mask_reading.override_encoding(load_manifest(location), masks_as)
+        return mask_encodings.override_encoding(load_manifest(location), masks_as)
     _refuse_video_files(location, root)
     if location and path.is_dir():
         manifest = layouts_read.read_layout(path, None, reporter, root, masks_as)
@@ -94,12 +94,12 @@ def open_source(
     if path.suffix.lower() in LIST_SUFFIXES:
         manifest = manifest_txt.read_txt_manifest(path, start, root, masks_as, reporter)
         return _restore_selection_metadata(Source(manifest, path, manifest.root), path)
-    if catalogue.is_bare(location) and not path.is_file() and path.suffix.lower() != ".json":
+    if catalogue.is_plain_name(location) and not path.is_file() and path.suffix.lower() != ".json":
         path = MANIFESTS / f"{location}.json"
         if not os.path.isfile(path):
-            raise catalogue.make_not_found_error(location, root, locate_datasets(root))
+            raise lookup_errors.make_not_found_error(location, root, locate_datasets(root))
     check_manifest_exists(str(path), data)
-    return mask_reading.override_encoding(load_manifest(path), masks_as)
+    return mask_encodings.override_encoding(load_manifest(path), masks_as)
 
 
 def find_selection(file: Path) -> Path | None:
@@ -125,7 +125,7 @@ def _restore_selection_metadata(source: Source, file: Path) -> Source:
         return source
     (list_split,) = source.manifest.datasets
     selection = load_manifest(selection_file).manifest
-    lists = build.locate_txt_lists(selection, file.parent)
+    lists = saving.locate_txt_lists(selection, file.parent)
     video_lengths = [len(video.frames) for video in list_split.videos]
     for split in selection.datasets:
         if lists.get(split.dataset) != file:
@@ -150,7 +150,7 @@ def check_manifest_exists(location: str, data: Path | None = None) -> None:
         options = (*manifest_commands.list_out_option(file.parent), *catalogue.data_option(root))
         remedy = f"Run: {shell('vsodpipe', 'manifest', name, *options)}"
     elif name in card.load_cards(root):
-        remedy = f"The {catalogue.make_not_found_error(name, root, locate_datasets(root))}"
+        remedy = f"The {lookup_errors.make_not_found_error(name, root, locate_datasets(root))}"
     else:
         remedy = "Check the path, or write it with vsodpipe manifest."
     raise DataError(f"{file}: no such file. {remedy}")
@@ -161,7 +161,7 @@ def locate_store(name: str, data: Path | None = None) -> str:
 
     Paths, URLs and unknown names are returned unchanged.
     """
-    if "://" in name or not catalogue.is_bare(name):
+    if "://" in name or not catalogue.is_plain_name(name):
         return name
     if is_store(name) and os.path.exists(name):  # in the working directory
         return name
@@ -175,20 +175,23 @@ def locate_store(name: str, data: Path | None = None) -> str:
 
 def locate_datasets(root: Path) -> dict[str, Path]:
     """Return the folder or store of each dataset of the data root `root`, in natural order."""
-    paths = {name: root / name for name in catalogue.present(root)}
+    paths = {name: root / name for name in catalogue.list_datasets(root)}
     paths |= {name: Path(store.url) for name, store in stores.open_stores(root).items()}
     return {name: paths[name] for name in sorted(paths, key=images.natural_key)}
 
 
 def is_in_data_root(name: str, root: Path) -> bool:
     """Return whether `name` is a dataset of the data root `root`, or a group of its datasets."""
-    if not name or not catalogue.is_bare(name) or name.lower().endswith(MANIFEST_SUFFIXES):
+    if not name or not catalogue.is_plain_name(name) or name.lower().endswith(MANIFEST_SUFFIXES):
         return False
     name = name.rstrip("/")
-    if catalogue.is_dataset(catalogue.in_root(name, root)):
+    if catalogue.is_dataset(catalogue.locate_dataset(name, root)):
         return True
     cards = card.load_cards(root)
-    groups = {make_name_key(catalogue.group_in(cards, d)[0]) for d in catalogue.present(root)}
+    groups = {
+        make_name_key(catalogue.get_group_and_split(cards, d)[0])
+        for d in catalogue.list_datasets(root)
+    }
     return make_name_key(name) in groups or bool(stores.open_stores(root, [name]))
 
 
@@ -215,7 +218,7 @@ def find_store(name: NameOrPath, data: Path | None = None) -> Store | None:
 
 def abbreviate(name: str) -> str:
     """Return a short name for output files: `clips` for both `Clips` and `datasets/clips.zarr`."""
-    if catalogue.is_bare(name) and not os.path.isfile(name) and not is_store(name):
+    if catalogue.is_plain_name(name) and not os.path.isfile(name) and not is_store(name):
         return name.rstrip("/").lower()
     location = name.partition("?")[0] if "://" in name else os.path.abspath(name)
     return Path(location).name.partition(".")[0].lower()
@@ -250,7 +253,7 @@ def _open_group(
             parts.append(_describe_store(root_stores[name], root, masks_as))
             continue
         try:
-            manifest = build.describe_folders(group, [name], root, reporter, masks_as)
+            manifest = build.build_folder_manifest(group, [name], root, reporter, masks_as)
         except DataError as error:
             if (repair_plan := repair.plan_repair(root / name)) is None:
                 raise
@@ -260,7 +263,9 @@ def _open_group(
         parts.append(Source(manifest, root / name, manifest.root))
     source = subset.join_sources(parts, group)
     # relative, so that its hash is the same after the project has moved
-    return replace(source, manifest=build.relocate(source, root), file=f"data root {root}")
+    return replace(
+        source, manifest=saving.relocate_manifest(source, root), file=f"data root {root}"
+    )
 
 
 def _describe_store(store: Store, root: Path, masks_as: str | None) -> Source:

@@ -20,7 +20,7 @@ from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.manifest import hashing, maps, mask_reading
+from vsodpipe.manifest import hashing, maps, mask_encodings
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.resolve import names, store_inputs
 from vsodpipe.resolve.differences import InputHashes, is_decoded
@@ -52,7 +52,7 @@ def read_inputs(store: Store, source: Source, split: Split) -> InputHashes:
     current_hashes = dict(file_hashes.current)
 
     # How mask values are interpreted, and the settings of the flow, count as inputs too.
-    mask_encoding = mask_reading.get_mask_reading(split, source.root)
+    mask_encoding = mask_encodings.find_encoding(split, source.root)
     if not is_decoded(store):
         current_hashes[MASK_READING] = str(mask_encoding)
         current_hashes[FLOW_KIND] = str((split.flow or {}).get("fingerprint"))

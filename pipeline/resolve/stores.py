@@ -56,7 +56,7 @@ def open_stores(root: Path, only: Collection[str] = ()) -> dict[str, Store]:
     requested_names = {make_name_key(name.rstrip("/")) for name in only}
     stores: dict[str, Store] = {}
     for name, path in _list_candidates(root):
-        name_and_group = map(make_name_key, (name, catalogue.group_in(cards, name)[0]))
+        name_and_group = map(make_name_key, (name, catalogue.get_group_and_split(cards, name)[0]))
         if name in stores or (requested_names and requested_names.isdisjoint(name_and_group)):
             continue
         try:
@@ -112,7 +112,7 @@ def open_named_store(url: str, root: Path) -> Store:
     path_without_query, _, _ = store.url.partition("?")
     file_name = re.split(r"[/\\]", path_without_query)[-1]
     name, _, _ = file_name.partition(".")
-    _, named_split = catalogue.group_in(card.load_cards(root), name)
+    _, named_split = catalogue.get_group_and_split(card.load_cards(root), name)
     recorded_split = find_split_name(store, root) or "train"
     if named_split not in (None, recorded_split):
         store.dataset = name
@@ -126,7 +126,7 @@ def find_split_name(store: Store, root: Path) -> str | None:
     store loses a recorded "train", but keeps "val" or "test", so that evaluation data never becomes
     training data by accident.
     """
-    named_split = catalogue.group_in(card.load_cards(root), store.dataset)[1]
+    named_split = catalogue.get_group_and_split(card.load_cards(root), store.dataset)[1]
     packed_as = store.attributes.get("split")
     is_renamed = store.dataset != store.attributes["dataset"]
     if named_split:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from vsodpipe.curate import hold_out
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.catalogue import Dataset, FrameFiles, VideoFiles, group_in
+from vsodpipe.datasets.catalogue import Dataset, FrameFiles, VideoFiles, get_group_and_split
 from vsodpipe.errors import DataError, UsageError, shell, unknown
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.schema import Source, Split, require_flow
@@ -117,7 +117,7 @@ def find_splits(options: RunOptions, root: Path) -> Splits:
 def _find_own(name: str, root: Path) -> tuple[str, list[Member]]:
     """Return the common name and the splits of the benchmark, training data first."""
     group = names.abbreviate(name)
-    if catalogue.is_bare(name):
+    if catalogue.is_plain_name(name):
         key = make_name_key(name.rstrip("/")).lower()
         is_card = key in catalogue.load_cards(root)  # whose download may lie in the data root
         alone = [d for d in names.locate_datasets(root) if make_name_key(d).lower() == key]
@@ -134,7 +134,7 @@ def _find_own(name: str, root: Path) -> tuple[str, list[Member]]:
 def _open_member(name: str, root: Path) -> Member:
     """Return a dataset of the data root."""
     if catalogue.is_dataset(root / name):
-        split = group_in(catalogue.load_cards(root), name)[1]
+        split = get_group_and_split(catalogue.load_cards(root), name)[1]
         return Member(catalogue.find(name, root), split, name)
     source = names.open_source(names.locate_datasets(root)[name], data=root)
     (stored,) = source.manifest.datasets
@@ -171,7 +171,7 @@ def _hold_out(dataset: Dataset) -> tuple[Dataset, Dataset]:
     has_masks = {video.name: any(frame.gt for frame in video.frames) for video in dataset.videos}
     settings = hold_out.HoldOut(HELD_OUT)
     held_out = hold_out.choose_videos(dataset.name, has_masks, settings, (), Reporter(quiet=True))
-    train, val = hold_out.name_sides(dataset.name)
+    train, val = hold_out.name_train_and_val(dataset.name)
     return (
         Dataset(train, dataset.root, tuple(v for v in dataset.videos if v.name not in held_out)),
         Dataset(val, dataset.root, tuple(v for v in dataset.videos if v.name in held_out)),
@@ -185,13 +185,13 @@ def _has_masks(dataset: Dataset) -> bool:
 def _list_splits(group: str, root: Path) -> dict[str, str]:
     """Return dataset -> split for a group in the data root: DAVIS_train -> train for davis."""
     cards = catalogue.load_cards(root)
-    groups = {name: group_in(cards, name) for name in names.locate_datasets(root)}
+    groups = {name: get_group_and_split(cards, name) for name in names.locate_datasets(root)}
     return {name: split for name, (key, split) in groups.items() if key == group and split}
 
 
 def _list_training_splits(word: str, root: Path) -> list[str]:
     """Return the datasets that `--with word` adds: a training split, or those of a group."""
-    group = group_in(catalogue.load_cards(root), word)[0]
+    group = get_group_and_split(catalogue.load_cards(root), word)[0]
     splits = _list_splits(group, root)
     if not splits:
         raise _explain_missing(group, root, "import")
@@ -207,6 +207,6 @@ def _explain_missing(name: str, root: Path, command: str) -> UsageError:
     if name.lower() in cards:
         words = shell("vsodpipe", command, name.lower(), "DOWNLOAD", *catalogue.data_option(root))
         return UsageError(f"{name} is not imported in {root}. Name its download: {words}")
-    groups = {group_in(cards, dataset)[0] for dataset in names.locate_datasets(root)}
+    groups = {get_group_and_split(cards, dataset)[0] for dataset in names.locate_datasets(root)}
     error = unknown("dataset", name, {*cards, *groups})
     return UsageError(f"{error} For your own videos, use vsodpipe pack or vsodpipe import --own.")

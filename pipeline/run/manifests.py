@@ -7,9 +7,9 @@ from pathlib import Path
 
 from vsodpipe.curate import job as manifest_job
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.catalogue import get_group_and_split
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest import freshness
-from vsodpipe.manifest.build import group_in
 from vsodpipe.manifest.schema import Source, read_outline
 from vsodpipe.resolve.compact import load_manifest
 from vsodpipe.resolve.names import is_in_data_root
@@ -27,7 +27,7 @@ def name_manifest(options: RunOptions, splits: Splits) -> Path:
     if (named := _find_named_manifest(splits)) is not None:
         return Path(named.file)
     cards = catalogue.load_cards(options.root)
-    extra = sorted({group_in(cards, dataset.name)[0] for dataset in splits.extra})
+    extra = sorted({get_group_and_split(cards, dataset.name)[0] for dataset in splits.extra})
     words = [splits.group, *extra, *(["split"] if splits.held_out_of else [])]
     return options.manifests / f"{'-'.join(words)}.json"
 

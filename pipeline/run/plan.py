@@ -14,10 +14,10 @@ from typing import Literal
 
 from vsodpipe.curate import import_job
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.catalogue import get_group_and_split
 from vsodpipe.errors import DataError, UsageError, counted
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io.files import link_folder
-from vsodpipe.manifest.build import group_in
 from vsodpipe.manifest.schema import Source, read_outline
 from vsodpipe.run import baselines, evaluation, inference, manifests, training, trial
 from vsodpipe.run.datasets import Splits, find_splits, has_videos
@@ -82,7 +82,7 @@ def _link_other_datasets(options: RunOptions, root: Path) -> None:
     """Link all of the data root into `root`, except the datasets that the import writes."""
     cards = catalogue.load_cards(options.root)
     for path in options.root.iterdir() if options.root.is_dir() else ():
-        if group_in(cards, path.name)[0] != options.name.lower():
+        if get_group_and_split(cards, path.name)[0] != options.name.lower():
             link_folder(path.resolve(), root / path.name)
 
 

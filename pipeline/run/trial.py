@@ -16,7 +16,7 @@ from pathlib import Path
 
 from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets.card import PRIVATE_FOLDER, load_cards
-from vsodpipe.datasets.catalogue import Dataset, group_in
+from vsodpipe.datasets.catalogue import Dataset, get_group_and_split
 from vsodpipe.errors import DataError, Interrupted, UsageError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io.files import link_or_copy, read_bytes, write_bytes
@@ -74,7 +74,7 @@ def time_networks(
         folder = Path(name)
         options = replace(
             options,
-            name=group_in(load_cards(root), splits.own[0].name)[0],
+            name=get_group_and_split(load_cards(root), splits.own[0].name)[0],
             data=folder / "datasets",
             manifests=folder / "manifests",
             cluster=None,

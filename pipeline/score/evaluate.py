@@ -16,9 +16,9 @@ from typing import Any
 
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.hints import manifest_commands
-from vsodpipe.datasets.masks import mask_survey
+from vsodpipe.datasets.masks import mask_survey, survey_report
 from vsodpipe.errors import DataError, few, use_slashes
-from vsodpipe.manifest import mask_reading
+from vsodpipe.manifest import mask_encodings
 from vsodpipe.manifest.schema import Video
 from vsodpipe.provenance import changes
 from vsodpipe.redaction import redact
@@ -112,8 +112,8 @@ def by_folder(
         frames, details[folder.path] = _list_frames(folder, options, reporter)
         queue += [(folder.path, frame) for frame in frames]
     for folder in {folder.split.dataset: folder for folder in folders}.values():
-        is_known = mask_reading.is_encoding_known(folder.source, folder.split)
-        mask_reading.report_masks(folder.split, folder.source.root, reporter, is_known=is_known)
+        is_known = mask_encodings.is_encoding_known(folder.source, folder.split)
+        mask_encodings.report_masks(folder.split, folder.source.root, reporter, is_known=is_known)
     totals = _sum_videos(folders, queue, options.workers or _choose_workers(folders), reporter)
     for dataset, path in {folder.split.dataset: folder.path for folder in folders}.items():
         empty = [name for name, part in totals[path].items() if part.scored and not part.full]
@@ -182,14 +182,14 @@ def _list_frames(
     masks = _select_masks_with_maps(folder, masks, options.partial, reporter)
     _report_matching(folder, reporter)
     matched = folder.matched
-    rules = Rules.from_protocol(protocol, mask_reading.get_mask_reading(split, source.root))
+    rules = Rules.from_protocol(protocol, mask_encodings.find_encoding(split, source.root))
     if protocol.is_by_object:
         rules = object_files.choose_rules(folder, rules, reporter)
     else:
         maps = mask_survey.survey_masks(list(matched.files.values()), maps=True)
         are_ours = bool(saved.read_records(folder))
-        mask_survey.report_maps(str(folder.path), maps, reporter, are_ours=are_ours)
-        rules = replace(rules, maps=maps.reading)
+        survey_report.report_saliency_maps(str(folder.path), maps, reporter, are_ours=are_ours)
+        rules = replace(rules, maps=maps.encoding)
     frames = [
         FrameToScore(title[0], source.path(gt), str(matched.files[title]), rules)
         for title, gt in masks.items()

@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets.naming import folders, frame_names
+from vsodpipe.datasets.naming import folders, frame_names, frame_pairing
 from vsodpipe.errors import DataError, few
 from vsodpipe.flows import Flow
 from vsodpipe.flows.compute import pairs
@@ -209,7 +209,7 @@ def pair_frames(predicted: FlowFolder, truth: FlowFolder) -> dict[str, str]:
             f"{predicted.folder}: is {describe_pairing(predicted)}, but {truth.folder} is "
             f"{describe_pairing(truth)}. Compute it with the same --direction and --gap."
         )
-    match = frame_names.match_names(predicted.fields, truth.fields)
+    match = frame_pairing.match_names(predicted.fields, truth.fields)
     frames = {name: frame for name, frame in match.frames.items() if _has_same_numbers(name, frame)}
     tail = predicted.find_tail()
     ordered = list(frame_names.parse_frame_numbers(predicted.fields))

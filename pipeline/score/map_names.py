@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets.discovery import advice
-from vsodpipe.datasets.naming import frame_names
+from vsodpipe.datasets.naming import frame_pairing
 from vsodpipe.errors import DataError
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.schema import Frame, Split
@@ -89,11 +89,11 @@ def pair_with_frames(folder: Path, candidates: Candidates) -> Iterator[tuple[str
     Raises DataError, which names `folder`, if the maps are numbered from another start.
     """
     maps = candidates.maps
-    best = frame_names.NameMatch({}, ())
+    best = frame_pairing.NameMatch({}, ())
     titles: dict[str, Title] = {}
     for count in (1, 2, 3):  # names of frames, of masks, of images
         by_stem = {_list_stems(f)[:count][-1]: title for title, f in candidates.frames.items()}
-        matching = frame_names.match_names(by_stem, maps, stills=not candidates.is_one_video)
+        matching = frame_pairing.match_names(by_stem, maps, stills=not candidates.is_one_video)
         if len(matching.frames) > len(best.frames) or (best.shift and not matching.shift):
             best = matching
             titles = by_stem

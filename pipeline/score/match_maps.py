@@ -4,7 +4,7 @@
 
 Maps are named `video/frame.png`, `video_frame.png`, or `frame.png` if that is unique. Case, `-`
 versus `_`, and the suffix (.png, .jpg, .bmp) do not matter, and names may follow the frame, its
-image or its mask. `frame_names.match_names` adds variants such as `0000` and `00000_sal`.
+image or its mask. `frame_pairing.match_names` adds variants such as `0000` and `00000_sal`.
 Masks of single objects, `video/001/frame.png` or `video/frame_1.png`, are merged.
 Any other names take a pattern, such as `out/{video}-{frame+1}.png`.
 """

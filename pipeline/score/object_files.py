@@ -8,7 +8,7 @@ from vsodpipe.datasets import array_files
 from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
-from vsodpipe.manifest import mask_reading
+from vsodpipe.manifest import mask_encodings
 from vsodpipe.manifest.maps import list_maps
 from vsodpipe.manifest.schema import Frame
 from vsodpipe.runtime.progress import Reporter
@@ -34,7 +34,7 @@ def choose_rules(folder: Folder, rules: Rules, reporter: Reporter) -> Rules:
         "To compare it with all objects together, use --protocol davis16."
     )
     return replace(
-        rules, maps=mask_survey.survey_masks(files, maps=True).reading, has_binary_maps=True
+        rules, maps=mask_survey.survey_masks(files, maps=True).encoding, has_binary_maps=True
     )
 
 
@@ -61,7 +61,7 @@ def _attach_frame_files(folder: Folder, frame: FrameToScore, listed: Frame) -> F
 
 def read_first_objects(folder: Folder) -> dict[str, frozenset[int]]:
     """Return the objects in the first mask of each video that has one."""
-    rules = Rules(masks=mask_reading.get_mask_reading(folder.split, folder.source.root))
+    rules = Rules(masks=mask_encodings.find_encoding(folder.split, folder.source.root))
     objects = {}
     for video in folder.split.videos:
         if first := next((frame for frame in video.frames if frame.gt), None):

@@ -24,7 +24,7 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
-from vsodpipe.manifest import hashing, mask_reading
+from vsodpipe.manifest import hashing, mask_encodings
 from vsodpipe.manifest.schema import REWRITE, Manifest, Source, Split, Video, full_path
 from vsodpipe.provenance.source_checksums import VectorFiles
 from vsodpipe.resolve.store_inputs import find_vectors, index_folder_files
@@ -128,7 +128,7 @@ class FilesReader(DatasetReader):
         if relative is None:
             return None
         path = full_path(self.root, relative)
-        encoding = mask_reading.get_mask_reading(self.split, self.root)
+        encoding = mask_encodings.find_encoding(self.split, self.root)
         return _check_size(path, mask_decoding.read_mask(path, encoding), video)
 
     def read_flow(self, video: Video, frame: int) -> Flow:
@@ -225,7 +225,7 @@ def open_reader(source: Source, split: Split, *, frames_only: bool = False) -> D
         return FilesReader(split, FlowChoice(), source.root)
     if any(frame.gt for video in split.videos for frame in video.frames):
         # decided once, as a part of the dataset may not show it
-        encoding = mask_reading.get_mask_reading(split, source.root)
+        encoding = mask_encodings.find_encoding(split, source.root)
         split = split.model_copy(update={"masks": str(encoding)})
     # not all videos have vectors, or they are in no data root; the job says which flow it uses
     with suppress(DataError, UsageError):

@@ -8,6 +8,7 @@ import numpy as np
 from vsodpipe import record_files
 from vsodpipe.arrays import SOFT_MASKS, TABLE, VECTOR_ARRAYS, get_array, sort_names
 from vsodpipe.datasets import array_files, catalogue
+from vsodpipe.datasets.card import find_card
 from vsodpipe.flows.files import STEPS, write_flo
 from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
@@ -52,7 +53,7 @@ def unpack(
         if folder is None:
             reporter.say(f"{target}: already exists, from the same store")
             return target
-        owner = catalogue.find_card(store.dataset, catalogue.cards_root(str(out)))
+        owner = find_card(store.dataset, catalogue.cards_root(str(out)))
         stills = owner is not None and owner[0].kind == "image"
         rendered = ["flow_picture"] if store.name_source("flow_picture") == "flow" else []
         with_cuts = set(at_cuts.videos)
@@ -77,7 +78,7 @@ def _is_flow(key: str) -> bool:
 def _write_records(store: Store, folder: Path, stills: bool) -> None:
     """Write beside the frames what they do not show: cuts, the split, and that they are a part."""
     part = inheritance.read_part(store.attributes, store.url)
-    by_name = catalogue.group_in(catalogue.load_cards(folder.parent), store.dataset)[1]
+    by_name = catalogue.get_group_and_split(catalogue.load_cards(folder.parent), store.dataset)[1]
     packed_as = store.attributes.get("split")
     side = packed_as if by_name is None and packed_as in ("val", "test") else None
     for video, name in enumerate([""] if stills else store.videos):

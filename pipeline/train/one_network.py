@@ -251,9 +251,9 @@ def _propose_test(model: str, job: Job) -> str:
     )
     datasets = []
     for split in splits:
-        dataset = progress.describe_dataset(job.source, split)
+        dataset = progress.inspect_dataset(job.source, split)
         if not loader.needs_flow(stage, split):
             dataset = replace(dataset, flow="images")  # so that no `flow` command is proposed
         datasets.append(dataset)
-    manifest = progress.describe_manifest(job.source)
+    manifest = progress.inspect_manifest(job.source)
     return next_step.propose_command(datasets, manifest, network=[model], run=job.run)

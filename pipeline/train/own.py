@@ -26,7 +26,7 @@ from vsodpipe.errors import (
     shell,
 )
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest import build, hashing, subset
+from vsodpipe.manifest import hashing, saving, subset
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import contract, own_file, recipe
 from vsodpipe.models.choose import check_losses
@@ -228,7 +228,9 @@ def _save_joined_manifest(parts: list[Source]) -> Source:
     """Join the manifests `parts`, write the result as manifests/fit-HASH.json, and open that."""
     joined = subset.join_sources(parts, "fit")
     joined = replace(joined, manifest=hashing.add_fingerprints(joined))
-    content = compact.encode_manifest(build.relocate(joined, names.MANIFESTS), names.MANIFESTS)
+    content = compact.encode_manifest(
+        saving.relocate_manifest(joined, names.MANIFESTS), names.MANIFESTS
+    )
     file = names.MANIFESTS / f"fit-{hashlib.sha256(content).hexdigest()[:8]}.json"
     write_bytes(file, content)
     return compact.load_manifest(file)

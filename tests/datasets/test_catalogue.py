@@ -7,6 +7,7 @@ import pytest
 
 from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.card import find_card
 from vsodpipe.datasets.naming import file_tree, folders
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
@@ -24,8 +25,8 @@ def test_davis_card_has_the_official_counts() -> None:
     card = catalogue.load_cards()["davis"]
     counts = {split: (len(s.videos), sum(s.videos.values())) for split, s in card.splits.items()}
     assert counts == {"train": (30, 2079), "test": (20, 1376)}
-    assert catalogue.find_card("DAVIS_test") == (card, "test")
-    assert catalogue.find_card("OTHER_test") is None
+    assert find_card("DAVIS_test") == (card, "test")
+    assert find_card("OTHER_test") is None
 
 
 @pytest.mark.parametrize(
@@ -50,7 +51,7 @@ def test_layouts_are_recognised(tmp_path: Path, img: str, gt: str) -> None:
     frames = found.videos[1].frames
     assert [f.name[-4:] for f in frames] == ["0009", "0010"]
     assert [f.gt is None for f in frames] == [True, False], "matched by number, not by position"
-    assert catalogue.present(tmp_path) == ["SET"]
+    assert catalogue.list_datasets(tmp_path) == ["SET"]
 
 
 def test_unpadded_numbers_are_in_order(tmp_path: Path) -> None:
@@ -155,18 +156,18 @@ def test_folders_that_cannot_be_read_are_named(
     with pytest.raises(DataError, match="S: cannot be read: Permission denied"):
         catalogue.find("S", tmp_path)
     assert catalogue.find("T", tmp_path).name == "T"
-    assert catalogue.present(tmp_path) == ["S", "T"], (
+    assert catalogue.list_datasets(tmp_path) == ["S", "T"], (
         "commands that use it report that it cannot be read"
     )
 
 
 def test_hidden_files_are_ignored(tmp_path: Path) -> None:
     touch(tmp_path, "v/00000.JPG", "v/._00000.JPG", "v/1.png")
-    assert [file.name for file in folders.list_frames(tmp_path / "v").values()] == [
+    assert [file.name for file in folders.index_frames(tmp_path / "v").values()] == [
         "00000.JPG",
         "1.png",
     ]
-    assert folders.list_frames(tmp_path / "none") == {}
+    assert folders.index_frames(tmp_path / "none") == {}
 
 
 def test_still_images_are_recognised_by_their_card(tmp_path: Path) -> None:
@@ -179,7 +180,7 @@ def test_still_images_are_recognised_by_their_card(tmp_path: Path) -> None:
     write_bytes(tmp_path / "LFSD_test/FLOW/b" / record_files.FLOW, b"{}")
     (frame,) = catalogue.find("LFSD_test", tmp_path).videos[2].frames
     assert frame.flow == tmp_path / "LFSD_test/FLOW/b/b.jpg"
-    assert catalogue.present(tmp_path) == ["LFSD_test"]
+    assert catalogue.list_datasets(tmp_path) == ["LFSD_test"]
     touch(tmp_path, "LFSD_test/RGB/b.png")
     with pytest.raises(DataError, match="two images have the same name"):
         catalogue.find("LFSD_test", tmp_path)

@@ -34,7 +34,7 @@ from helpers import files_below, map_sets, write_video
 from vsodpipe import models
 from vsodpipe.cli import main as cli_main
 from vsodpipe.datasets import card
-from vsodpipe.datasets.importing import mask_rules
+from vsodpipe.datasets.importing import fbms, mask_rules
 from vsodpipe.datasets.importing.import_record import read_stride
 from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
@@ -160,7 +160,7 @@ def test_pictures_of_60000_pixels(kind: str, tmp_path: Path) -> None:
         lambda: images.read_map(file),
         lambda: mask_survey.survey_masks([file], maps=True),
         lambda: mask_rules.can_link(WHITE_ON_BLACK, (file,)),
-        lambda: mask_rules.read("half", (file,), (9, 9)),
+        lambda: mask_rules.read_mask_of_size("half", (file,), (9, 9)),
     ]
     for read in readers:
         refused(read, "the limit of 134217728")
@@ -562,15 +562,15 @@ def test_masks_with_huge_region_numbers(tmp_path: Path) -> None:
     colours = np.zeros((2, 3, 3), np.uint8)
     colours[1, 2] = 1, 2, 3
     file.write_bytes(images.encode_png(colours))
-    found = mask_rules._read_regions(file)
+    found = fbms.read_regions(file)
     assert found.dtype == np.int32 and found[1, 2] == 65536 + 2 * 256 + 3 and not found[0].any()
     dat = tmp_path / "xDef.dat"
     dat.write_text(f"Scale of region 0:\n{'9' * 5000}\nTotal number of labelled frames: 1")
-    refused(lambda: mask_rules.list_fbms_masks(dat, 5), "expected 1 labelled frames, got 0")
+    refused(lambda: fbms.read_mask_index(dat, 5), "expected 1 labelled frames, got 0")
     dat.write_text(
         f"Total number of labelled frames: 1\nFrame number:\n0\nFile name:\na.pgm{'x' * 300}\n"
     )
-    refused(lambda: mask_rules.list_fbms_masks(dat, 5), "which is missing")
+    refused(lambda: fbms.read_mask_index(dat, 5), "which is missing")
 
 
 def test_rows_of_one_part(tmp_path: Path) -> None:

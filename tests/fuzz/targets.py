@@ -28,7 +28,7 @@ from safetensors.torch import save
 from fuzz.engine import Parser
 from vsodpipe import models
 from vsodpipe.datasets import card, catalogue
-from vsodpipe.datasets.importing import mask_rules
+from vsodpipe.datasets.importing import fbms, mask_rules
 from vsodpipe.datasets.importing.import_record import read_stride
 from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
@@ -40,7 +40,7 @@ from vsodpipe.io import archive as io_archive
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import split_of
+from vsodpipe.manifest.build import build_folder_split
 from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.models import checkpoint, identify, recipe
 from vsodpipe.models.choose import choose_stages
@@ -224,7 +224,7 @@ def run_json(folder: Path) -> Made:
 
     def read(file: Path) -> None:
         checkpoint.locate(folder)
-        report_runs.describe_run(folder)
+        report_runs.read_run_description(folder)
         report_runs.list_fingerprints([], [], [folder])
         reproduce.list_commands([], [], [folder], [])
 
@@ -300,9 +300,9 @@ def picture(folder: Path) -> Made:
             lambda: images.read_map(file),
             lambda: mask_survey.survey_masks([file], maps=True),
             lambda: mask_rules.can_link(WHITE_ON_BLACK, (file,)),
-            lambda: mask_rules._read_regions(file),
+            lambda: fbms.read_regions(file),
             *(
-                lambda rule=rule: mask_rules.read(rule, (file,), (9, 12))
+                lambda rule=rule: mask_rules.read_mask_of_size(rule, (file,), (9, 12))
                 for rule in (WHITE_ON_BLACK, *card.MASK_RULES[2:-1])
             ),
         ]
@@ -335,9 +335,9 @@ def fbms_dat(folder: Path) -> Made:
     )
 
     def read(file: Path) -> None:
-        for mask in mask_rules.list_fbms_masks(file, 5).values():
+        for mask in fbms.read_mask_index(file, 5).values():
             assert mask.parent == folder
-            mask_rules.read("fbms", (mask, file), (2, 2))
+            mask_rules.read_mask_of_size("fbms", (mask, file), (2, 2))
 
     return [text], through(folder / "bearDef.dat", read)
 
@@ -463,7 +463,7 @@ def _packed(folder: Path, suffix: str, compression: str = "lossless") -> Path:
             write_bytes(folder / f"TINY_train/{name}/RGB/{number}.png", images.encode_png(image))
             grey = np.where(image[..., 0] > 9, 255, 0).astype(np.uint8)
             write_bytes(folder / f"TINY_train/{name}/GT/{number}.png", images.encode_png(grey))
-    split = split_of(catalogue.find("TINY_train", folder), folder, QUIET)
+    split = build_folder_split(catalogue.find("TINY_train", folder), folder, QUIET)
     out = folder / f"t{suffix}"
     container: pack_settings.Container = "hdf5" if suffix == ".h5" else "zarr"
     options = pack_settings.PackSettings((8, 10), compression, container)

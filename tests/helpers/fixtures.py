@@ -22,7 +22,8 @@ from vsodpipe import flows, models
 from vsodpipe.__main__ import main
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
-from vsodpipe.manifest.build import build_manifests, split_of, write_manifest
+from vsodpipe.manifest.build import build_folder_split, build_manifests
+from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Manifest, Source, read_manifest
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.pack import job as pack_job
@@ -256,7 +257,7 @@ def one_store(tmp_path_factory: pytest.TempPathFactory) -> Path:
     write_video(root / "TINY_train" / "ball", 1, 5)
     write_video(root / "TINY_train" / "cube", 2, 4)
     quiet = Reporter(quiet=True)
-    split = split_of(catalogue.find("TINY_train", root), root, quiet)
+    split = build_folder_split(catalogue.find("TINY_train", root), root, quiet)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(store_schema, "SHARD_BYTES", 4 * 3 * 32 * 40)
         pack_job.pack(split, str(root), root / "TINY_train.zarr", PackSettings((32, 40)), quiet)

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from helpers import files_below
 from helpers.raw_sets import FRAME, RAW
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.importing.data_folder import ImportSettings
+from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import archive as io_archive
@@ -65,7 +65,7 @@ def test_an_archive_is_imported_like_its_folder(
     assert (done.dataset, done.videos, done.frames) == ("DAVSOD_easy35", 1, 3)
     (video,) = catalogue.find("DAVSOD_easy35", root).videos
     assert all(frame.gt and frame.gt.exists() for frame in video.frames)
-    assert catalogue.present(root) == ["DAVSOD_easy35"], (
+    assert catalogue.list_datasets(root) == ["DAVSOD_easy35"], (
         "the unpacked archive is listed as a dataset"
     )
     before = files_below(root)

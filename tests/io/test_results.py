@@ -26,7 +26,7 @@ from vsodpipe.flows.foreign import adoption
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import split_of
+from vsodpipe.manifest.build import build_folder_split
 from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.transaction import commit
 from vsodpipe.runtime.progress import Counter, Reporter
@@ -137,7 +137,7 @@ def flow(root: Path, reporter: Reporter, setting: int, force: bool) -> None:
 
 
 def pack(root: Path, reporter: Reporter, setting: int, force: bool) -> None:
-    split = split_of(catalogue.find("S_train", root), root, Reporter(quiet=True))
+    split = build_folder_split(catalogue.find("S_train", root), root, Reporter(quiet=True))
     options = PackSettings(size=(16 * setting, 16))
     pack_job.pack(split, str(root), root / "s.zarr", options, reporter, force=force)
 

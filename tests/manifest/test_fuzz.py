@@ -18,7 +18,7 @@ from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.files import read_bytes
 from vsodpipe.manifest import check as manifest_check
 from vsodpipe.manifest import schema as manifest_schema
-from vsodpipe.manifest.build import relative_root, write_manifest
+from vsodpipe.manifest.saving import make_root_relative, write_manifest
 from vsodpipe.manifest.schema import Frame, Manifest, Split, Video, read_manifest
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
@@ -205,7 +205,7 @@ def test_links_may_lead_outside_but_paths_may_not(tmp_path: Path) -> None:
     assert verdict.problems["missing"] == 1
     with pytest.raises(VsodpipeError, match="cannot be written"):
         write_manifest(made, tmp_path / "round", tmp_path)
-    assert relative_root(tmp_path, tmp_path / "round") == ".."
+    assert make_root_relative(tmp_path, tmp_path / "round") == ".."
 
 
 def test_no_escape_sequences_reach_the_terminal(

@@ -19,7 +19,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import split_of
+from vsodpipe.manifest.build import build_folder_split
 from vsodpipe.manifest.layouts import read as layouts_read
 from vsodpipe.manifest.layouts.table import LAYOUTS
 from vsodpipe.manifest.schema import Manifest, read_manifest
@@ -94,7 +94,7 @@ def read_back(made: Manifest) -> Rows:
 
 
 def rows_of(root: Path, names: list[str], quiet: Reporter) -> Rows:
-    splits = tuple(split_of(catalogue.find(n, root), root, quiet) for n in names)
+    splits = tuple(build_folder_split(catalogue.find(n, root), root, quiet) for n in names)
     return read_back(Manifest(name="x", root=str(root.resolve()), datasets=splits))
 
 

@@ -21,7 +21,8 @@ from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import build_manifests, split_of, write_manifest
+from vsodpipe.manifest.build import build_folder_split, build_manifests
+from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest, schema
 from vsodpipe.runtime.progress import Reporter
 
@@ -156,10 +157,10 @@ def test_datasets_outside_the_root_have_no_manifest(
     for place in ("clip.mp4", "elsewhere"):
         dataset = catalogue.find(str(tmp_path / place), data_root)
         with pytest.raises(UsageError, match=f"{place}: not a dataset in the data root"):
-            split_of(dataset, data_root, quiet)
+            build_folder_split(dataset, data_root, quiet)
     monkeypatch.chdir(tmp_path)
     inside = catalogue.find(str(data_root / "TINY_test"), Path("datasets"))
-    split = split_of(inside, Path("datasets"), quiet)
+    split = build_folder_split(inside, Path("datasets"), quiet)
     assert split.videos[0].frames[0].img == "TINY_test/dice/RGB/00000.jpg"
 
 
@@ -327,7 +328,7 @@ def test_masks_in_an_unusual_folder_are_reported(
 ) -> None:
     write_video(tmp_path / "cam" / "dog", 1, 2)
     (tmp_path / "cam/dog/GT").rename(tmp_path / "cam/masks")
-    split_of(catalogue.find("cam", tmp_path), tmp_path, Reporter(quiet=True))
+    build_folder_split(catalogue.find("cam", tmp_path), tmp_path, Reporter(quiet=True))
     said = " ".join(capsys.readouterr().err.split())
     assert f"cam has no masks; {tmp_path / 'cam/masks'} is not used." in said
 

@@ -12,7 +12,7 @@ from helpers import write_video
 from helpers.systems import set_home
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import local_videos
-from vsodpipe.datasets.naming import frame_names
+from vsodpipe.datasets.naming import frame_pairing
 from vsodpipe.manifest import freshness
 from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.score import match_maps
@@ -54,6 +54,6 @@ def test_accents_however_they_are_composed(vsodpipe: Run, tmp_path: Path) -> Non
     assert {video for video, _ in found.files} == {typed}
     dataset = catalogue.find(f"{typed}_train", root)
     assert len(local_videos.keep_videos(dataset, [typed]).videos) == 1
-    assert frame_names.match_names([f"{mac}_1", f"{mac}_2"], [f"{typed}_1"]).frames == {
+    assert frame_pairing.match_names([f"{mac}_1", f"{mac}_2"], [f"{typed}_1"]).frames == {
         f"{typed}_1": f"{mac}_1"
     }

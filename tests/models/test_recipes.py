@@ -14,7 +14,8 @@ from helpers.small_networks import Small
 from helpers.stills import as_stills
 from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.manifest.build import build_manifests, write_manifest
+from vsodpipe.manifest.build import build_manifests
+from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Source, Video, read_manifest
 from vsodpipe.models import checkpoint
 from vsodpipe.models.choose import choose_stages

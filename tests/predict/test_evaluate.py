@@ -20,7 +20,8 @@ from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import build_manifests, write_manifest
+from vsodpipe.manifest.build import build_manifests
+from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models import checkpoint
 from vsodpipe.predict import manifest_maps

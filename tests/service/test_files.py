@@ -21,7 +21,7 @@ from helpers.zygote import Zygote
 from vsodpipe import errors
 from vsodpipe.io import images, remote
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import relative_root
+from vsodpipe.manifest.saving import make_root_relative
 from vsodpipe.manifest.schema import Source, resolve_root
 from vsodpipe.resolve.names import open_source
 from vsodpipe.service.data import files as data_files
@@ -138,7 +138,7 @@ def test_the_root_of_a_manifest_leads_to_the_data(tmp_path: Path, inside: str) -
     (tmp_path / inside).mkdir(parents=True)
     settings = replace(settings_of(tmp_path), manifests=tmp_path / inside)
     (settings.data / "x.txt").write_bytes(b"x")
-    root = relative_root(settings.data, settings.manifests)
+    root = make_root_relative(settings.data, settings.manifests)
     url = resolve_root(root, "http://testserver/manifests/a.json")
     with TestClient(Starlette(routes=data_files.create_routes(settings))) as client:
         assert client.get(f"{url}/x.txt").content == b"x"

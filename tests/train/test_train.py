@@ -17,7 +17,8 @@ from helpers.small_job import NETWORK, job, stages
 from helpers.stores import pack_train
 from vsodpipe import models
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, WeightsError
-from vsodpipe.manifest.build import build_manifests, write_manifest
+from vsodpipe.manifest.build import build_manifests
+from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Manifest, Source, dump, read_manifest
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.choose import choose_stages

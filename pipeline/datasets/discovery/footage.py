@@ -11,7 +11,7 @@ from pathlib import Path
 
 from vsodpipe.datasets.discovery import found, locations, mask_siblings, roboflow
 from vsodpipe.datasets.discovery.found import FoundVideo
-from vsodpipe.datasets.naming import folders, frame_names
+from vsodpipe.datasets.naming import folders, frame_pairing
 from vsodpipe.io import images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.text import make_name_key
@@ -93,7 +93,7 @@ class Footage:
         """Return the file or folder `names` that refer to one of the indexed videos."""
         video_names = [*self.by_alias, *self.neighbours]
         # Reuse the matching of masks to still images, with video names in place of image names.
-        matches = frame_names.match_names(video_names, names, stills=True).frames
+        matches = frame_pairing.match_names(video_names, names, stills=True).frames
         return {name for name, alias in matches.items() if alias in self.by_alias}
 
     def select_masks(self, paths: Collection[str]) -> set[str]:

@@ -11,9 +11,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles
 from vsodpipe.datasets.discovery import locations, mask_folders
 from vsodpipe.datasets.discovery.patterns import PatternFile
+from vsodpipe.datasets.file_model import FrameFiles, VideoFiles
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
 
@@ -50,7 +50,7 @@ class FileSet:
     def read_stamps(self) -> dict[str, str]:
         """Return the path or URL of each file, with its size and version. Raises DataError."""
         if self.folder is not None:
-            stamps = mask_folders.list_masks(self.folder)
+            stamps = mask_folders.read_mask_stamps(self.folder)
             for file in folders.list_images(Path(self.folder)):
                 if str(file) not in stamps and not file.exists():
                     raise DataError(f"{file}: is a link to a missing file. Restore or delete it.")
@@ -127,12 +127,12 @@ def list_aliases(name: str, path: Path, is_file: bool) -> list[str]:
     return list(dict.fromkeys(aliases))
 
 
-def describe_file(url: str, stamp: str | None = None) -> FoundVideo:
+def make_found_video(url: str, stamp: str | None = None) -> FoundVideo:
     """Create the `FoundVideo` of a video file, given its absolute path or URL."""
     return FoundVideo(url, locations.to_path(url).stem, stamp)
 
 
-def describe_local(videos: Sequence[VideoFiles]) -> Iterator[FoundVideo]:
+def dataset_to_found_videos(videos: Sequence[VideoFiles]) -> Iterator[FoundVideo]:
     """Convert the videos of a `Dataset` to `FoundVideo`s, with absolute paths and without flow."""
     videos_per_folder = Counter(video.frames[0].img.parent for video in videos if video.frames)
     for video in videos:

@@ -59,7 +59,7 @@ def read_stamp(url: str) -> str:
     return f"{status.st_size} {status.st_mtime_ns}"
 
 
-def list_files(folder: str) -> dict[str, str]:
+def read_file_stamps(folder: str) -> dict[str, str]:
     """Return a dict from each file in a folder to its stamp; empty if the folder is missing."""
     if "://" not in folder:
         paths = folders.list_entries(Path(folder))
@@ -70,9 +70,9 @@ def list_files(folder: str) -> dict[str, str]:
     return {url: stamps[url] for url in sorted(stamps, key=images.natural_key)}
 
 
-def list_images(folder: str) -> dict[str, str]:
-    """Like `list_files`, but only for images."""
-    return {url: stamp for url, stamp in list_files(folder).items() if is_image_file(url)}
+def read_image_stamps(folder: str) -> dict[str, str]:
+    """Like `read_file_stamps`, but only for images."""
+    return {url: stamp for url, stamp in read_file_stamps(folder).items() if is_image_file(url)}
 
 
 def scan_tree(folder: str) -> file_tree.Tree:

@@ -162,7 +162,7 @@ class MaskFinder:
             folder = self._choose_for_only_video(video, source)
         else:
             return None
-        return None if folder is None else source.describe_folder(folder)
+        return None if folder is None else source.make_file_set(folder)
 
     def _choose_for_only_video(self, video: FoundVideo, source: MaskSource) -> PurePosixPath | None:
         """Return the mask folder for the only video when no folder has its name; None if unsafe."""

@@ -12,7 +12,7 @@ from itertools import chain
 from pathlib import PurePath, PurePosixPath
 
 from vsodpipe.datasets.discovery import locations
-from vsodpipe.datasets.naming import folders, frame_names
+from vsodpipe.datasets.naming import folders, frame_pairing
 from vsodpipe.errors import DataError, few
 
 VOC_CLASS_FOLDER = "SegmentationClass"
@@ -25,17 +25,17 @@ def is_object_folder(name: str) -> bool:
     return _OBJECT_FOLDER.fullmatch(name) is not None
 
 
-def list_masks(folder: str) -> dict[str, str]:
+def read_mask_stamps(folder: str) -> dict[str, str]:
     """Return a dict from each mask of a video's folder to its stamp.
 
     If the folder has no images itself, the masks come from its object subfolders.
     """
-    masks = locations.list_images(folder)
+    masks = locations.read_image_stamps(folder)
     if masks or not ("://" in folder or os.path.isdir(folder)):
         return masks
     for subfolder in locations.scan_tree(folder):
         if is_object_folder(name := subfolder.rstrip("/")):
-            masks |= locations.list_images(f"{folder}/{name}")
+            masks |= locations.read_image_stamps(f"{folder}/{name}")
     return masks
 
 
@@ -74,7 +74,7 @@ class MaskFolders:
                 ]
         all_names = dict.fromkeys(chain.from_iterable(names_by_folder.values()))
         # Folder name -> video name, by the rules that match masks to still images.
-        video_of = frame_names.match_names([*videos, *neighbours], all_names, stills=True).frames
+        video_of = frame_pairing.match_names([*videos, *neighbours], all_names, stills=True).frames
         for names in names_by_folder.values():
             # In `001/002`, the folder 002 is an object of the video 001, and not the video 002.
             if len(names) > 1 and names[-2] in video_of and is_object_folder(names[-1]):

@@ -83,7 +83,7 @@ def _convert_labels(
     """Render label files to masks of this (height, width); return mask path -> label file."""
     _check_local(next(iter(files)))
     masks = annotation_masks.read_frame_labels(list(map(Path, files)), size, review)
-    origins = annotation_masks.write_masks(request.name_work_folder(), masks)
+    origins = annotation_masks.write_masks(request.choose_work_folder(), masks)
     original_spelling = {Path(file): file for file in files}
     return {str(mask): original_spelling[origin] for mask, origin in origins.items()}
 
@@ -102,7 +102,7 @@ def _read_whole_video(
             f"{shorten_location(file)}: is no folder, export, array or video of masks. For the "
             "mask of one frame, add {frame} to the pattern."
         )
-    return source.describe_folder(folder)
+    return source.make_file_set(folder)
 
 
 def _check_local(file: str) -> None:

@@ -17,7 +17,7 @@ from vsodpipe.datasets.discovery.footage import Footage
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_folders import MaskFolders
 from vsodpipe.datasets.discovery.patterns import PatternFile
-from vsodpipe.datasets.importing.annotations import annotation_masks
+from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks
 from vsodpipe.datasets.importing.annotations.label_review import LabelReview
 from vsodpipe.datasets.naming import file_tree, flat, folders
 from vsodpipe.io import archive
@@ -39,7 +39,7 @@ class MaskRequest:
     is_required: bool = True
     """Whether it is an error if `source` has no masks of the videos."""
 
-    def name_work_folder(self) -> Path:
+    def choose_work_folder(self) -> Path:
         """Return a new path below `work`."""
         return self.work / uuid.uuid4().hex
 
@@ -94,7 +94,7 @@ class MaskSource:
 
     def _unpack(self, path: Path, reporter: Reporter) -> Path:
         """Unpack `path` if it is an archive, and return the folder; return other paths as given."""
-        is_array = path.suffix.lower() in annotation_masks.ARRAY_SUFFIXES  # npz is a zip
+        is_array = path.suffix.lower() in array_masks.ARRAY_SUFFIXES  # npz is a zip
         if is_array or not archive.is_archive(path):
             return path
         folder = archive.choose_target(self._request.locate_unpacked(path)).absolute()
@@ -120,7 +120,7 @@ class MaskSource:
             files = [path / (folder + name) for folder, names in tree.items() for name in names]
         video_paths = self._footage.aliases.keys()
         files = sorted(file for file in files if os.path.abspath(file) not in video_paths)
-        target = self._request.name_work_folder() / path.name
+        target = self._request.choose_work_folder() / path.name
         origins = annotation_masks.convert_annotations(
             path, files, target, self._footage, self._review, is_beside=is_beside
         )
@@ -179,13 +179,13 @@ class MaskSource:
 
     def has_files_of_neighbour(self, video: FoundVideo, folder: PurePosixPath) -> bool:
         """Return whether files in a `folder` are named after another video, as `bee_0001.png`."""
-        stems = {locations.to_path(f).stem for f in self.describe_folder(folder).list_files()}
+        stems = {locations.to_path(f).stem for f in self.make_file_set(folder).list_files()}
         stems -= {frame.img.stem for frame in video.frames}
         names = {*map(flat.strip_number, stems), *(stem for stem in stems if not stem.isdecimal())}
         names -= {locations.to_path(self.source).stem}
         return any(map(self._footage.is_other_video, names))
 
-    def describe_folder(self, folder: PurePosixPath) -> FileSet:
+    def make_file_set(self, folder: PurePosixPath) -> FileSet:
         """Return the masks in one of the folders of `index`."""
         return self._add_source_details(FileSet(folder=self.index.locate(folder)))
 

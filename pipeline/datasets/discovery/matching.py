@@ -17,7 +17,7 @@ from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.discovery.name_rules import match_by_position, match_to_frames
 from vsodpipe.datasets.discovery.patterns import PatternFile
 from vsodpipe.datasets.masks import objects
-from vsodpipe.datasets.naming import folders, frame_names
+from vsodpipe.datasets.naming import folders, frame_names, frame_pairing
 from vsodpipe.errors import DataError, counted, shell
 from vsodpipe.io import images
 from vsodpipe.io.files import shorten_location
@@ -40,7 +40,7 @@ class FrameMatch:
     def require_one_per_frame(self) -> dict[str, Path]:
         """Return the local file of each frame. Raises DataError if a frame has two."""
         paths = {name: tuple(map(Path, files)) for name, files in self.files.items()}
-        return frame_names.FileMatch(paths, (), 0).require_one_per_frame()
+        return frame_pairing.FileMatch(paths, (), 0).require_one_per_frame()
 
 
 @dataclass(frozen=True)

@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from vsodpipe.datasets.discovery.mask_folders import VOC_CLASS_FOLDER
-from vsodpipe.datasets.importing.annotations import annotation_masks
-from vsodpipe.datasets.naming import folders, frame_names
+from vsodpipe.datasets.importing.annotations import annotation_masks, label_studio
+from vsodpipe.datasets.naming import folders, frame_pairing
 from vsodpipe.errors import DataError
 
 _POSITION = re.compile(r"position-(\d+)")
@@ -31,7 +31,7 @@ def match_to_frames(
     certain which frame they show.
     """
     position_match, notes = match_by_position(location, names, masks)
-    matches = position_match or frame_names.match_files(names, masks)
+    matches = position_match or frame_pairing.match_files(names, masks)
     if matches.extra:
         raise DataError(
             f"{location}: {len(matches.extra)} masks match no frame by number (first: "
@@ -61,7 +61,7 @@ def match_to_frames(
     return matches.files, notes
 
 
-def _check_leading_numbers(matches: frame_names.FileMatch[Path], names: set[str]) -> None:
+def _check_leading_numbers(matches: frame_pairing.FileMatch[Path], names: set[str]) -> None:
     """Raise DataError if masks such as `0003_0001.png` were matched to the frame 0001.
 
     If every mask also begins with the name of a frame, the last number may be an object instead.
@@ -86,7 +86,7 @@ def _check_leading_numbers(matches: frame_names.FileMatch[Path], names: set[str]
 
 def match_by_position(
     location: str, names: Sequence[str], masks: Sequence[Path]
-) -> tuple[frame_names.FileMatch[Path] | None, list[str]]:
+) -> tuple[frame_pairing.FileMatch[Path] | None, list[str]]:
     """Match masks that labelling tools number by position or task, not by frame name.
 
     Returns:
@@ -95,12 +95,12 @@ def match_by_position(
     stems = {mask.stem for mask in masks}
     if len(masks) == 1 and stems.isdisjoint(names) and _is_named_like_video(masks[0], location):
         note = f"{masks[0].name} is named like the video, and is taken as its first frame's mask"
-        return frame_names.FileMatch({names[0]: (masks[0],)}, (), 0), [note]
+        return frame_pairing.FileMatch({names[0]: (masks[0],)}, (), 0), [note]
     is_cvat = bool(stems) and stems.isdisjoint(names) and all(map(_is_named_by_cvat, masks))
     notes: list[str] = []
     tasks = {}
     for mask in masks:
-        if task := annotation_masks.LABEL_STUDIO_NAME.fullmatch(mask.stem):
+        if task := label_studio.LABEL_STUDIO_NAME.fullmatch(mask.stem):
             tasks[mask] = task
     if tasks:
         positions, notes = _find_task_positions(location, names, tasks)
@@ -117,7 +117,7 @@ def match_by_position(
         if position < len(names):
             files[names[position]] = (*files.get(names[position], ()), mask)
     extra = tuple(mask for mask in masks if positions.get(mask, len(names)) >= len(names))
-    return frame_names.FileMatch(files, extra, 0), notes
+    return frame_pairing.FileMatch(files, extra, 0), notes
 
 
 def _is_named_by_cvat(mask: Path) -> bool:

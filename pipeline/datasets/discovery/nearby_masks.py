@@ -8,13 +8,13 @@ from functools import cache
 from pathlib import Path
 
 from vsodpipe.datasets.discovery import mask_siblings
-from vsodpipe.datasets.importing.annotations import annotation_masks, yolo
+from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, yolo
 from vsodpipe.datasets.naming import folders
 from vsodpipe.io import images
 
 _SUFFIXES = {
     *annotation_masks.LABEL_SUFFIXES,
-    *annotation_masks.ARRAY_SUFFIXES,
+    *array_masks.ARRAY_SUFFIXES,
     *images.VIDEO_SUFFIXES,
     ".zip",
 }

@@ -4,8 +4,8 @@
     sam/*/{video}/frame_{frame}_obj_{object}.png
 
 The syntax is that of dataset cards (`file_tree`). A pattern may also be a URL. `PathPattern`
-lists the matching files and parses each path into a `PatternFile`. A reading is one way to parse
-a path: `a_b_1` has two for `{video}_*`. A file with several plausible readings is an error.
+lists the matching files and parses each path into a `PatternFile`. A parse is one way to split
+a path: `a_b_1` has two for `{video}_*`. A file with several plausible parses is an error.
 """
 
 import glob
@@ -175,7 +175,7 @@ class PathPattern:
 
         Raises DataError if the path can be parsed in two ways.
         """
-        return self._require_unambiguous(self._list_readings(file, numeric=("frame",)))
+        return self._require_unambiguous(self._list_parses(file, numeric=("frame",)))
 
     def assign_to_videos(
         self,
@@ -194,7 +194,7 @@ class PathPattern:
 
         Raises:
             UsageError: If there are several videos, but no {video}.
-            DataError: If a file has two readings, or two files have the same one.
+            DataError: If a file has two parses, or two files have the same one.
         """
         if len(aliases) > 1 and not self.has("video"):
             names = few([names[0] for names in aliases.values()])
@@ -240,12 +240,12 @@ class PathPattern:
         numeric: tuple[str, ...] = ("frame", "object")
         if not self._compile(numeric, is_lazy=False).fullmatch(self.files[file]):
             numeric = ("frame",)
-        readings = self._list_known_readings(file, numeric, is_video_name)
-        if not readings and not self.offset:
+        parses = self._list_known_parses(file, numeric, is_video_name)
+        if not parses and not self.offset:
             numeric_without_frame = tuple(name for name in numeric if name != "frame")
-            name_readings = self._list_known_readings(file, numeric_without_frame, is_video_name)
-            readings = list(filter(has_frame, name_readings))
-        return self._require_unambiguous(readings)
+            name_parses = self._list_known_parses(file, numeric_without_frame, is_video_name)
+            parses = list(filter(has_frame, name_parses))
+        return self._require_unambiguous(parses)
 
     def check_distinct(self, files: list[PatternFile]) -> None:
         """Raise DataError if two `files` of a video have the same frame and object."""
@@ -259,45 +259,45 @@ class PathPattern:
                     "pattern, as text or as a placeholder."
                 )
 
-    def _list_known_readings(
+    def _list_known_parses(
         self, file: str, numeric: tuple[str, ...], is_video_name: Callable[[str], bool]
     ) -> list[PatternFile]:
-        """Return the readings of a path in which {video} is a known video."""
-        readings = self._list_readings(file, numeric)
-        if len(readings) > 1 and self.has("video"):
+        """Return the parses of a path in which {video} is a known video."""
+        parses = self._list_parses(file, numeric)
+        if len(parses) > 1 and self.has("video"):
             # The path is ambiguous, so try each video name that occurs in it as {video}.
             candidates = dict.fromkeys(_list_substrings(self.files[file]))
             videos = (text for text in candidates if is_video_name(make_name_key(text)))
-            return [r for video in videos for r in self._list_readings(file, numeric, video)]
-        return [reading for reading in readings if is_video_name(reading.video)]
+            return [r for video in videos for r in self._list_parses(file, numeric, video)]
+        return [parse for parse in parses if is_video_name(parse.video)]
 
-    def _list_readings(
+    def _list_parses(
         self, file: str, numeric: tuple[str, ...], video: str = ""
     ) -> list[PatternFile]:
-        """Return the greedy and the lazy reading of a path; only one if both are the same.
+        """Return the greedy and the lazy parse of a path; only one if both are the same.
 
         Args:
             file: One of the `files`.
             numeric: The placeholders that match only digits.
             video: If not empty, the text that {video} must be.
         """
-        readings = {}
+        parses = {}
         for is_lazy in (False, True):
             if match := self._compile(numeric, is_lazy, video).fullmatch(self.files[file]):
                 values = match.groupdict()
                 frame = values.get("frame", "")
                 group_spans = match.regs
-                readings[group_spans] = PatternFile(
+                parses[group_spans] = PatternFile(
                     file,
                     make_name_key(values.get("video", video)),
                     str(int(frame) - self.offset) if self.offset else frame,
                     strip_zeros(values.get("object", "")),
                 )
-        return list(readings.values())
+        return list(parses.values())
 
-    def _require_unambiguous(self, readings: list[PatternFile]) -> PatternFile | None:
-        """Return the only reading, or None. Raises DataError if there are different readings."""
-        distinct = list(dict.fromkeys(readings))
+    def _require_unambiguous(self, parses: list[PatternFile]) -> PatternFile | None:
+        """Return the only parse, or None. Raises DataError if there are different parses."""
+        distinct = list(dict.fromkeys(parses))
         if len(distinct) > 1:
             first, second = map(_describe_values, distinct[:2])
             raise DataError(
@@ -307,7 +307,7 @@ class PathPattern:
         return distinct[0] if distinct else None
 
     def _compile(self, numeric: tuple[str, ...], is_lazy: bool, video: str = "") -> re.Pattern[str]:
-        """Return the pattern as a regex, with lazy or greedy wildcards; see `_list_readings`."""
+        """Return the pattern as a regex, with lazy or greedy wildcards; see `_list_parses`."""
         return _compile_template(self._template, numeric, is_lazy, video)
 
 

@@ -9,7 +9,7 @@ The entry point is `find_clips`.
 import re
 from pathlib import Path
 
-from vsodpipe.datasets.catalogue import Dataset, FrameFiles, VideoFiles
+from vsodpipe.datasets.file_model import Dataset, FrameFiles, VideoFiles
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io import images
@@ -78,7 +78,7 @@ def find_clips(folder: Path, name: str, reporter: Reporter) -> Dataset | None:
             "Such a split leaks, so each clip is joined again. To split by video, use vsodpipe "
             "manifest --hold-out."
         )
-    flow_folder = folders.name_flow_beside(folder)
+    flow_folder = folders.locate_flow_beside(folder)
     videos = (
         VideoFiles(clip, flow_folder, clip, tuple(FrameFiles(file.stem, file) for file in frames))
         for clip, frames in clips.items()

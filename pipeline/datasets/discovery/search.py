@@ -16,7 +16,6 @@ from functools import cached_property, partial
 from pathlib import Path
 
 from vsodpipe import record_files
-from vsodpipe.datasets.catalogue import Dataset
 from vsodpipe.datasets.discovery import (
     advice,
     found,
@@ -32,7 +31,8 @@ from vsodpipe.datasets.discovery.locations import is_video_file, to_path
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.mask_finder import MaskFinder
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
-from vsodpipe.datasets.importing.annotations import annotation_masks, label_files, yolo
+from vsodpipe.datasets.file_model import Dataset
+from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, label_files, yolo
 from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError, UsageError, few
@@ -45,7 +45,7 @@ from vsodpipe.runtime.progress import Reporter
 _MASK_SUFFIXES = {
     *images.IMAGE_SUFFIXES,
     *annotation_masks.LABEL_SUFFIXES,
-    *annotation_masks.ARRAY_SUFFIXES,
+    *array_masks.ARRAY_SUFFIXES,
     yolo.SUFFIX,
 }
 
@@ -90,7 +90,7 @@ class Discovery:
 
         They only have masks if a standard layout, such as VIDEO/GT, gives them; see `find_masks`.
         """
-        videos = (*self.listed, *found.describe_local(self.dataset.videos), *self.missing)
+        videos = (*self.listed, *found.dataset_to_found_videos(self.dataset.videos), *self.missing)
         return list({redact(video.url): video for video in videos}.values())
 
     @cached_property
@@ -190,19 +190,21 @@ def _discover_for_pack(
             local_names.append(name)
         elif video_lists.is_video_list(name):
             urls = video_lists.read_videos(name, reporter, rules.check_count)
-            listed_videos += map(found.describe_file, urls)
+            listed_videos += map(found.make_found_video, urls)
         elif "://" in name:
             listed_videos += _list_remote(name)
         elif not _is_in_writable_folder(Path(name)) and archive.is_archive(Path(name)):
             locate_unpacked = partial(choose_unpacked_folder, root=root)
             datasets = local_videos.find_at_paths([name], reporter, locate_unpacked)
-            listed_videos += found.describe_local(
+            listed_videos += found.dataset_to_found_videos(
                 [v for dataset in datasets for v in dataset.videos]
             )
         else:
             existing_names, missing_files = _split_off_missing(name, rules.skip_bad)
             local_names += existing_names
-            missing_videos += (found.describe_file(os.path.abspath(file)) for file in missing_files)
+            missing_videos += (
+                found.make_found_video(os.path.abspath(file)) for file in missing_files
+            )
 
     # Check an estimate of the count before the slow search, and the exact count after it.
     glob_count = sum(
@@ -271,7 +273,7 @@ def _list_remote(url: str) -> list[FoundVideo]:
     if url_listing.has_wildcards(url):
         files = url_listing.match_files(url)
     elif is_video_file(url):
-        return [found.describe_file(url)]
+        return [found.make_found_video(url)]
     elif to_path(url).suffix.lower() in (".zip", ".tar", ".gz", ".tgz"):
         raise UsageError(f"{url}: archives are read from a disk only. Download it first.")
     else:
@@ -280,7 +282,7 @@ def _list_remote(url: str) -> list[FoundVideo]:
     for file in sorted(files, key=images.natural_key):
         if is_video_file(file):
             status = files[file]
-            videos.append(found.describe_file(file, status.stamp if status else None))
+            videos.append(found.make_found_video(file, status.stamp if status else None))
     if not videos:
         raise UsageError(f"{url}: no video files there. Check the URL, and quote a glob.")
     return videos

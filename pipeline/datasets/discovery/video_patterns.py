@@ -10,10 +10,10 @@ from functools import cache
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.catalogue import Dataset, FrameFiles, VideoFiles
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.patterns import PathPattern, PatternFile
+from vsodpipe.datasets.file_model import Dataset, FrameFiles, VideoFiles
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io import images
@@ -85,7 +85,7 @@ def _build_video_from_frames(
         if int(entry.frame) < 0:
             raise DataError(f"{entry.file}: would be frame {entry.frame}. Correct {pattern}.")
         frames.append(FrameFiles(f"{int(entry.frame):05d}", Path(entry.file)))
-    flow = folders.name_flow_beside(Path(pattern.base, name))
+    flow = folders.locate_flow_beside(Path(pattern.base, name))
     return VideoFiles(name, flow, frames=tuple(frames))
 
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from vsodpipe import record_files
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import video_layouts
 from vsodpipe.datasets.lists.videos import is_list, read_list
 from vsodpipe.datasets.naming import flat, folders
 from vsodpipe.errors import DataError
@@ -234,10 +234,10 @@ def _list_flow_locations(folder: Path) -> Iterator[_FlowLocation]:
             else:
                 yield _FlowLocation(files.flow_base, files.flow_inner)
         yield from _list_flow_locations(Path(frame_list.root))  # the videos of its other splits
-    elif layout := catalogue.layout_of(folder):
-        for video in catalogue.video_names(folder, layout):
+    elif layout := video_layouts.detect_layout(folder):
+        for video in video_layouts.list_video_names(folder, layout):
             yield _FlowLocation(*layout.flow_place(folder, video))
     elif frame_folder := flat.find_frame_folder(folder):
         flow_folder = flat.find_flow_folder(folder)
-        for video in flat.list_frames(frame_folder):
+        for video in flat.index_frames_by_video(frame_folder):
             yield _FlowLocation(flow_folder, flat_video=video)

@@ -134,7 +134,7 @@ def _find_manifest(name: str) -> Path | None:
         return Path(name)
     file = MANIFESTS / f"{name}.json"
     # `davis` means the datasets, not davis.json. Only a selection's name means its manifest.
-    return file if catalogue.is_bare(name) and "made_by" in read_head(file) else None
+    return file if catalogue.is_plain_name(name) and "made_by" in read_head(file) else None
 
 
 def _locate_root(file: Path, head: ManifestHead) -> str:
@@ -155,13 +155,13 @@ def propose_update(datasets: Collection[str], root: Path) -> str:
             times_and_files.append((file.stat().st_mtime_ns, file))
     selection_command = ""
     for _, file in sorted(times_and_files, reverse=True):
-        if lists_any(file, datasets, root):
+        if has_any_dataset(file, datasets, root):
             selection_command = format_rewrite(file)
             break
     return selection_command or shell(*_MANIFEST_COMMAND, *catalogue.data_option(root))
 
 
-def lists_any(file: Path, datasets: Collection[str], root: Path) -> bool:
+def has_any_dataset(file: Path, datasets: Collection[str], root: Path) -> bool:
     """Return whether a manifest has files of any of `datasets` in the data root `root`."""
     head = read_head(file)
     if not head or "store" in head:

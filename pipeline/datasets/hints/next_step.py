@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, file_model
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.errors import shell
 from vsodpipe.runtime import hints
@@ -66,7 +66,7 @@ def inspect_folder(name: str, root: Path) -> DatasetProgress:
         flow = "images"
     elif _all_have_vectors(videos):
         flow = "vectors"
-    _, split = catalogue.group_in(catalogue.load_cards(root), name)
+    _, split = catalogue.get_group_and_split(catalogue.load_cards(root), name)
     return DatasetProgress(
         name,
         split,
@@ -77,7 +77,7 @@ def inspect_folder(name: str, root: Path) -> DatasetProgress:
     )
 
 
-def _all_have_vectors(videos: Sequence[catalogue.VideoFiles]) -> bool:
+def _all_have_vectors(videos: Sequence[file_model.VideoFiles]) -> bool:
     """Return whether there is a format of flow vectors for which every video has a folder."""
     return any(
         all(v.flow_beside(suffix).is_dir() for v in videos) for suffix in flow_hints.VECTOR_FOLDERS

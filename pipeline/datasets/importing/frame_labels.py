@@ -13,7 +13,7 @@ from vsodpipe.datasets import user_maps
 from vsodpipe.datasets.discovery import matching
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.map_folders import MapFolder
-from vsodpipe.datasets.importing.data_folder import ImportFrame
+from vsodpipe.datasets.importing.import_types import ImportFrame
 from vsodpipe.datasets.naming import frame_names
 from vsodpipe.runtime.progress import Reporter
 

@@ -16,7 +16,7 @@ from pydantic import TypeAdapter
 from vsodpipe import record_files
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.importing import source_record
-from vsodpipe.datasets.importing.data_folder import ImportSettings
+from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import (
     name_in_project,
@@ -80,7 +80,7 @@ class ImportCall:
 
     def replaces_moved(self, earlier: "ImportCall") -> bool:
         """Return whether this call wrote all videos of an `earlier` one whose sources are gone."""
-        is_gone = not any(map(source_record.exists, earlier.sources))
+        is_gone = not any(map(source_record.has_match, earlier.sources))
         return (
             is_gone and earlier.videos is not None and {*earlier.videos} <= {*(self.videos or ())}
         )

@@ -5,37 +5,36 @@ masks, and writes a folder for each split (`data_folder`). Differences from the 
 missing videos, are returned as notes.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe import record_files
 from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets import user_maps
-from vsodpipe.datasets.card import Card, CardSplit
-from vsodpipe.datasets.discovery import matching
-from vsodpipe.datasets.discovery.found import FileSet
+from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.importing import copies, data_folder, import_record, locate, mask_rules
-from vsodpipe.datasets.importing.data_folder import (
+from vsodpipe.datasets.importing.import_types import (
     DEFAULT_SETTINGS,
     ImportedDataset,
     ImportFrame,
     ImportSettings,
 )
-from vsodpipe.datasets.importing.locate import Files, SplitFiles
-from vsodpipe.datasets.masks import mask_survey, objects
+from vsodpipe.datasets.importing.locate import SplitFiles
+from vsodpipe.datasets.importing.official_frames import (
+    STILLS_KEY,
+    FramesByVideo,
+    collect_split,
+)
+from vsodpipe.datasets.masks import mask_survey, objects, survey_report
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
-from vsodpipe.datasets.naming import file_tree, frame_names
+from vsodpipe.datasets.naming import file_tree
 from vsodpipe.errors import DataError, UsageError, few, shell, unknown
 from vsodpipe.io import archive, images
 from vsodpipe.runtime.progress import Reporter
 
-MAX_NAMED_VIDEOS = 5
-"""Videos named for each kind of difference from the card."""
 MASKS_PER_VIDEO = 4
 """Masks to examine per video; few, as there may be thousands of videos."""
-Videos = dict[str, list[ImportFrame]]
-"""The frames of each video; still images are one video without a name."""
 
 
 def import_dataset(
@@ -90,9 +89,9 @@ def _import_splits(
         reporter: Receives progress and notes.
         settings: The options of the import.
     """
-    step = settings.stride or card.step
+    stride = settings.stride or card.step
     splits = {
-        name: _collect_split(card, name, files, download_dir, step)
+        name: collect_split(card, name, files, download_dir, stride)
         for name, files in downloads.items()
     }
     listed_videos = {video for videos, _ in splits.values() for video in videos}
@@ -113,7 +112,7 @@ def _import_splits(
             reporter.say(f"note: {folder.name} is left out: {source} has none of its videos")
             continue
         videos, map_notes = _resolve_map_kinds(videos)
-        written = tuple(video for video in videos if video)  # stills have an empty name
+        written = tuple(video for video in videos if video != STILLS_KEY)
         added = tuple(video for video in written if not (folder / video).exists())
         _write_split(videos, downloads[name].layout.mask, folder, reporter, settings)
         if card.kind == "video":
@@ -124,7 +123,7 @@ def _import_splits(
                 for mask in frame.masks
             )
             call = import_record.ImportCall.from_settings([str(source)], settings)
-            import_record.write_record(folder, card.key, call, step, masks)
+            import_record.write_record(folder, card.key, call, stride, masks)
         video_count = len(videos) if card.kind == "video" else 0
         frame_count = sum(map(len, videos.values()))
         notes += map_notes
@@ -185,7 +184,7 @@ def _open_download(
     return download_dir, card_splits
 
 
-def _resolve_map_kinds(videos: Videos) -> tuple[Videos, tuple[str, ...]]:
+def _resolve_map_kinds(videos: FramesByVideo) -> tuple[FramesByVideo, tuple[str, ...]]:
     """Replace the map names of the card (`edge`) by kinds, which include the role (`edge.mask`).
 
     Returns:
@@ -210,211 +209,13 @@ def _resolve_map_kinds(videos: Videos) -> tuple[Videos, tuple[str, ...]]:
     return renamed, tuple(notes)
 
 
-def _collect_split(
-    card: Card, key: str, split_files: SplitFiles, download_dir: Path, step: int
-) -> tuple[Videos, tuple[str, ...]]:
-    """Pair the frames of the split `key` with their masks and maps. `step` is the stride.
-
-    Returns:
-        The frames of each video, and notes on assumptions and on differences from the card.
-    """
-    split = card.splits[key]
-    rule = split_files.layout.mask
-    names: Iterable[str] = split.videos if split_files.is_shared else split_files.videos
-    if split_files.list_file:
-        names = dataset_cards.read_video_list(
-            download_dir / split_files.list_file, split_files.videos
-        )
-    videos = {}
-    dense_videos, notes = _choose_dense_videos(card, split_files, step)
-    for video in names:
-        if video not in split_files.videos:
-            continue
-        files_by_kind = split_files.videos[video]
-        if video in dense_videos:
-            files_by_kind = {
-                **files_by_kind,
-                "img": files_by_kind["img"] | dense_videos[video]["img"],
-            }
-        if card.kind == "image":
-            frames, video_notes = _collect_stills(files_by_kind, download_dir)
-        else:
-            frames, video_notes = _collect_frames(rule, video, files_by_kind, download_dir, step)
-        notes += video_notes
-        if frames:
-            videos[video] = frames
-    if split_files.excluded:
-        notes.append(
-            f"left out, because of the card or missing masks: {few(list(split_files.excluded))}"
-        )
-    if videos:
-        if rule == "fbms":
-            notes.append(
-                "masks: all regions in Def.dat except 0 (and 2, 4 in marple2; 2 in marple7, 10 and "
-                "13)"
-            )
-        if split_files.layout is copies.DISCOVERED:
-            notes += _describe_copy(videos)
-        if step > 1:
-            notes.append(f"only frames whose numbers are {step} apart are imported (--stride)")
-        # Frame counts are only compared if no frames are skipped.
-        expected = split if step == card.step == 1 else replace(split, frames=None)
-        notes = [*_compare_with_card(card, expected, videos), *notes]
-    return videos, tuple(notes)
-
-
-def _choose_dense_videos(
-    card: Card, split_files: SplitFiles, step: int
-) -> tuple[dict[str, dict[str, Files]], list[str]]:
-    """Decide whether the stride needs a folder with more frames, such as `train_all_frames`.
-
-    Returns:
-        The files of each video in that folder (empty if it is missing or not needed), and notes.
-    """
-    denser = split_files.denser
-    if denser is None:
-        return {}, []
-    if step % card.step == 0:
-        return {}, [f"{denser.root} is not used; --stride 1 imports its frames"]
-    notes = [f"the frames are those of {denser.root}, the masks of {split_files.root}"]
-    if sparse_videos := [video for video in split_files.videos if video not in denser.videos]:
-        notes.append(f"not in {denser.root}, and so with fewer frames: {few(sparse_videos)}")
-    return denser.videos, notes
-
-
-def _describe_copy(videos: Videos) -> list[str]:
-    """Return a note with one frame and its mask, for a copy in a layout that no card has."""
-    for video, frames in videos.items():
-        if masks := {frame.stem: [str(frame.masks[0])] for frame in frames if frame.masks}:
-            return [f"not the official layout; {matching.describe_pair(video, masks, FileSet())}"]
-    return []
-
-
-def _collect_frames(
-    rule: str, video: str, files_by_kind: dict[str, Files], download_dir: Path, step: int
-) -> tuple[list[ImportFrame], list[str]]:
-    """Return the frames of a video with their masks, and notes on them."""
-    image_files = [download_dir / path for paths in files_by_kind["img"].values() for path in paths]
-    gt = [download_dir / path for paths in files_by_kind["gt"].values() for path in paths]
-    frames = frame_names.sort_frames(image_files)
-    notes = []
-    if rule == "fbms" and gt:
-        names = list(frames)
-        (dat,) = gt  # FBMS has one index file, which lists the masks
-        index = mask_rules.list_fbms_masks(dat, len(frames))
-        masks_of: dict[str, tuple[Path, ...]] = {
-            names[position]: (file, dat) for position, file in index.items()
-        }
-    else:
-        masks = frame_names.match_files(frames, gt)
-        if rule != "union":  # which has one mask per object
-            masks.require_one_per_frame()  # raises DataError otherwise
-        if masks.shift:
-            notes.append(f"{video}: {masks.describe_shift('mask')}: paired in order")
-        if masks.extra:
-            notes.append(f"{video}: {len(masks.extra)} masks match no frame by number")
-        masks_of = masks.files
-    maps: dict[str, dict[str, Path]] = {}
-    for kind in files_by_kind.keys() - {"img", "gt"}:
-        files = [download_dir / path for paths in files_by_kind[kind].values() for path in paths]
-        for name, file in frame_names.pair_files(frames, files, f"{kind} image").items():
-            maps.setdefault(name, {})[kind] = file
-    import_frames = [
-        ImportFrame(frames[name], masks_of.get(name, ()), maps.get(name, {}))
-        for name in frame_names.subsample_frames(list(frames), step)
-    ]
-    for frame in import_frames:
-        if rule != "lossy" and (mismatch := frame.describe_size_mismatch()):
-            raise DataError(f"{mismatch}. Resize one of them.")
-    return import_frames, notes
-
-
-def _collect_stills(
-    files_by_kind: dict[str, Files], download_dir: Path
-) -> tuple[list[ImportFrame], list[str]]:
-    """Return still images with masks and other inputs, paired by file stem, and notes."""
-    stills = []
-    mismatches = []
-    for stem, paths in files_by_kind["img"].items():
-        if len(paths) > 1:
-            raise DataError(
-                f"{download_dir / paths[1]}: appears twice (also {paths[0]}). Remove one."
-            )
-        masks = tuple(download_dir / path for path in files_by_kind["gt"].get(stem, ()))
-        maps = {
-            kind: download_dir / files[stem][0]
-            for kind, files in files_by_kind.items()
-            if kind not in ("img", "gt") and stem in files
-        }
-        still = ImportFrame(download_dir / paths[0], masks, maps)
-        # DUTS has such pairs; they are unusable
-        if problem := still.describe_size_mismatch():
-            mismatches.append(problem)
-        else:
-            stills.append(still)
-    missing = {
-        kind: len(files_by_kind["img"].keys() - files.keys())
-        for kind, files in files_by_kind.items()
-    }
-    notes = [f"{count} images have no {kind}" for kind, count in missing.items() if count]
-    if mismatches:
-        notes.append(
-            f"{len(mismatches)} images are left out, because their masks have another size "
-            f"(first: {mismatches[0]})"
-        )
-    return stills, notes
-
-
-def _compare_with_card(
-    card: Card, split: CardSplit, videos: Mapping[str, list[ImportFrame]]
-) -> Iterator[str]:
-    """Yield the differences from the card; only the first few videos are named."""
-    if card.kind == "image":
-        count = len(videos[""])
-        if split.count not in (None, count):
-            yield f"{count} images instead of {split.count}"
-        return
-    missing = [video for video in split.videos if video not in videos]
-    if missing:
-        yield f"{len(missing)} of the {len(split.videos)} official videos are missing"
-    elif not split.videos and split.count not in (None, len(videos)):
-        yield f"{len(videos)} videos instead of {split.count}"
-    if split.videos and (extra_videos := [video for video in videos if video not in split.videos]):
-        yield f"not in the official split: {few(extra_videos)}"
-    if split.frames:
-        yield from _truncate_notes(
-            f"{video} has {len(frames)} frames instead of {split.videos[video]}"
-            for video, frames in videos.items()
-            if split.videos.get(video) not in (None, len(frames))
-        )
-    mask_counts = {video: sum(bool(f.masks) for f in frames) for video, frames in videos.items()}
-    if card.annotation == "dense":
-        yield from _truncate_notes(
-            f"{video}: {len(frames) - mask_counts[video]} frames have no mask"
-            for video, frames in videos.items()
-            if mask_counts[video] < len(frames)
-        )
-        return
-    if not missing and split.masks not in (None, sum(mask_counts.values())):
-        yield f"{sum(mask_counts.values())} masks instead of {split.masks}"
-    if without_masks := [video for video, count in mask_counts.items() if not count]:
-        yield f"without any mask: {few(without_masks)}"
-
-
-def _truncate_notes(notes: Iterator[str]) -> Iterator[str]:
-    lines = list(notes)
-    yield from lines[:MAX_NAMED_VIDEOS]
-    if len(lines) > MAX_NAMED_VIDEOS:
-        yield f"and {len(lines) - MAX_NAMED_VIDEOS} more videos like these"
-
-
 def _write_split(
-    videos: Videos, rule: str, folder: Path, reporter: Reporter, settings: ImportSettings
+    videos: FramesByVideo, rule: str, folder: Path, reporter: Reporter, settings: ImportSettings
 ) -> None:
     """Write the videos of a split to `folder`; their masks follow a `rule` of `mask_rules`."""
     surveys = []
     overlapping = []
-    are_stills = "" in videos
+    are_stills = STILLS_KEY in videos
     sample_size = mask_survey.SAMPLE_SIZE if are_stills else MASKS_PER_VIDEO
     unit = "folder" if are_stills else "video"
     with (
@@ -430,9 +231,9 @@ def _write_split(
                     choice=settings.masks_as,
                     expected=WHITE_ON_BLACK if rule == "soft" else None,
                     official=True,
-                    frames=sample_size,
+                    sample_size=sample_size,
                 )
-                encoding = survey.reading
+                encoding = survey.encoding
                 if masks:
                     surveys.append(survey)
             target = folder / video
@@ -443,6 +244,6 @@ def _write_split(
                 if has_overlap:
                     overlapping.append(video)
             counter.advance()
-    mask_survey.report_surveys(folder.name, surveys, reporter)
+    survey_report.report_surveys(folder.name, surveys, reporter)
     if overlapping:
         reporter.warn(f"{folder.name}: {objects.describe_overlap(overlapping)}")

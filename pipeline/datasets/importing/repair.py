@@ -198,7 +198,7 @@ def _drop_missing_paths(call: ImportCall) -> ImportCall:
     """Return the call without those videos, masks and maps whose paths no longer exist."""
     return replace(
         call,
-        sources=tuple(filter(source_record.exists, call.sources)),
-        masks=call.masks if call.masks and source_record.exists(call.masks) else None,
-        maps=tuple(text for text in call.maps if source_record.exists(text.partition("=")[2])),
+        sources=tuple(filter(source_record.has_match, call.sources)),
+        masks=call.masks if call.masks and source_record.has_match(call.masks) else None,
+        maps=tuple(text for text in call.maps if source_record.has_match(text.partition("=")[2])),
     )

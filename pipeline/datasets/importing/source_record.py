@@ -61,7 +61,7 @@ def scan_and_record(dataset: Path, sources: Iterable[str]) -> None:
     for source in sources:
         if patterns.is_pattern(source):
             listed_folders.append(Path(source))
-        for path in _expand(source):
+        for path in _expand_to_paths(source):
             if os.path.isfile(path):
                 files.append(Path(path))
             for folder, subfolders, _ in os.walk(path):
@@ -82,12 +82,12 @@ def scan_and_record(dataset: Path, sources: Iterable[str]) -> None:
     _write_record(dataset, record)
 
 
-def exists(source: str) -> bool:
+def has_match(source: str) -> bool:
     """Return whether a file or folder is there, or a glob or a pattern has a match."""
-    return bool(_expand(source))
+    return bool(_expand_to_paths(source))
 
 
-def _expand(source: str) -> list[str]:
+def _expand_to_paths(source: str) -> list[str]:
     """Return the existing paths that a path, glob or pattern stands for."""
     if patterns.is_pattern(source):
         return list(patterns.PathPattern(source).files)
@@ -229,13 +229,13 @@ def list_changed(dataset: Path, limit: TimeLimit = NO_LIMIT) -> list[Path]:
                 changed_folders.append(Path(folder))
             if entry.inner is not None:
                 changed_folders += _list_new_folders(Path(folder), entry.inner, dataset)
-            recorded_digests |= _list_files_to_hash(os.path.join(folder, ""), entry, limit)
+            recorded_digests |= _select_files_to_hash(os.path.join(folder, ""), entry, limit)
         pairs = zip(recorded_digests.items(), compute_digests(recorded_digests), strict=True)
         changed_files += (Path(file) for (file, recorded), digest in pairs if digest != recorded)
     return changed_folders + changed_files
 
 
-def _list_files_to_hash(prefix: str, entry: _FolderState, limit: TimeLimit) -> dict[str, str]:
+def _select_files_to_hash(prefix: str, entry: _FolderState, limit: TimeLimit) -> dict[str, str]:
     """Return path -> recorded digest for the files of a folder that must be hashed again.
 
     `prefix` is the folder with a final separator. Unreadable files are skipped, and so are videos

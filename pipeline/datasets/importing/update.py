@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import TypeVar
 
 from vsodpipe import record_files
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, video_layouts
 from vsodpipe.datasets.importing import import_record, source_record
-from vsodpipe.datasets.importing.data_folder import ImportSettings
 from vsodpipe.datasets.importing.import_record import ImportCall
+from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import UsageError, few, shell
@@ -59,7 +59,7 @@ def inherit_settings(
         maps=tuple(
             text
             for key, text in maps.items()
-            if key not in explicit_map_keys and source_record.exists(text.partition("=")[2])
+            if key not in explicit_map_keys and source_record.has_match(text.partition("=")[2])
         ),
     )
     if words := inherited.list_arguments():
@@ -81,7 +81,7 @@ def _find_earlier_masks(calls: Sequence[ImportCall]) -> str | None:
     for call in reversed(calls):
         if call.masks:
             # A missing source is no error: the dataset keeps the masks that it has.
-            return call.masks if source_record.exists(call.masks) else None
+            return call.masks if source_record.has_match(call.masks) else None
     return None
 
 
@@ -105,8 +105,8 @@ def _used_same_masks(
 
 def list_videos(folder: Path) -> list[str]:
     """Return the names of the videos of an imported dataset."""
-    import_layout = catalogue.LAYOUTS[0]  # VIDEO/RGB
-    return catalogue.video_names(folder, import_layout)
+    import_layout = video_layouts.LAYOUTS[0]  # VIDEO/RGB
+    return video_layouts.list_video_names(folder, import_layout)
 
 
 def choose_removed(

@@ -10,9 +10,10 @@ from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.catalogue import Dataset, VideoFiles, VideoLayout
+from vsodpipe.datasets import video_layouts
+from vsodpipe.datasets.file_model import Dataset, VideoFiles
 from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.video_layouts import VideoLayout
 from vsodpipe.errors import DataError
 
 
@@ -21,9 +22,9 @@ def locate_video(
 ) -> VideoFiles:
     """Return a `VideoFiles` with the name and flow folder of a video, but without frames.
 
-    `find_layout` is `catalogue.layout_of`, which the caller can cache for many videos.
+    `find_layout` is `video_layouts.detect_layout`, which the caller can cache for many videos.
     """
-    layout_match = catalogue.locate_in_layout(frame_folder)
+    layout_match = video_layouts.locate_in_layout(frame_folder)
     if layout_match is None and folders.guess_kind(frame_folder.parent) == "img":
         # The path may be DATASET/JPEGImages/VIDEO; check that against the dataset's layout.
         with suppress(DataError):  # not a dataset, so treat it as a plain folder of frames
@@ -37,7 +38,7 @@ def locate_video(
     video_folder = (
         frame_folder.parent if folders.guess_kind(frame_folder) == "img" else frame_folder
     )
-    return VideoFiles(video_folder.name, folders.name_flow_beside(frame_folder))
+    return VideoFiles(video_folder.name, folders.locate_flow_beside(frame_folder))
 
 
 def attach_computed_flow(dataset: Dataset) -> Dataset:

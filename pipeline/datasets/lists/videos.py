@@ -13,11 +13,12 @@ from dataclasses import dataclass, replace
 from functools import cache, lru_cache
 from pathlib import Path
 
-from vsodpipe.datasets import card, catalogue
-from vsodpipe.datasets.catalogue import Dataset, FrameFiles, VideoFiles, VideoLayout
+from vsodpipe.datasets import card, scanning, video_layouts
+from vsodpipe.datasets.file_model import Dataset, FrameFiles, VideoFiles
 from vsodpipe.datasets.lists.flow_locations import locate_video
 from vsodpipe.datasets.lists.rows import Row, read_rows
 from vsodpipe.datasets.naming import flat, folders, frame_names
+from vsodpipe.datasets.video_layouts import VideoLayout
 from vsodpipe.errors import DataError, counted, few, use_slashes
 from vsodpipe.io import images
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key
@@ -61,7 +62,7 @@ class FrameList:
         """Whether any row names a flow file."""
         return any(row.flow for video in self.videos for row in video.rows.values())
 
-    def describe_listed(self) -> Dataset:
+    def make_listed_dataset(self) -> Dataset:
         """Return the videos with exactly the files that the list names."""
         videos = []
         for video in self.videos:
@@ -72,7 +73,7 @@ class FrameList:
             videos.append(replace(video.location, frames=frames, is_flat=bool(video.prefix)))
         return Dataset(self.name, Path(self.root), tuple(videos))
 
-    def describe_whole(self) -> Dataset:
+    def make_whole_dataset(self) -> Dataset:
         """Return the videos with all frames of their folders, listed or not, and no other files.
 
         Flow is computed for these, so that the flow of a subset never replaces a video's flow.
@@ -135,9 +136,9 @@ def read_list(
 
 
 def read_whole_videos(file: Path, data: Path, reporter: Reporter) -> Dataset:
-    """Return the videos of a list for computing their flow; see `FrameList.describe_whole`."""
+    """Return the videos of a list for computing their flow; see `FrameList.make_whole_dataset`."""
     frame_list = read_list(file, data, reporter)
-    whole_dataset = frame_list.describe_whole()
+    whole_dataset = frame_list.make_whole_dataset()
     frame_count = sum(len(video.frames) for video in whole_dataset.videos)
     unlisted_count = frame_count - sum(len(video.rows) for video in frame_list.videos)
     if unlisted_count:
@@ -175,13 +176,13 @@ def group_rows(
     by_folder: dict[str, list[Row]] = {}
     for row in rows:
         by_folder.setdefault(os.path.dirname(row.img), []).append(row)
-    find_layout = cache(catalogue.layout_of)
+    find_layout = cache(video_layouts.detect_layout)
     videos: list[VideoRows] = []
     mixed_size_folders = []
     for path, folder_rows in by_folder.items():
         folder = Path(path)
         by_name = _index_by_frame_name(file, folder_rows)
-        if are_stills or catalogue.is_of_pictures(folder.parent, folder.parent.name):
+        if are_stills or scanning.has_still_images(folder.parent, folder.parent.name):
             videos += _list_stills(folder, by_name)
             continue
         folder_videos = list(_split_into_videos(folder, by_name, file.stem, find_layout))
@@ -218,7 +219,7 @@ def _sort_rows(rows: Mapping[str, Row]) -> dict[str, Row]:
 
 def _list_stills(folder: Path, rows: Mapping[str, Row]) -> list[VideoRows]:
     """Return a video of one frame for each row."""
-    flow = folder.with_name("FLOW") if folder.name == "RGB" else folders.name_flow_beside(folder)
+    flow = folder.with_name("FLOW") if folder.name == "RGB" else folders.locate_flow_beside(folder)
     return [
         VideoRows(VideoFiles(name, flow, name), folder, {name: row}, prefix="")
         for name, row in rows.items()
@@ -249,7 +250,7 @@ def _split_into_videos(
         is_dataset = len(by_video) > 1 and folder.parent.name.lower() == dataset.lower()
         has_several = flat.are_frames(by_video) and flat.are_several_videos(by_video)
         if is_flat or is_dataset or has_several:
-            flow_beside = folders.name_flow_beside(folder)
+            flow_beside = folders.locate_flow_beside(folder)
             flow_folder = flat.find_flow_folder(folder.parent) if is_flat else flow_beside
             for name, files in by_video.items():
                 video_rows = _sort_rows({file.stem: rows[file.stem] for file in files})

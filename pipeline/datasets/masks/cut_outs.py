@@ -41,7 +41,7 @@ class CutOut:
     """The mask in a cut-out, bool (H, W), and the number of pixels that could go either way."""
 
     mask: NDArray[np.bool_]
-    uncertain: int
+    uncertain_count: int
 
 
 def is_lossy(encoding: object) -> bool:
@@ -113,7 +113,7 @@ def check_readable(
     """
     samples = [read_cut_out(file, frame, encoding) for file, frame in _sample_pairs(files, frames)]
     area = sum(int(sample.mask.sum()) for sample in samples)
-    share = sum(sample.uncertain for sample in samples) / max(area, 1)
+    share = sum(sample.uncertain_count for sample in samples) / max(area, 1)
     if share > MAX_UNCERTAIN:
         raise DataError(
             f"{Path(files[0]).parent}: the masks are cut-outs in a lossy format (JPEG, WebP), and "

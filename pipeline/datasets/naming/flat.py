@@ -5,8 +5,9 @@
     DAVIS_train/FLOW/bear_00000.jpg
     DAVIS_train/FLOW/bear.flow.json     the record of the flow of this video
 
-The networks DPA and SMCF train on this layout. `find_frame_folder` detects it. `list_frames` then
-returns the frames of each video, and `list_files` its masks or maps.
+The networks DPA and SMCF train on this layout. `find_frame_folder` detects it.
+`index_frames_by_video` then returns the frames of each video, and `index_files_by_video` its masks
+or maps.
 """
 
 import re
@@ -96,7 +97,7 @@ def group_by_video(
     return {name: videos[name] for name in sorted(videos, key=images.natural_key)}
 
 
-def list_frames(folder: Path) -> dict[str, list[Path]]:
+def index_frames_by_video(folder: Path) -> dict[str, list[Path]]:
     """Return the frames in `folder` by video. Raises DataError for an image of no video."""
     videos = group_by_video(folders.list_images(folder))
     if stray_files := videos.get(""):
@@ -107,7 +108,7 @@ def list_frames(folder: Path) -> dict[str, list[Path]]:
     return videos
 
 
-def list_files(folder: Path, kind: str, videos: Iterable[str]) -> dict[str, list[Path]]:
+def index_files_by_video(folder: Path, kind: str, videos: Iterable[str]) -> dict[str, list[Path]]:
     """Return video name -> its masks or maps, for the flat dataset in `folder`.
 
     `kind` is `gt` or a map such as `depth`, and `videos` are the names of the dataset's videos.

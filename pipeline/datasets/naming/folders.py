@@ -46,7 +46,7 @@ def find_run_folder(maps: Path) -> Path | None:
     return maps.parent if is_in_run else None
 
 
-def list_frames(folder: Path) -> dict[str, Path]:
+def index_frames(folder: Path) -> dict[str, Path]:
     """Return the images of `folder` by name, in the order of the video.
 
     Raises DataError for a file name without a number, and for a repeated number.
@@ -111,7 +111,7 @@ def list_unknown_folders(frames: Path) -> list[Path]:
     return [path for path in candidates if list_images(path) and not has_record(path)]
 
 
-def list_maps(frames: Path, video: str = "") -> dict[str, list[Path]]:
+def index_maps_by_kind(frames: Path, video: str = "") -> dict[str, list[Path]]:
     """Return kind -> files for the maps, such as depth, beside the frame folder `frames`.
 
     For `bear/RGB`, this lists `bear/depth`. For `JPEGImages` with the `video` bear, it lists
@@ -155,7 +155,7 @@ def make_unique_names(names: list[str], paths: Sequence[Path]) -> list[str]:
     return names
 
 
-def name_flow_beside(video: Path) -> Path:
+def locate_flow_beside(video: Path) -> Path:
     """Return the flow folder of a video file, or of a folder of frames that is in no layout."""
     # keep the suffix, as clip.avi, clip.mp4 and a folder `clip` may be side by side
     return video.parent / f"{video.name}_FLOW"

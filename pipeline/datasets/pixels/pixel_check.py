@@ -2,10 +2,7 @@
 
 Consecutive frames should look alike, and a mask's contour should lie on edges of its frame.
 `warn_of_dataset` checks a sample of the videos, and `judge_each_video` checks all.
-
-A naming fault affects a whole dataset, and a false alarm is worse than a miss. So a few videos
-vote, and a single video needs stronger evidence. The thresholds were chosen on DAVIS_train, and the
-quorum for shifted masks also with DAVIS's validation videos.
+This file chooses the videos and caches the warnings; the rules are in `pixel_faults`.
 """
 
 import hashlib
@@ -13,165 +10,25 @@ import json
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-from functools import cached_property
-from typing import NamedTuple
-
-import numpy as np
 
 from vsodpipe import __version__, record_files
-from vsodpipe.datasets.masks import mask_decoding
-from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
-from vsodpipe.datasets.pixels import pixel_measures
-from vsodpipe.datasets.pixels.pixel_measures import Contour, Fit, Image
+from vsodpipe.datasets.pixels.pixel_faults import (
+    Finding,
+    judge_videos,
+)
+from vsodpipe.datasets.pixels.sampled_video import (
+    CheckedVideo,
+    SampledVideo,
+)
 from vsodpipe.errors import DataError, few
-from vsodpipe.io import images
 from vsodpipe.io.fingerprints import locate_cache
 from vsodpipe.runtime.opencv import use_one_thread
 from vsodpipe.runtime.progress import Reporter
 
 SAMPLED_VIDEOS = 6
 """Videos that vote for a dataset, or that are compared with each other."""
-PROBES = 5
-"""Number of probes: positions in a video where three consecutive frames and a mask are decoded."""
 PIXEL_BUDGET = 10**8
 """Pixels of JPEG frames that are decoded for a dataset; fewer videos vote if they have more."""
-LOSSLESS_COST = 2
-"""Cost in the budget of a pixel that is not JPEG, relative to a JPEG pixel."""
-MIN_FRAMES = 12
-"""A shorter video shows nothing about its order or its masks."""
-MIN_MASK_SIDE = 100
-"""Masks are not judged in frames with a shorter side, in pixels."""
-MIN_VOTERS = 3
-"""Fewer videos than this are judged one by one."""
-MIN_CONTOURS = 3
-"""Masks with a contour that a video needs to be judged."""
-MIN_DIFFERENCE = 2.0
-"""Levels by which neighbours differ at least in a wrong order; less may be noise."""
-MIN_NEIGHBOUR_RATIO = 0.8
-"""In a wrong order, neighbours differ at least this much, relative to distant frames."""
-MAX_NEAREST_RATIO = 0.7
-"""In a wrong order, the most similar frames differ at most this much, relative to neighbours."""
-MIN_ALIGNMENT = 2.2
-"""On an edge, the gradient across a contour is at least this many times that along it."""
-MAX_CHANCE_ALIGNMENT = 1.5
-"""A contour that has nothing to do with a frame stays below this ratio."""
-MIN_VOTE_LEAD = 1.1
-"""A video votes for a shift if the gradient across its contours is this many times larger there."""
-MIN_SINGLE_LEAD = 1.4
-"""The same for a video that is judged alone, and for the frames of another video."""
-MAX_SUSPECTS = 3
-"""Videos whose masks are tried on the frames of the others."""
-
-
-class StoredVideo(NamedTuple):
-    """A video in a store."""
-
-    fingerprint: str
-    read: Callable[[int, str], Image]
-    """Returns `img` as RGB, or `gt` as 0 and 1, given the position of a frame."""
-
-
-@dataclass(frozen=True)
-class CheckedVideo:
-    """The frames of a video in order, and the masks that were paired with them by name."""
-
-    name: str
-    size: tuple[int, int]
-    frames: Sequence[str]
-    masks: Sequence[str | None]
-    """The mask of each frame, or None."""
-    encoding: MaskEncoding = WHITE_ON_BLACK
-    stored: StoredVideo | None = None
-    """The store to read the pixels from, if any. `frames` and `masks` then only serve messages."""
-
-
-class Finding(NamedTuple):
-    """What the pixels show about some videos, and the remedy."""
-
-    videos: list[str]
-    text: str
-
-
-class _SampledVideo:
-    """A video of which a few frames are decoded on demand, at a reduced size.
-
-    Attributes:
-        probes: The indices of up to `PROBES` evenly spaced frames, with masks if enough have one.
-        positions: The indices of the probes and of their two neighbours.
-    """
-
-    def __init__(self, files: CheckedVideo) -> None:
-        self.files = files
-        self.name = files.name
-        self.length = len(files.frames)
-        inner_positions = range(1, self.length - 1)
-        annotated_positions = [n for n in inner_positions if files.masks[n]]
-        self.probes = images.sample_evenly(
-            annotated_positions if len(annotated_positions) >= PROBES else inner_positions, PROBES
-        )
-        self.positions = sorted({n + offset for n in self.probes for offset in (-1, 0, 1)})
-        self._frames: dict[int, Image] = {}
-
-    @property
-    def cost(self) -> int:
-        """How much of `PIXEL_BUDGET` it takes to decode the sampled frames."""
-        is_jpeg = self.files.frames[0].lower().endswith(images.JPEG_SUFFIXES)
-        height, width = self.files.size
-        return len(self.positions) * height * width * (1 if is_jpeg else LOSSLESS_COST)
-
-    def read_frame(self, position: int) -> Image:
-        if position not in self._frames:
-            stored = self.files.stored
-            self._frames[position] = (
-                pixel_measures.reduce_image(stored.read(position, "img"))
-                if stored
-                else pixel_measures.read_reduced(self.files.frames[position])
-            )
-        return self._frames[position]
-
-    def _read_mask(self, position: int) -> Image:
-        if stored := self.files.stored:
-            return stored.read(position, "gt") * np.uint8(255)
-        return mask_decoding.read_soft_mask(str(self.files.masks[position]), self.files.encoding)
-
-    @cached_property
-    def contours(self) -> dict[int, Contour]:
-        """The mask contour at each probe; empty if there are too few to judge the masks."""
-        if self.length < MIN_FRAMES or min(self.files.size) < MIN_MASK_SIDE:
-            return {}
-        contours = {}
-        for position in self.probes:
-            if self.files.masks[position]:
-                mask = pixel_measures.reduce_image(self._read_mask(position))
-                if contour := pixel_measures.trace_contour(mask):
-                    contours[position] = contour
-        return contours if len(contours) >= MIN_CONTOURS else {}
-
-    @cached_property
-    def fits(self) -> dict[int, Fit]:
-        """Offset -> how well the masks fit the previous (-1), same (0) and next (1) frame."""
-        return {n: self.measure_fit(self, list(self.contours), n) for n in (-1, 0, 1)}
-
-    def measure_fit(
-        self, frame_video: "_SampledVideo", probes: Sequence[int], offset: int = 0
-    ) -> Fit:
-        """Return the mean fit of this video's masks at `probes` on the frames of `frame_video`."""
-        fits = [
-            pixel_measures.measure_fit(self.contours[n], frame_video.read_frame(n + offset))
-            for n in probes
-        ]
-        return Fit(*np.mean(fits, axis=0).tolist())
-
-    @cached_property
-    def has_two_levels(self) -> bool:
-        """Whether the probed frames look like masks: black and one other colour."""
-        counts = set()
-        for position in self.probes:
-            counts.add(pixel_measures.count_levels(self.read_frame(position)))
-            if None in counts:
-                return False
-        return 2 in counts
 
 
 def warn_of_dataset(
@@ -192,7 +49,7 @@ def warn_of_dataset(
         texts = _read_cached(cache_name, key)
         if texts is None:
             with use_one_thread():
-                findings = _judge_videos(sample, by_vote=True)
+                findings = judge_videos(sample, by_vote=True)
                 texts = [f"{few(finding.videos)}: {finding.text}" for finding in findings]
             _write_cached(cache_name, key, texts)
         for text in texts:
@@ -205,13 +62,13 @@ def judge_each_video(count: int, open_video: Callable[[int], CheckedVideo]) -> I
         # the last group overlaps the one before, so that its videos have others to compare with
         stop = min(start + SAMPLED_VIDEOS, count)
         numbers = range(max(0, stop - SAMPLED_VIDEOS), stop)
-        group = [_SampledVideo(open_video(number)) for number in numbers]
+        group = [SampledVideo(open_video(number)) for number in numbers]
         new_names = {video.name for video in group[start - numbers[0] :]}
-        findings = _judge_videos(group, by_vote=False)
+        findings = judge_videos(group, by_vote=False)
         yield from (finding for finding in findings if finding.videos[0] in new_names)
 
 
-def _choose_sample(count: int, open_video: Callable[[int], CheckedVideo]) -> list[_SampledVideo]:
+def _choose_sample(count: int, open_video: Callable[[int], CheckedVideo]) -> list[SampledVideo]:
     """Return up to `SAMPLED_VIDEOS` of the `count` videos, within `PIXEL_BUDGET`.
 
     They form two groups of consecutive videos, since masks are mostly swapped between neighbours.
@@ -226,146 +83,14 @@ def _choose_sample(count: int, open_video: Callable[[int], CheckedVideo]) -> lis
     sample = []
     budget = PIXEL_BUDGET
     for number in numbers:
-        video = _SampledVideo(open_video(number))
+        video = SampledVideo(open_video(number))
         if video.probes and video.cost <= budget:
             budget -= video.cost
             sample.append(video)
     return sample
 
 
-def _judge_videos(videos: Sequence[_SampledVideo], by_vote: bool) -> Iterator[Finding]:
-    """Look for four faults: masks taken for a video, wrong order, shifted and swapped masks.
-
-    With `by_vote`, a fault gives one finding, and only if enough videos show it. Otherwise each
-    affected video gets its own finding.
-    """
-    yield from _apply_quorum(list(_find_mask_videos(videos)), quorum=1, by_vote=by_vote)
-    long_videos = [video for video in videos if video.length >= MIN_FRAMES]
-    order_findings = [finding for video in long_videos if (finding := _judge_order(video))]
-    yield from _apply_quorum(order_findings, quorum=len(long_videos) / 2, by_vote=by_vote)
-    masked_videos = [video for video in long_videos if video.contours]
-    yield from _judge_shifts(masked_videos, by_vote)
-    yield from _judge_swaps(masked_videos, by_vote)
-
-
-def _judge_shifts(videos: Sequence[_SampledVideo], by_vote: bool) -> Iterator[Finding]:
-    """Yield findings for masks that fit the previous or the next frame better than their own."""
-    has_voters = by_vote and len(videos) >= MIN_VOTERS
-    lead = MIN_VOTE_LEAD if has_voters else MIN_SINGLE_LEAD
-    # a video with little motion fits all three frames alike, and abstains
-    votes_against = sum(_fits_best_at_offset(video, 0, MIN_VOTE_LEAD) for video in videos)
-    quorum = max(len(videos) / 2, 2 * votes_against)
-    for offset in (-1, 1):
-        shifted_videos = [video for video in videos if _fits_best_at_offset(video, offset, lead)]
-        findings = [_describe_shift(video, offset) for video in shifted_videos]
-        yield from _apply_quorum(findings, quorum, by_vote)
-
-
-def _judge_swaps(videos: Sequence[_SampledVideo], by_vote: bool) -> list[Finding]:
-    """Return findings for masks that fit the frames of another video instead of their own."""
-    suspects = [video for video in videos if _fits_no_frame(video)]
-    suspects.sort(key=lambda video: _compute_alignment(video.fits[0]))  # the worst fit first
-    top_suspects = suspects[:MAX_SUSPECTS] if by_vote else suspects
-    findings = [
-        finding for video in top_suspects if (finding := _find_swapped_masks(video, suspects))
-    ]
-    return _apply_quorum(findings, quorum=2, by_vote=by_vote)
-
-
-def _apply_quorum(findings: list[Finding], quorum: float, by_vote: bool) -> list[Finding]:
-    """In a vote, merge the findings into one if they reach `quorum`, and else drop them."""
-    if not by_vote or not findings:
-        return findings
-    videos = [finding.videos[0] for finding in findings]
-    return [Finding(videos, findings[0].text)] if len(findings) >= quorum else []
-
-
-def _find_mask_videos(videos: Sequence[_SampledVideo]) -> Iterator[Finding]:
-    """Yield a finding for each video whose frames look like the masks of another video."""
-    for video in videos:
-        if video.has_two_levels and not any(video.files.masks):
-            twins = [v for v in videos if v.length == video.length and not v.has_two_levels]
-            if twins:
-                twin = max(twins, key=lambda v: len(os.path.commonprefix([v.name, video.name])))
-                yield Finding(
-                    [video.name],
-                    f"{video.name} has two levels and as many frames as {twin.name}, so it seems "
-                    f"to be its masks (see {video.files.frames[video.probes[0]]}). Move it to "
-                    f"masks/{twin.name} beside the videos, and import them as a new dataset.",
-                )
-
-
-def _judge_order(video: _SampledVideo) -> Finding | None:
-    """Return a finding if consecutive frames differ like distant ones, while others are alike."""
-    order = pixel_measures.measure_order({n: video.read_frame(n) for n in video.positions})
-    is_far = order.neighbours >= max(MIN_DIFFERENCE, MIN_NEIGHBOUR_RATIO * order.distant)
-    if not is_far or order.nearest > MAX_NEAREST_RATIO * order.neighbours:
-        return None
-    first, second = video.files.frames[video.probes[0] :][:2]
-    return Finding(
-        [video.name],
-        "neighbouring frames differ as much as distant ones, so the order is wrong, or several "
-        f"videos are mixed (see {first} and {os.path.basename(second)}). Give each video a folder, "
-        "and number its frames in temporal order.",
-    )
-
-
-def _compute_alignment(fit: Fit) -> float:
-    """Return the gradient across a contour relative to that along it, which is high on an edge."""
-    return fit.across / max(fit.along, 1.0)
-
-
-def _fits_best_at_offset(video: _SampledVideo, offset: int, lead: float) -> bool:
-    """Return whether mask n lies on edges of frame n + `offset`.
-
-    These edges must be stronger, by the factor `lead`, than those at the other two offsets.
-    """
-    best = video.fits[offset]
-    # a dilated mask fits both neighbours better than its own frame
-    runner_up = max(
-        fit.across for other_offset, fit in video.fits.items() if other_offset != offset
-    )
-    return best.across >= lead * runner_up and _compute_alignment(best) >= MIN_ALIGNMENT
-
-
-def _describe_shift(video: _SampledVideo, offset: int) -> Finding:
-    position = next(iter(video.contours))
-    side, change = ("after", "Add 1 to") if offset > 0 else ("before", "Subtract 1 from")
-    return Finding(
-        [video.name],
-        f"the masks fit the frame {side} their own better, so they seem to be shifted (see "
-        f"{video.files.masks[position]} on {video.files.frames[position + offset]}). {change} "
-        "their numbers.",
-    )
-
-
-def _fits_no_frame(video: _SampledVideo) -> bool:
-    """Return whether the masks lie on edges of neither their own frames nor the adjacent ones."""
-    return max(map(_compute_alignment, video.fits.values())) < MAX_CHANCE_ALIGNMENT
-
-
-def _find_swapped_masks(video: _SampledVideo, suspects: Sequence[_SampledVideo]) -> Finding | None:
-    """Return a finding if the masks of `video` fit the frames of one of the other `suspects`."""
-    probes = list(video.contours)[:MIN_CONTOURS]
-    baseline_fit = video.measure_fit(video, probes)
-    for candidate in suspects:
-        if candidate is video or candidate.length <= probes[-1]:
-            continue
-        fit = video.measure_fit(candidate, probes)
-        if (
-            _compute_alignment(fit) >= MIN_ALIGNMENT
-            and fit.across >= MIN_SINGLE_LEAD * baseline_fit.across
-        ):
-            return Finding(
-                [video.name],
-                f"the masks seem to belong to another video: {video.files.masks[probes[0]]} fits "
-                f"{candidate.files.frames[probes[0]]} better than its own frame. Name each folder "
-                "of masks after its video.",
-            )
-    return None
-
-
-def _hash_sample(sample: Sequence[_SampledVideo]) -> str:
+def _hash_sample(sample: Sequence[SampledVideo]) -> str:
     """Return a key that changes with the sampled files, or with their store."""
     parts: list[object] = [__version__]
     for video in sample:

@@ -17,10 +17,10 @@ from pathlib import Path
 from vsodpipe.datasets.card import Card, find_card_among, read_video_list
 from vsodpipe.datasets.lists.rows import read_rows
 from vsodpipe.datasets.lists.videos import group_rows
-from vsodpipe.datasets.naming import file_tree, frame_names
+from vsodpipe.datasets.naming import file_tree, frame_names, frame_pairing
 from vsodpipe.datasets.naming.file_tree import Tree
 from vsodpipe.errors import DataError
-from vsodpipe.manifest.build import DatasetFiles, Files
+from vsodpipe.manifest.dataset_entry import DatasetFiles, Files
 from vsodpipe.manifest.layouts.table import ALIASES, LAYOUTS, PathScheme
 from vsodpipe.manifest.txt import index_files
 from vsodpipe.runtime.progress import Reporter
@@ -246,7 +246,7 @@ def _index_by_frame(files: Files, folder: Path) -> Files:
     by_frame = {"img": {frame: files["img"][frame] for frame in frames}}
     for kind, paths in files.items():
         if kind != "img":
-            matched = frame_names.match_files(frames, (folder / path for path in paths.values()))
+            matched = frame_pairing.match_files(frames, (folder / path for path in paths.values()))
             matched.check_numbers(kind)
             by_frame[kind] = {
                 frame: paths[file.stem] for frame, file in matched.require_one_per_frame().items()

@@ -14,15 +14,17 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe import arrays
-from vsodpipe.datasets import card, catalogue
+from vsodpipe.datasets import card, catalogue, scanning, video_layouts
 from vsodpipe.datasets.importing import locate
 from vsodpipe.datasets.naming import file_tree, flat
 from vsodpipe.datasets.naming.folders import is_flow_name, list_images
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io import images
-from vsodpipe.manifest.build import DatasetFiles, attach_published_flow, build_split, split_of
+from vsodpipe.manifest.build import build_folder_split
+from vsodpipe.manifest.dataset_entry import DatasetFiles, build_split
 from vsodpipe.manifest.layouts.match import Cards, LayoutReader, split_into_official
 from vsodpipe.manifest.layouts.table import ALIASES, LAYOUTS
+from vsodpipe.manifest.published_flow import attach_published_flow
 from vsodpipe.manifest.schema import Manifest, valid
 from vsodpipe.runtime.progress import Reporter
 
@@ -57,7 +59,9 @@ def read_layout(
         raise DataError(f"{folder}: no such folder.")
     root = Path(os.path.abspath(folder))
     if layout is None and is_single_dataset(root, data):
-        split = split_of(catalogue.find(str(root), root.parent), root.parent, reporter, masks_as)
+        split = build_folder_split(
+            catalogue.find(str(root), root.parent), root.parent, reporter, masks_as
+        )
         with valid(f"{folder}", "Rename the folder."):
             return Manifest(name=root.name, root=str(root.parent), datasets=(split,))
     cards = card.load_cards(data)
@@ -128,17 +132,17 @@ def is_single_dataset(folder: Path, data: Path | None) -> bool:
     Published layouts can look the same, as DPA's `DAVIS_train/RGB/VIDEO_00000.jpg`. They are told
     apart by the names of folders and files. `data` is the data root, for its cards.
     """
-    if catalogue.is_of_pictures(folder, folder.name):  # a dataset of still images
+    if scanning.has_still_images(folder, folder.name):  # a dataset of still images
         return True
     if flat.find_frame_folder(folder):
         return folder.name not in ALIASES  # the names that published code gives its datasets
-    layout = catalogue.layout_of(folder)
+    layout = video_layouts.detect_layout(folder)
     if layout is None:
         return False
     cards = card.load_cards(data)
     if card.find_card_among(folder.name, cards):
         return True
-    names = catalogue.video_names(folder, layout)
+    names = video_layouts.list_video_names(folder, layout)
     if folder.name in ALIASES or any(
         name in ALIASES or card.find_card_among(name, cards) for name in names
     ):

@@ -62,7 +62,7 @@ def plan_with_completed_flow(
             for job in completion.jobs:
                 flow_job.complete_flow(dataset, job, context.reporter)
         screened = context.screen_folder(options.name, context.root)
-        completed_split = build.split_of(
+        completed_split = build.build_folder_split(
             screened.dataset, context.root, context.reporter, options.masks_as
         )
         return open_listed_source(
@@ -75,7 +75,7 @@ def plan_with_completed_flow(
         return DecodedSource(
             dataset=options.name,
             split=None,
-            videos=listing.add_stamps(list(found.describe_local(dataset.videos))),
+            videos=listing.add_stamps(list(found.dataset_to_found_videos(dataset.videos))),
             settings=DecodeSettings(**vars(pack_settings), engine=engine.fingerprint),
             get_engine=lambda: engine,
         )

@@ -116,7 +116,7 @@ def _build_source(
     choices = mask_choices.add_choice(stored_choices, choice, videos)
 
     watched_names = () if names_all_videos else options.names
-    _, split_name = catalogue.group_in(card.load_cards(context.root), dataset)
+    _, split_name = catalogue.get_group_and_split(card.load_cards(context.root), dataset)
     return WatchedSource(
         dataset=dataset,
         split=split_name,
@@ -136,7 +136,7 @@ def _build_source(
 def _discover_videos(context: PlanContext) -> Discovery:
     options = context.options
     if context.frame_list is not None:
-        return Discovery(context.frame_list.describe_listed(), context.reporter)
+        return Discovery(context.frame_list.make_listed_dataset(), context.reporter)
     if options.is_dataset and options.skip_bad:
         return Discovery(context.screened.dataset, context.reporter)
     return video_search.discover_sources(

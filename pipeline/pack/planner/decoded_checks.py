@@ -78,7 +78,7 @@ def refuse_partial_folders(
         return
     videos = discover().videos
     folders = dict.fromkeys(video.frames[0].img.parent for video in videos if video.frames)
-    selections_by_folder = (inheritance.read_folder(folder).selections for folder in folders)
+    selections_by_folder = (inheritance.read_folder_record(folder).selections for folder in folders)
     selections = next(filter(None, selections_by_folder), ())
     if names_subfolders or selections:
         frame_count = sum(len(video.frames) for video in videos)
@@ -108,7 +108,7 @@ def list_frame_list_warnings(context: PlanContext, options: PackOptions) -> list
     warnings = [f"{options.name}: its column of flow is not used."] if frame_list.has_flow else []
     videos_with_gaps = []
     for listed_video, whole_video in zip(
-        frame_list.videos, frame_list.describe_whole().videos, strict=True
+        frame_list.videos, frame_list.make_whole_dataset().videos, strict=True
     ):
         positions = [
             n for n, frame in enumerate(whole_video.frames) if frame.name in listed_video.rows
@@ -128,7 +128,11 @@ def _is_manifest(name: str, root: Path) -> bool:
     """Return whether an argument is a manifest or frame list, or NAME of `manifests/NAME.json`."""
     if name.endswith(MANIFEST_SUFFIXES):
         return not listing.is_video_argument(name)
-    if not catalogue.is_bare(name) or os.path.exists(name) or names.is_in_data_root(name, root):
+    if (
+        not catalogue.is_plain_name(name)
+        or os.path.exists(name)
+        or names.is_in_data_root(name, root)
+    ):
         return False
     return (manifest_commands.MANIFESTS / f"{name}.json").is_file()
 

@@ -148,7 +148,9 @@ def _open_folder(context: PlanContext, folder: Path) -> _ListedDataset:
         engine = flow_hints.read_engine(files.engine).options
         command = options.format_command(name=folder.name, data=folder.parent, **engine)
         raise DataError(f"{folder}: some of its good videos have no flow. Run: {command}")
-    split = build.split_of(screened.dataset, folder.parent, context.reporter, options.masks_as)
+    split = build.build_folder_split(
+        screened.dataset, folder.parent, context.reporter, options.masks_as
+    )
     return _ListedDataset(
         make_single_dataset_manifest(split, folder.parent, options.name), split, screened.unreadable
     )
@@ -308,9 +310,9 @@ def choose_manifest_argument(
     if not options.is_dataset:
         return options.name
     # Prefer the dataset's manifest file to its name, if that file is up to date.
-    group, _ = catalogue.group_in(card.load_cards(context.root), options.name)
+    group, _ = catalogue.get_group_and_split(card.load_cards(context.root), options.name)
     file = manifest_commands.MANIFESTS / f"{group}.json"
-    is_listed = manifest_commands.lists_any(file, [options.name], context.root)
+    is_listed = manifest_commands.has_any_dataset(file, [options.name], context.root)
     if is_listed and _is_up_to_date(file, options.name, has_flow):
         return str(file)
     return (

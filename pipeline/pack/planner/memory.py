@@ -66,7 +66,7 @@ def plan_arrays(context: PlanContext, videos: Videos) -> PackPlan:
     dataset = clean_name(PurePath(redact(target.url)).stem)
 
     def open_source() -> PackSource[Any]:
-        _, split_name = catalogue.group_in(card.load_cards(context.root), dataset)
+        _, split_name = catalogue.get_group_and_split(card.load_cards(context.root), dataset)
         source = MemorySource(
             dataset=dataset,
             split=split_name,

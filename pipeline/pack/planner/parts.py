@@ -37,9 +37,13 @@ def refuse_replacing_whole(url: str, attributes: Mapping[str, Any], part: Datase
     with suppress(DataError, KeyError, TypeError):  # a corrupt store can be replaced
         stored_part = inheritance.read_part(attributes, url)
         stored_selections = stored_part.selections or ()
-        if stored_part.origin or not inheritance.is_only_rate(stored_selections):
+        if stored_part.origin or not inheritance.only_lowers_frame_rate(stored_selections):
             return  # the store holds a part itself
-        if stored_selections and part.selections and inheritance.is_only_rate(part.selections):
+        if (
+            stored_selections
+            and part.selections
+            and inheritance.only_lowers_frame_rate(part.selections)
+        ):
             return  # both are the whole dataset at a lower frame rate
         if stored_selections:  # count the frames before `--stride` or `--fps`
             whole_frame_count = stored_selections[0].of_frames

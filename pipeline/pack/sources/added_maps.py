@@ -19,7 +19,7 @@ from vsodpipe.datasets.discovery.found import FileSet, list_aliases
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
-from vsodpipe.datasets.naming import frame_names
+from vsodpipe.datasets.naming import frame_names, frame_pairing
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError
 from vsodpipe.io.fingerprints import compute_fingerprints
@@ -136,7 +136,7 @@ class MappedSource:
             folders = [
                 MapFolder(name, Path(path), aliases, lambda video: by_name[video].list_names())
                 for path in paths
-                if path in given_paths or source_record.exists(path)
+                if path in given_paths or source_record.has_match(path)
             ]
             array, video_maps = self._match_all_videos(name, folders, listing.videos, stored)
             if array is None or not any(video_maps):
@@ -248,7 +248,7 @@ class MappedSource:
             # A pattern tells the frame of each file. Files of frames that are not stored stay over.
             match, _ = matching.assign_pattern_files(files.placed, video.list_names())
         else:  # a folder of files for a video with gaps: compare the names
-            by_name = frame_names.match_files(video.list_names(), map(Path, files.files))
+            by_name = frame_pairing.match_files(video.list_names(), map(Path, files.files))
             by_name.check_numbers("map")
             match = matching.FrameMatch({n: tuple(map(str, f)) for n, f in by_name.files.items()})
         for note in match.notes:

@@ -13,7 +13,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, counted
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import inheritance
-from vsodpipe.manifest.build import split_of
+from vsodpipe.manifest.build import build_folder_split
 from vsodpipe.manifest.schema import Split
 from vsodpipe.pack.sources.dataset.file_source import FileSource
 from vsodpipe.pack.sources.decoded import label_arrays
@@ -143,7 +143,7 @@ def _find_file_source(store: Store, root: Path, reporter: Reporter) -> FileSourc
     except (UsageError, DataError) as error:
         reporter.warn(f"checking only the store, without its source files: {error}")
         return None
-    split = split_of(dataset, root, reporter)
+    split = build_folder_split(dataset, root, reporter)
     if part.as_attribute():  # the store holds only a part of the dataset
         split = _select_stored_frames(split, store)
     source = FileSource(split, str(root.resolve()), settings)

@@ -13,7 +13,7 @@ from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.io.files import replace_atomically
 from vsodpipe.manifest import inheritance
-from vsodpipe.manifest.build import relative_root
+from vsodpipe.manifest.saving import make_root_relative
 from vsodpipe.resolve import stores
 from vsodpipe.store.reader import Store
 
@@ -30,7 +30,7 @@ def write_manifest(url: str) -> Path:
     """
     store = Store(url)
     name = store.dataset
-    root = url if "://" in url else relative_root(Path(url), FOLDER)
+    root = url if "://" in url else make_root_relative(Path(url), FOLDER)
     file = _choose_file(name, root)
     head = {"version": 1, "name": name, "root": root, "store": store.fingerprint}
     if _read_head(file) == head:

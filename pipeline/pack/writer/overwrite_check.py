@@ -76,7 +76,7 @@ def check_recoverable(store: str, dropped: Sequence[str], dataset: str, root: Pa
     The files are looked for in `root/dataset`. If `root` is None, no video is recoverable.
     """
     available: Collection[str] = ()
-    if root is not None and catalogue.is_bare(dataset) and (root / dataset).is_dir():
+    if root is not None and catalogue.is_plain_name(dataset) and (root / dataset).is_dir():
         with suppress(DataError, UsageError):
             available = {video.name for video in catalogue.find(dataset, root).videos}
     if lost := [name for name in dropped if name not in available]:

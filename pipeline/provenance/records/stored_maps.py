@@ -60,7 +60,7 @@ def find_changed_folders(store: Store) -> list[str]:
         name = MapName(get_array(array).key)
         paths = [relocator.locate_argument(folder) for folder in stored_map.folders]
         packed_fingerprint = stored_map.files
-        if packed_fingerprint is None or not all(map(source_record.exists, paths)):
+        if packed_fingerprint is None or not all(map(source_record.has_match, paths)):
             continue  # nothing to compare; users may delete what they have packed
         aliases = {video: stored_map.aliases.get(video, [video]) for video in store.videos}
         folders = [MapFolder(name, Path(path), aliases, list_frames) for path in paths]

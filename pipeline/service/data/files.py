@@ -27,7 +27,7 @@ from starlette.types import Scope
 from vsodpipe import record_files
 from vsodpipe.errors import use_slashes
 from vsodpipe.io import images
-from vsodpipe.manifest.build import relative_root
+from vsodpipe.manifest.saving import make_root_relative
 from vsodpipe.manifest.schema import resolve_root
 from vsodpipe.service.server.settings import Settings
 
@@ -82,7 +82,7 @@ def create_routes(settings: Settings) -> list[BaseRoute]:
             raise HTTPException(404, "no such folder.")
         return StreamingResponse(_stream_zip(Path(path)), media_type="application/zip")
 
-    root = relative_root(settings.data, settings.manifests)
+    root = make_root_relative(settings.data, settings.manifests)
     named = urlsplit(resolve_root(root, "http://host/manifests/x.json")).path
     return [
         Route("/", get_page, methods=["GET"]),

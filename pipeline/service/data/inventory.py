@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import quote
 
-from vsodpipe.datasets import card, catalogue
+from vsodpipe.datasets import card, catalogue, scanning, video_layouts
 from vsodpipe.datasets.naming import flat, folders
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.flows.records import record as flow_record
@@ -67,18 +67,20 @@ def find_flat_frames(folder: Path) -> Path | None:
 
     The names of still images can look like frames, as `ILSVRC2012_test_00000004` of DUTS does.
     """
-    return None if catalogue.is_of_pictures(folder, folder.name) else flat.find_frame_folder(folder)
+    return (
+        None if scanning.has_still_images(folder, folder.name) else flat.find_frame_folder(folder)
+    )
 
 
 def list_video_folders(folder: Path) -> list[VideoFolders]:
     """Return the folders of a dataset's videos. Raises DataError if there are none."""
-    if catalogue.is_of_pictures(folder, folder.name):
+    if scanning.has_still_images(folder, folder.name):
         return [VideoFolders("", folder / "RGB", folder / "GT", folder / "FLOW", "")]
-    layout = catalogue.layout_of(folder)
+    layout = video_layouts.detect_layout(folder)
     if layout is None:
         raise DataError(f"{folder.name}: no such dataset.")
     videos = []
-    for name in catalogue.video_names(folder, layout):
+    for name in video_layouts.list_video_names(folder, layout):
         base, inner = layout.flow_place(folder, name)
         gt = layout.mask_folder(folder, name)
         videos.append(VideoFolders(name, folder / layout.img.format(video=name), gt, base, inner))

@@ -13,7 +13,7 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import BaseRoute, Route
 
 from vsodpipe import models, record_files
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, scanning, video_layouts
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import DataError
 from vsodpipe.io.text import read_toml
@@ -207,13 +207,13 @@ def _read_frames(folder: Path, name: str, inventory: Inventory) -> Sequence[cata
     # listing thousands of videos takes a second, and the viewer asks for one after the other
     layout, known = inventory.read_cached(folder, _list_video_names) or (None, ())
     if layout is not None and name in known:
-        return catalogue.read_video(folder, layout, name).frames
-    if catalogue.is_of_pictures(folder, folder.name):
+        return scanning.scan_video(folder, layout, name).frames
+    if scanning.has_still_images(folder, folder.name):
         if not name:
-            return [still.frames[0] for still in catalogue.pictures_of(folder)]
-    elif layout := catalogue.layout_of(folder):
-        if name in catalogue.video_names(folder, layout):
-            return catalogue.read_video(folder, layout, name).frames
+            return [still.frames[0] for still in scanning.scan_still_images(folder)]
+    elif layout := video_layouts.detect_layout(folder):
+        if name in video_layouts.list_video_names(folder, layout):
+            return scanning.scan_video(folder, layout, name).frames
     else:
         for video in catalogue.find(folder.name, folder.parent).videos:
             if video.name == name:
@@ -221,9 +221,13 @@ def _read_frames(folder: Path, name: str, inventory: Inventory) -> Sequence[cata
     raise HTTPException(404, f"{folder.name}: no video {name}.")
 
 
-def _list_video_names(folder: Path) -> tuple[catalogue.VideoLayout | None, set[str]]:
-    layout = None if catalogue.is_of_pictures(folder, folder.name) else catalogue.layout_of(folder)
-    return layout, set(catalogue.video_names(folder, layout) if layout else ())
+def _list_video_names(folder: Path) -> tuple[video_layouts.VideoLayout | None, set[str]]:
+    layout = (
+        None
+        if scanning.has_still_images(folder, folder.name)
+        else video_layouts.detect_layout(folder)
+    )
+    return layout, set(video_layouts.list_video_names(folder, layout) if layout else ())
 
 
 def _describe_frame(frame: catalogue.FrameFiles, root: Path) -> dict[str, str | None]:

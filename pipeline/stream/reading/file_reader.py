@@ -19,7 +19,7 @@ from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.records.cuts import FlowAtCuts
 from vsodpipe.io import images
-from vsodpipe.manifest import freshness, hashing, maps, mask_reading
+from vsodpipe.manifest import freshness, hashing, maps, mask_encodings
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.provenance import flow_at_cuts, remedies
 from vsodpipe.runtime.progress import Reporter
@@ -37,7 +37,7 @@ class FileReader(Reader):
 
     @cached_property
     def _mask_encoding(self) -> mask_decoding.MaskEncoding:
-        return mask_reading.get_mask_reading(self.split, self.source.root)
+        return mask_encodings.find_encoding(self.split, self.source.root)
 
     @property
     def dataset(self) -> str:
@@ -151,7 +151,7 @@ class FileReader(Reader):
         return self.source, self.split
 
     def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
-        mask_reading.report_masks(split, self.source.root, reporter, is_known=is_known)
+        mask_encodings.report_masks(split, self.source.root, reporter, is_known=is_known)
 
     def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
         return stats_readers.open_reader(self.source, split, frames_only=True)

@@ -251,7 +251,7 @@ class Reader(ClipReader, Protocol):
         """Return the root and the manifest entry of what is read."""
 
     def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
-        """Report the masks of its manifest entry, as `mask_reading.report_masks` does."""
+        """Report the masks of its manifest entry, as `mask_encodings.report_masks` does."""
 
     def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
         """Return a reader that compares the frames of `split`, a part of this dataset."""

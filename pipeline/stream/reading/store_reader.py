@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import SOFT_MASKS, Array, is_sparse_key
-from vsodpipe.datasets.masks import mask_survey
+from vsodpipe.datasets.masks import mask_survey, survey_report
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError, RemoteError, UsageError
 from vsodpipe.flows.files import STEPS
@@ -282,7 +282,7 @@ class StoreReader(Reader):
         survey = mask_survey.Survey(
             encoding, float(np.mean(shares)), len(sampled_rows), covers_all_masks
         )
-        mask_survey.report_surveys(split.dataset, [survey], reporter, is_known=is_known)
+        survey_report.report_surveys(split.dataset, [survey], reporter, is_known=is_known)
 
     def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
         return stats_readers.read_from_store(self.store, split)

@@ -14,13 +14,13 @@ from pathlib import Path
 
 from vsodpipe import __version__, record_files
 from vsodpipe.arrays import FILE_KINDS, USUAL_MAPS
-from vsodpipe.datasets.catalogue import make_store_error
+from vsodpipe.datasets.lookup_errors import make_store_error
 from vsodpipe.errors import UsageError, shell
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import link_or_copy, read_bytes, replace_atomically
 from vsodpipe.manifest import hashing
-from vsodpipe.manifest.build import write_files
+from vsodpipe.manifest.saving import write_into_locked_folder
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video, read_manifest
 from vsodpipe.models import checkpoint
 from vsodpipe.models.checkpoint import Checkpoint
@@ -140,7 +140,7 @@ def _write_labels(
     inputs = ("--checkpoint", teacher.file, "--manifest", source.file)
     command = shell("vsodpipe", "pseudo-labels", *inputs, "--out", options.out)
     manifest = Manifest(name=NAME, root=".", made_by=command, datasets=splits)
-    write_files(manifest, draft, options.out)
+    write_into_locked_folder(manifest, draft, options.out)
 
 
 def describe_provenance(

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from vsodpipe import models
 from vsodpipe.errors import counted, shell
-from vsodpipe.manifest import mask_reading
+from vsodpipe.manifest import mask_encodings
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models import choose
 from vsodpipe.models.recipe import Stage
@@ -96,7 +96,7 @@ def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter
         return
     for reader in clips.readers:
         split = data.training.split(reader.dataset)
-        is_known = mask_reading.is_encoding_known(data.training, split)
+        is_known = mask_encodings.is_encoding_known(data.training, split)
         reader.report_masks(split, reporter, is_known=is_known)
 
 

@@ -14,7 +14,7 @@ from vsodpipe.arrays import SOFT_MASKS
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.errors import UsageError
 from vsodpipe.io.files import shorten_location
-from vsodpipe.manifest import hashing, mask_reading
+from vsodpipe.manifest import hashing, mask_encodings
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack.features.add_features import add_features
@@ -162,8 +162,8 @@ def _report_binary_masks(stage_store: StageStore, store: Store) -> None:
             "pack them again with --force to train on those."
         )
         return
-    encoding = mask_reading.get_mask_reading(stage_store.split, source.root)
-    for file in mask_reading.list_masks(stage_store.split.videos, source.root):
+    encoding = mask_encodings.find_encoding(stage_store.split, source.root)
+    for file in mask_encodings.list_masks(stage_store.split.videos, source.root):
         levels = mask_decoding.read_soft_mask(file, encoding)
         if ((levels > 0) & (levels < 255)).any():
             stage_store.reporter.warn(

@@ -29,9 +29,9 @@ from vsodpipe import commands
 from vsodpipe.curate import job as manifest_job
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import name_rules
-from vsodpipe.datasets.importing.data_folder import ImportSettings
+from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.importing.user_videos import import_own
-from vsodpipe.datasets.naming import frame_names
+from vsodpipe.datasets.naming import frame_pairing
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import write_flo
 from vsodpipe.io.files import write_bytes
@@ -122,7 +122,7 @@ def test_pack_reads_folders_of_objects() -> None:
 
 def test_numbers_of_objects_are_not_those_of_frames() -> None:
     def match(frames: list[str], *names: str) -> dict[str, str]:
-        return frame_names.match_names(frames, names).frames
+        return frame_pairing.match_names(frames, names).frames
 
     padded = [f"{n:05d}" for n in range(6)]
     assert set(match(padded, "00000_1", "00000_2").values()) == {"00000"}
@@ -285,7 +285,7 @@ def test_predictions_of_objects_are_merged(form: str) -> None:
     for frame, n in ((0, 1), (0, 2), (1, 2)):
         write_mask("maps/pair/" + form.format(frame=frame, n=n), IDS == n)
     root = Path("datasets")
-    split = build.split_of(catalogue.find("my_test", root), root, KeptLines())
+    split = build.build_folder_split(catalogue.find("my_test", root), root, KeptLines())
     matched = match_maps.match_frames(Path("maps"), split)
     merged = [np.array(Image.open(matched.files["pair", f"{n:05d}"])) for n in (0, 1)]
     assert np.array_equal(merged, [IDS, 2 * SECOND]) and not matched.extra
@@ -300,7 +300,7 @@ def test_padded_flow_images_are_cropped_once() -> None:
             save_image(Path(f"datasets/my_train/{video}/FLOW/{n:05d}.png"), image)
     lines = KeptLines()
     root = Path("datasets")
-    split = build.split_of(catalogue.find("my_train", root), root, lines)
+    split = build.build_folder_split(catalogue.find("my_train", root), root, lines)
     assert sum("cropped" in note for note in lines.notes) == 1
     for video in split.videos:
         assert np.array_equal(cv2.imread(str(root / str(video.frames[0].flow))), flow)
@@ -355,7 +355,7 @@ def test_flow_of_both_directions_in_one_folder() -> None:
         write_flo(folder / f"{n:05d}_{n + 1:05d}_f.flo", flow)
         write_flo(folder / f"{n + 1:05d}_{n:05d}_b.flo", -flow)
     lines = KeptLines()
-    build.split_of(catalogue.find("my_train", Path("datasets")), Path("datasets"), lines)
+    build.build_folder_split(catalogue.find("my_train", Path("datasets")), Path("datasets"), lines)
     assert any("the forward one is used" in note for note in lines.notes) and not lines.warnings
     record = json.loads(Path(f"{folder}_COLOUR/flow.json").read_text())
     assert list(record["inputs"]) == ["00000_00001_f.flo", "00001_00002_f.flo"]

@@ -14,8 +14,8 @@ import pytest
 from PIL import Image
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.importing.annotations import image_names, label_files, polygons
-from vsodpipe.datasets.importing.data_folder import ImportSettings
+from vsodpipe.datasets.importing.annotations import image_names, polygons, rle
+from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.importing.user_videos import import_own
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
@@ -296,7 +296,7 @@ def test_a_gif_for_each_mask(frames: Path) -> None:
 
 def test_the_compressed_runs_of_coco() -> None:
     """The text is from the reference implementation, for these runs."""
-    assert label_files.parse_coco_rle("54b0") == [5, 4, 18]
+    assert rle.parse_coco_rle("54b0") == [5, 4, 18]
 
 
 @pytest.mark.parametrize("text", ['{"shapes": [{}], "imageHeight": 4}', "[{"])
@@ -309,7 +309,7 @@ def test_damaged_exports_are_named(frames: Path, text: str) -> None:
 def test_image_in_base64() -> None:
     buffer = io.BytesIO()
     Image.fromarray(white(DOGS[0])).save(buffer, "PNG")
-    found = label_files.decode_base64_png(base64.b64encode(buffer.getvalue()).decode())
+    found = rle.decode_base64_png(base64.b64encode(buffer.getvalue()).decode())
     np.testing.assert_array_equal(found, DOGS[0])
 
 
@@ -331,7 +331,7 @@ def test_image_in_base64() -> None:
 )
 def test_polygons_equal_those_of_pycocotools(vertices, counts):
     """The RLE is from pycocotools 2.0.11: centres on an edge, fractions, parts outside."""
-    lengths = label_files.parse_coco_rle(counts)
+    lengths = rle.parse_coco_rle(counts)
     expected = np.repeat(np.arange(len(lengths)) % 2 == 1, lengths).reshape(W, H).T
     mask = np.zeros((H, W), np.uint8)
     polygons.fill_polygon(mask, np.reshape(vertices, (-1, 2)).astype(float))
@@ -453,7 +453,7 @@ def test_names_of_images():
         "train/images/3.png": "3",
         "cam/20240131-4.png": "cam/20240131-4",
     }
-    assert image_names.name_frames(expected) == expected
+    assert image_names.assign_frame_names(expected) == expected
 
 
 @pytest.mark.parametrize("user", ["1", "ada@example.org", ""])

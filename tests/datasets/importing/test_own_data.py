@@ -16,7 +16,7 @@ from vsodpipe import synthetic
 from vsodpipe.curate import import_job
 from vsodpipe.datasets import card, catalogue, inventory
 from vsodpipe.datasets.hints import next_step
-from vsodpipe.datasets.importing.data_folder import ImportedDataset, ImportSettings
+from vsodpipe.datasets.importing.import_types import ImportedDataset, ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.user_videos import import_own
 from vsodpipe.datasets.masks import mask_decoding as masks

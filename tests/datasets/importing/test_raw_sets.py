@@ -11,7 +11,7 @@ import pytest
 from helpers import files_below, number_of, raw_sets, require_sample
 from helpers.raw_sets import RAW, SIZE, TWO, Raw, box, grey, saved
 from vsodpipe.datasets import card, catalogue, inventory
-from vsodpipe.datasets.importing.data_folder import ImportSettings
+from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images

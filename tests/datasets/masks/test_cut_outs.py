@@ -9,7 +9,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing.user_videos import import_own
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.errors import DataError
-from vsodpipe.manifest.build import split_of
+from vsodpipe.manifest.build import build_folder_split
 from vsodpipe.runtime.progress import Reporter
 
 OBJECT = np.zeros((96, 128), bool)
@@ -53,4 +53,4 @@ def test_import_stops_if_nothing_tells_object_from_background(tmp_path):
 def test_the_data_root_asks_for_an_import(tmp_path):
     write_video(tmp_path / "S_train/clip", 0, 8, 2, 95)
     with pytest.raises(DataError, match="lossy format.*vsodpipe import --own"):
-        split_of(catalogue.find("S_train", tmp_path), tmp_path, QUIET)
+        build_folder_split(catalogue.find("S_train", tmp_path), tmp_path, QUIET)

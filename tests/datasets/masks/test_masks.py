@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from vsodpipe.datasets.masks import mask_decoding as masks
-from vsodpipe.datasets.masks import mask_survey, mask_values
+from vsodpipe.datasets.masks import mask_survey, mask_values, survey_report
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.runtime.progress import Reporter
@@ -164,10 +164,10 @@ def test_every_object_is_foreground_and_void_is_not(tmp_path: Path, kind: str) -
     for t, file in enumerate(files):
         first, second, _ = scene(t)
         np.testing.assert_array_equal(
-            masks.read_mask(file, found.reading), first | second, str(found)
+            masks.read_mask(file, found.encoding), first | second, str(found)
         )
     assert found.foreground == pytest.approx(np.mean([scene(t)[0] | scene(t)[1] for t in range(8)]))
-    assert MaskEncoding.parse(str(found.reading)) == found.reading
+    assert MaskEncoding.parse(str(found.encoding)) == found.encoding
 
 
 def smooth(picture: Image.Image) -> Image.Image:
@@ -192,7 +192,7 @@ SOFT: dict[str, tuple[Picture, str]] = {
 def test_soft_edges_and_noise_are_not_objects(tmp_path: Path, kind: str) -> None:
     make, suffix = SOFT[kind]
     files = saved(tmp_path, make, suffix=suffix)
-    reading = mask_survey.survey_masks(files).reading
+    reading = mask_survey.survey_masks(files).encoding
     for t, file in enumerate(files):
         truth = scene(t)[0] | scene(t)[1]
         found = masks.read_mask(file, reading)
@@ -205,7 +205,7 @@ def test_empty_and_full_frames_follow_the_others(tmp_path: Path) -> None:
     files = saved(tmp_path, grey(1, 1))
     Image.fromarray(np.zeros((H, W), np.uint8)).save(files[0])
     Image.fromarray(np.ones((H, W), np.uint8)).save(files[5])
-    reading = mask_survey.survey_masks(files).reading
+    reading = mask_survey.survey_masks(files).encoding
     assert (
         masks.read_mask(files[0], reading).mean() == 0
         and masks.read_mask(files[5], reading).mean() == 1
@@ -249,7 +249,7 @@ MAPS: dict[str, tuple[Picture, int]] = {
 def test_levels_of_maps_are_probabilities(tmp_path: Path, kind: str) -> None:
     make, level = MAPS[kind]
     files = saved(tmp_path, make)
-    found = masks.read_soft_mask(files[1], mask_survey.survey_masks(files, maps=True).reading)
+    found = masks.read_soft_mask(files[1], mask_survey.survey_masks(files, maps=True).encoding)
     assert np.unique(found[scene(1)[0]]).tolist() == [level]
 
 
@@ -286,7 +286,7 @@ def test_dim_maps_are_not_object_numbers(tmp_path: Path, least: int) -> None:
     """Maps without an object have smooth levels near 0."""
     slope = np.broadcast_to(np.arange(128) // 16 + least, (96, 128)).astype(np.uint8)
     Image.fromarray(slope).save(tmp_path / "0.png")
-    reading = mask_survey.survey_masks([tmp_path / "0.png"], maps=True).reading
+    reading = mask_survey.survey_masks([tmp_path / "0.png"], maps=True).encoding
     assert (masks.read_soft_mask(tmp_path / "0.png", reading) == slope).all()
 
 
@@ -294,7 +294,7 @@ def test_void_of_16_bits(tmp_path: Path) -> None:
     labels = np.zeros((96, 128), np.uint16)
     labels[20:40, 20:40], labels[60:80, 20:40], labels[:3] = 1, 2, 2**16 - 1
     Image.fromarray(labels).save(tmp_path / "0.png")
-    reading = mask_survey.survey_masks([tmp_path / "0.png"]).reading
+    reading = mask_survey.survey_masks([tmp_path / "0.png"]).encoding
     assert (masks.read_mask(tmp_path / "0.png", reading) == (labels % (2**16 - 1) > 0)).all()
 
 
@@ -303,7 +303,7 @@ def test_a_colour_image_is_not_a_saliency_map(tmp_path: Path) -> None:
     files = saved(tmp_path, colours((253, 231, 37), (253, 231, 37), (68, 1, 84)))
     with pytest.raises(DataError, match="in grey"):
         mask_survey.survey_masks(files, maps=True)
-    found = mask_survey.survey_masks(files).reading
+    found = mask_survey.survey_masks(files).encoding
     assert (masks.read_mask(files[1], found) == (scene(1)[0] | scene(1)[1])).all()
 
 
@@ -314,7 +314,7 @@ def test_a_survey_opens_few_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
         mask_survey, "compute_stats", lambda f: opened.append(f) or mask_values.compute_stats(f)
     )
     found = mask_survey.survey_masks([file] * 100_000)
-    assert len(opened) == mask_survey.SAMPLE_SIZE and not found.exact
+    assert len(opened) == mask_survey.SAMPLE_SIZE and not found.is_complete
 
 
 def test_the_share_of_foreground_is_reported(
@@ -324,12 +324,12 @@ def test_the_share_of_foreground_is_reported(
         (palette(VOC, 1, 2), "data: masks: 2 objects by colour, 11 % foreground"),
         (grey(0, 0), "warning: data: masks: white on black, all empty"),
     ):
-        mask_survey.report_surveys(
+        survey_report.report_surveys(
             "data", [mask_survey.survey_masks(saved(tmp_path, make))], Reporter()
         )
         assert " ".join(capsys.readouterr().err.split()).startswith(words)
     # --masks-as is about the masks that maps are compared with
-    mask_survey.report_surveys(
+    survey_report.report_surveys(
         "runs", [mask_survey.Survey(masks.WHITE_ON_BLACK, 0.9, 1, True)], Reporter(), "maps"
     )
     assert "write white objects on black" in " ".join(capsys.readouterr().err.split())
@@ -359,7 +359,7 @@ def test_cut_outs_are_masks(tmp_path: Path, kind: str, ground: int) -> None:
         Image.fromarray(cut).save(files[-1], quality=95, subsampling=0)
         Image.fromarray(frame).save(frames[-1])
         shown.append(first | second)
-    reading = mask_survey.survey_masks(files, image_files=frames).reading
+    reading = mask_survey.survey_masks(files, image_files=frames).encoding
     for file, right in zip(files, shown, strict=True):
         mask = masks.read_mask(file, reading)
         assert (mask & right).sum() / (mask | right).sum() > (0.95 if kind == "jpg" else 0.999)
@@ -400,5 +400,5 @@ def test_greys_that_may_be_no_objects_are_named_once(vsodpipe, command, choice):
 )
 def test_only_unusual_saliency_maps_are_reported(level, share, are_ours, expected, capsys):
     survey = mask_survey.Survey(masks.MaskEncoding("grey", 0, level), share, 1, True)
-    mask_survey.report_maps("m", survey, Reporter(), are_ours=are_ours)
+    survey_report.report_saliency_maps("m", survey, Reporter(), are_ours=are_ours)
     assert " ".join(capsys.readouterr().err.split()) == expected

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from vsodpipe.datasets.naming import frame_names
+from vsodpipe.datasets.naming import frame_names, frame_pairing
 from vsodpipe.errors import DataError
 
 FRAMES = [f"{t:05d}" for t in range(12)]
@@ -80,12 +80,12 @@ def test_the_number_is_the_part_that_differs() -> None:
 )
 def test_names_that_contain_those_of_the_frames(pattern: str) -> None:
     names = [pattern.format(t) for t in range(12)]
-    assert frame_names.match_names(FRAMES, names).frames == dict(zip(names, FRAMES, strict=True))
-    some = frame_names.match_names(FRAMES, names[4:9])
+    assert frame_pairing.match_names(FRAMES, names).frames == dict(zip(names, FRAMES, strict=True))
+    some = frame_pairing.match_names(FRAMES, names[4:9])
     assert some.frames == dict(zip(names[4:9], FRAMES[4:9], strict=True)) and not some.extra
-    late = frame_names.match_names(FRAMES, [pattern.format(t + 1) for t in range(12)])
+    late = frame_pairing.match_names(FRAMES, [pattern.format(t + 1) for t in range(12)])
     assert late.shift == 1 and list(late.frames.values()) == FRAMES
-    early = frame_names.match_names([f"{t + 1:05d}" for t in range(12)], names)
+    early = frame_pairing.match_names([f"{t + 1:05d}" for t in range(12)], names)
     assert early.shift == -1
 
 
@@ -102,25 +102,27 @@ def test_two_series_in_one_folder_are_recognised() -> None:
 
 
 def test_ambiguous_names_have_no_frame() -> None:
-    assert frame_names.match_names(FRAMES, ["take2_0003"]).extra == ("take2_0003",), "2 or 3?"
-    assert frame_names.match_names(FRAMES, ["a1_02", "a2_01"]).extra == ("a1_02", "a2_01")
-    found = frame_names.match_names(FRAMES, [*FRAMES[:5], "sheet_7"])
+    assert frame_pairing.match_names(FRAMES, ["take2_0003"]).extra == ("take2_0003",), "2 or 3?"
+    assert frame_pairing.match_names(FRAMES, ["a1_02", "a2_01"]).extra == ("a1_02", "a2_01")
+    found = frame_pairing.match_names(FRAMES, [*FRAMES[:5], "sheet_7"])
     assert found.extra == ("sheet_7",), "one stray file among matching ones"
     assert (
-        frame_names.match_names(["cat", "dog"], ["dog_sal", "cat_sal"]).frames["dog_sal"] == "dog"
+        frame_pairing.match_names(["cat", "dog"], ["dog_sal", "cat_sal"]).frames["dog_sal"] == "dog"
     )
-    assert frame_names.match_names(["a_1", "b_2"], ["c_2"], stills=True).extra == ("c_2",)
+    assert frame_pairing.match_names(["a_1", "b_2"], ["c_2"], stills=True).extra == ("c_2",)
     times = ["10.125", "10.250", "11.375"]
-    assert frame_names.match_names(times, ["mask 10.250"]).frames == {"mask 10.250": "10.250"}
+    assert frame_pairing.match_names(times, ["mask 10.250"]).frames == {"mask 10.250": "10.250"}
 
 
 def test_files_that_do_not_match_are_named() -> None:
     frames = {name: Path("img", f"{name}.jpg") for name in FRAMES}
     with pytest.raises(DataError, match=r"00099\.png: 1 masks match no frame.*frame 00000"):
-        frame_names.pair_files(frames, [Path("00001.png"), Path("00099.png")], "mask")
+        frame_pairing.pair_files(frames, [Path("00001.png"), Path("00099.png")], "mask")
     with pytest.raises(DataError, match="the masks are numbered from 1 and the frames from 0"):
-        frame_names.pair_files(frames, [Path("gt", f"{t + 1:05d}.png") for t in range(12)], "mask")
+        frame_pairing.pair_files(
+            frames, [Path("gt", f"{t + 1:05d}.png") for t in range(12)], "mask"
+        )
     with pytest.raises(DataError, match="frame 00001 has two files"):
-        frame_names.pair_files(frames, [Path("00001.png"), Path("00001.bmp")], "mask")
+        frame_pairing.pair_files(frames, [Path("00001.png"), Path("00001.bmp")], "mask")
     with pytest.raises(DataError, match="frame 1 appears twice"):
         frame_names.sort_frames([Path("left_1.png"), Path("right_1.png"), Path("left_2.png")])

@@ -67,10 +67,13 @@ def test_masks_are_no_videos_and_no_ground_truth(vsodpipe, tmp_path, frames):
         write_frames(root / frames.format(video))
     command = ("flow", root / "S", "--engine", "dis", "--preset", "ultrafast", "--json")
     assert vsodpipe(*command)[0] == 0
-    before = local_videos.find_videos([str(root / "S")], root), catalogue.present(root)
+    before = local_videos.find_videos([str(root / "S")], root), catalogue.list_datasets(root)
     code, out, _ = vsodpipe(*command, "--occlusion")
     assert code == 0 and sum("_OCCLUSION" in folder for folder in json.loads(out)["folders"]) == 2
-    assert (local_videos.find_videos([str(root / "S")], root), catalogue.present(root)) == before
+    assert (
+        local_videos.find_videos([str(root / "S")], root),
+        catalogue.list_datasets(root),
+    ) == before
     assert json.loads(vsodpipe(*command, "--occlusion")[1])["computed"] == 0
     if before[1]:
         assert vsodpipe("manifest", "--data", root, "--out", tmp_path / "manifests")[0] == 0

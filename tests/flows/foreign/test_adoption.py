@@ -16,7 +16,7 @@ from vsodpipe.flows.foreign import adoption, vector_files
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import split_of
+from vsodpipe.manifest.build import build_folder_split
 from vsodpipe.manifest.schema import Split
 from vsodpipe.runtime.progress import Reporter
 
@@ -44,7 +44,7 @@ def make_frames(root: Path, count: int = 4, first: int = 0, video: str = "v") ->
 
 
 def split_at(root: Path) -> Split:
-    return split_of(catalogue.find("S_train", root), root, Reporter(quiet=True))
+    return build_folder_split(catalogue.find("S_train", root), root, Reporter(quiet=True))
 
 
 FORMS: dict[str, Write] = {

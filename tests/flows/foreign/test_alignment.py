@@ -9,7 +9,7 @@ from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.files import write_flo
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import split_of
+from vsodpipe.manifest.build import build_folder_split
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 
@@ -49,7 +49,7 @@ def find_squares(root, video):
 
 
 def build(root):
-    return split_of(catalogue.find("S_train", root), root, Reporter())
+    return build_folder_split(catalogue.find("S_train", root), root, Reporter())
 
 
 @pytest.mark.parametrize("first_frame", [0, 1])

@@ -55,7 +55,7 @@ def test_masks_are_upright(tmp_path: Path, mode: str, orientation: int) -> None:
         picture.putpalette([0, 0, 0, 128, 0, 0])
     file = save(tmp_path / "m.png", picture.convert("1") if mode == "1" else picture, orientation)
     np.testing.assert_array_equal(
-        mask_decoding.read_mask(file, mask_survey.survey_masks([file]).reading), mask > 0
+        mask_decoding.read_mask(file, mask_survey.survey_masks([file]).encoding), mask > 0
     )
 
 

@@ -17,7 +17,8 @@ from vsodpipe import models, synthetic
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import build_manifests, write_manifest
+from vsodpipe.manifest.build import build_manifests
+from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models import checkpoint
 from vsodpipe.models.recipe import Augment, Data, Stage

@@ -15,7 +15,8 @@ from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest.build import build_manifests, write_manifest
+from vsodpipe.manifest.build import build_manifests
+from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models.networks._a2s_tasks import (
     TASKS,

@@ -10,7 +10,8 @@ import pytest
 
 from helpers.small_job import NETWORK, job, stages
 from vsodpipe.errors import DataError
-from vsodpipe.manifest.build import build_manifests, write_manifest
+from vsodpipe.manifest.build import build_manifests
+from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.models.checkpoint import Checkpoint

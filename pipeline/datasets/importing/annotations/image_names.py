@@ -1,7 +1,7 @@
 """Derive video and frame names from the image paths and URLs in the export of a labelling tool.
 
-`name_frames` turns `s3://bucket/cat/images/0007.jpg` into `cat/0007`. It drops generic folders, and
-the random prefix that Label Studio gives uploaded files.
+`assign_frame_names` turns `s3://bucket/cat/images/0007.jpg` into `cat/0007`. It drops generic
+folders, and the random prefix that Label Studio gives uploaded files.
 """
 
 import base64
@@ -38,7 +38,7 @@ def parse_path(location: str) -> PurePosixPath:
     return PurePosixPath(unquote(url.path))
 
 
-def name_frames(locations: Iterable[str]) -> dict[str, str]:
+def assign_frame_names(locations: Iterable[str]) -> dict[str, str]:
     """Return `VIDEO/FRAME` for the path or URL of each image, or `FRAME` if it has no folder.
 
     Images of different folders get different names. Raises AmbiguousExportError if that is not

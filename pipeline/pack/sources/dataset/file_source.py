@@ -21,7 +21,7 @@ from vsodpipe.flows.records.cuts import FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.manifest import hashing, inheritance, maps, mask_reading
+from vsodpipe.manifest import hashing, inheritance, maps, mask_encodings
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
@@ -112,7 +112,7 @@ class FileSource:
 
     @cached_property
     def _mask_encoding(self) -> MaskEncoding:
-        return mask_reading.get_mask_reading(self.split, self.root)
+        return mask_encodings.find_encoding(self.split, self.root)
 
     @cached_property
     def _vectors(self) -> VectorFolders | None:
@@ -211,7 +211,7 @@ class FileSource:
     @cached_property
     def _part_attribute(self) -> dict[str, Any] | None:
         """The store attribute that marks a selection or split; None for a whole dataset."""
-        return inheritance.describe_part(self.split).as_attribute()
+        return inheritance.make_stored_part(self.split).as_attribute()
 
     def _make_comparison_key(self, videos: Sequence[FileVideo]) -> list[object]:
         """Return a value that is equal for two lists of videos if they give the same store."""

@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 
 from vsodpipe.datasets.discovery import locations, matching
 from vsodpipe.datasets.discovery.found import FoundVideo
-from vsodpipe.datasets.masks import mask_survey, objects
+from vsodpipe.datasets.masks import mask_survey, objects, survey_report
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo
@@ -205,13 +205,13 @@ def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporte
         mask_survey.Survey(
             MaskEncoding.parse(labels.reading),
             labels.foreground,
-            frames=1,
-            exact=False,
+            file_count=1,
+            is_complete=False,
             doubtful_levels=labels.doubtful_levels,
         )
         for labels in all_labels
     ]
-    mask_survey.report_surveys(dataset, surveys, reporter)
+    survey_report.report_surveys(dataset, surveys, reporter)
     videos_by_note: dict[str, list[str]] = {}
     for video in videos:
         if video.labels.note:

@@ -22,7 +22,7 @@ from vsodpipe import record_files
 from vsodpipe.datasets.discovery import patterns, search
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
-from vsodpipe.datasets.importing import mask_rules, source_record
+from vsodpipe.datasets.importing import mask_objects, source_record
 from vsodpipe.datasets.importing.annotations import annotation_masks
 from vsodpipe.datasets.masks import objects
 from vsodpipe.datasets.naming import folders
@@ -195,7 +195,7 @@ def _sync_mask_folder(
     copies = {}
     for source, name in stems.items():
         mask = Path(source)
-        has_ids = mask_rules.locate_object_ids(mask).exists()
+        has_ids = mask_objects.locate_object_ids(mask).exists()
         file = folder / f"{name}{'.png' if has_ids else mask.suffix}"
         stale.discard(file)
         copies[source] = str(file)
@@ -213,9 +213,9 @@ def _sync_mask_folder(
 
 def _encode_objects(mask: Path) -> bytes:
     """Return the object IDs and void pixels of a converted mask as a PNG with a palette."""
-    file = mask_rules.locate_object_ids(mask)
+    file = mask_objects.locate_object_ids(mask)
     ids = objects.decode_labels(file, read_bytes(file))
-    is_void = ids == mask_rules.SAVED_VOID
+    is_void = ids == mask_objects.SAVED_VOID
     if ids[~is_void].max(initial=0) >= _VOID_ID:
         raise DataError(f"{mask.parent.name}: has {_VOID_ID} objects or more. {USE_IMPORT}")
     image = Image.fromarray(np.where(is_void, _VOID_ID, ids).astype(np.uint8))

@@ -65,7 +65,7 @@ def read_labels(
     for array, urls in stored_files.items():
         for entry in urls:
             crcs = [
-                _verify_and_checksum(url, array, frames, survey.reading)
+                _verify_and_checksum(url, array, frames, survey.encoding)
                 for url in to_file_list(entry or ())
             ]
             checksums[array].append(_unpack_single(crcs) if entry else entry)
@@ -80,10 +80,10 @@ def read_labels(
     annotated = sorted(files["gt"], key=images.natural_key)
     ends = tuple(name for name in annotated[:1] + annotated[-1:] if name in names)
     return Labels(
-        content=hash_json([checksums, str(survey.reading)]),
+        content=hash_json([checksums, str(survey.encoding)]),
         arrays=tuple(stored_files),
         files=compress(stored_files),
-        reading=str(survey.reading),
+        reading=str(survey.encoding),
         foreground=survey.foreground,
         fingerprints=tuple(
             zip(layout_files, compute_fingerprints(layout_files.values()), strict=True)

@@ -13,8 +13,14 @@ from dataclasses import replace
 from functools import cache
 from pathlib import Path
 
-from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.discovery import found, local_videos, patterns, roboflow, video_lists
+from vsodpipe.datasets import catalogue, scanning, video_layouts
+from vsodpipe.datasets.discovery import (
+    folder_videos,
+    found,
+    patterns,
+    roboflow,
+    video_lists,
+)
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.locations import is_video_file, to_path
 from vsodpipe.datasets.naming import folders
@@ -43,7 +49,7 @@ def is_video_argument(name: str) -> bool:
         if roboflow.list_frames(path):  # video frames in an export of Roboflow
             return True
         is_dataset = catalogue.has_videos(path) or bool(folders.list_images(path))
-        return not is_dataset and local_videos.has_video_files(path, depth=2)
+        return not is_dataset and folder_videos.has_video_files(path, depth=2)
     if path.is_file():
         return is_video_file(name) or archive.is_archive(path)
     return glob.has_magic(name) or is_video_file(name)
@@ -80,10 +86,10 @@ def add_dataset_masks(video: FoundVideo) -> FoundVideo:
 
     The video is returned unchanged if it lies in no dataset, or the dataset lists other frames.
     """
-    layout_position = catalogue.locate_in_layout(Path(video.url))
+    layout_position = video_layouts.locate_in_layout(Path(video.url))
     if layout_position is None:
         return video
-    frames = tuple(map(found.make_absolute, catalogue.read_video(*layout_position).frames))
+    frames = tuple(map(found.make_absolute, scanning.scan_video(*layout_position).frames))
     has_same_frames = [frame.img for frame in frames] == [frame.img for frame in video.frames]
     return replace(video, frames=frames, masks=None) if has_same_frames else video
 

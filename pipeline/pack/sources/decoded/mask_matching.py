@@ -131,7 +131,7 @@ def _list_earlier_folders(
     """Return file -> stamp for each folder of earlier masks that this command does not name."""
     new_folders = set(map(get_folder, new_urls))
     folders = dict.fromkeys(get_folder(urls[0]) for urls in earlier_masks.values())
-    return [locations.list_images(folder) for folder in folders if folder not in new_folders]
+    return [locations.read_image_stamps(folder) for folder in folders if folder not in new_folders]
 
 
 @dataclass(frozen=True)

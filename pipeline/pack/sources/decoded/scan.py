@@ -191,7 +191,7 @@ def _index_frame_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
         [{str(position): file for position, (_, file) in enumerate(files)}]
     )
     # A folder from `vsodpipe unpack` may hold a selection of frames. Its gaps count as cuts.
-    record = inheritance.read_folder(source.frames[0].img.parent)
+    record = inheritance.read_folder_record(source.frames[0].img.parent)
     gaps = [n for n, frame in enumerate(source.frames) if n and frame.img.stem in record.cuts]
     selection_record = inheritance.FolderRecord(selections=record.selections, ends=record.ends)
     scanned = _describe_frames(content, index, numbers, gaps)

@@ -1,8 +1,8 @@
 """Decide and report the mask encoding of a dataset in a manifest.
 
 The encoding says which pixel values are foreground, such as `grey background=0 foreground=255`.
-`choose_encoding` detects it when a manifest is built, and `get_mask_reading` returns it later
-("reading" means encoding). `override_encoding` applies `--masks-as` to an existing manifest, and
+`choose_encoding` detects it when a manifest is built, and `find_encoding` returns it later.
+`override_encoding` applies `--masks-as` to an existing manifest, and
 `report_masks` shows the user the result.
 """
 
@@ -15,7 +15,7 @@ import numpy as np
 
 from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.importing.import_record import is_imported
-from vsodpipe.datasets.masks import cut_outs, mask_survey
+from vsodpipe.datasets.masks import cut_outs, mask_survey, survey_report
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
@@ -57,15 +57,15 @@ def choose_encoding(
         image_files=frames,
     )
     # A cut-out is a mask that shows the object's pixels on a plain background.
-    if cut_outs.is_lossy(survey.reading):
-        iou = cut_outs.measure_threshold_iou(masks, frames, survey.reading)
+    if cut_outs.is_lossy(survey.encoding):
+        iou = cut_outs.measure_threshold_iou(masks, frames, survey.encoding)
         if iou < cut_outs.MIN_IOU:
             raise DataError(
                 f"{Path(masks[0]).parent}: the masks are cut-outs in a lossy format (JPEG, WebP), "
                 f"whose noise hides parts of the objects (IoU {iou:.2f}). An import compares them "
                 "with their frames and saves them as PNG: vsodpipe import --own NAME FOLDER"
             )
-    return str(survey.reading)
+    return str(survey.encoding)
 
 
 def override_encoding(source: Source, choice: str | None) -> Source:
@@ -78,7 +78,7 @@ def override_encoding(source: Source, choice: str | None) -> Source:
     return replace(source, manifest=manifest)
 
 
-def get_mask_reading(split: Split, root: str) -> MaskEncoding:
+def find_encoding(split: Split, root: str) -> MaskEncoding:
     """Return how the masks of `split` are read: by its manifest, else by looking at the files."""
     if split.masks is not None:
         return MaskEncoding.parse(split.masks)
@@ -87,7 +87,7 @@ def get_mask_reading(split: Split, root: str) -> MaskEncoding:
 
 @lru_cache(maxsize=8)
 def _detect_encoding(paths: tuple[str, ...]) -> MaskEncoding:
-    return mask_survey.survey_masks(paths).reading
+    return mask_survey.survey_masks(paths).encoding
 
 
 def list_masks(videos: Sequence[Video], root: str) -> list[str]:
@@ -123,10 +123,10 @@ def report_masks(
     """
     masks, mask_count = _sample_masks(split, root)
     if masks:
-        encoding = get_mask_reading(split, root)
+        encoding = find_encoding(split, root)
         survey = mask_survey.measure_masks(masks, encoding, is_settled=is_settled)
-        survey = replace(survey, exact=len(masks) == mask_count)
-        mask_survey.report_surveys(split.dataset, [survey], reporter, is_known=is_known)
+        survey = replace(survey, is_complete=len(masks) == mask_count)
+        survey_report.report_surveys(split.dataset, [survey], reporter, is_known=is_known)
 
 
 def _sample_masks(split: Split, root: str) -> tuple[list[str], int]:

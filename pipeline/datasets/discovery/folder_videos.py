@@ -1,0 +1,148 @@
+"""Find the videos in a local folder: one video, a dataset in a known layout, or a collection.
+
+The entry point is `find_in_folder`; `find_or_advise` also proposes a path pattern if that fails. A
+*clip* here is a video that is a folder of frames.
+"""
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from vsodpipe.datasets import catalogue, scanning, video_layouts
+from vsodpipe.datasets.discovery import advice, mask_siblings, roboflow
+from vsodpipe.datasets.file_model import Dataset
+from vsodpipe.datasets.naming import flat, folders
+from vsodpipe.errors import DataError, few
+from vsodpipe.io import images
+from vsodpipe.io.video import stacks
+from vsodpipe.runtime.progress import Reporter
+
+
+def find_or_advise(folder: Path, reporter: Reporter) -> list[Dataset]:
+    """Return the videos of a folder. If that fails, add a proposed pattern to the DataError."""
+    try:
+        return find_in_folder(folder, folder.name, reporter)
+    except DataError as error:
+        if not str(error).endswith("."):  # the message already ends with a command or pattern
+            raise
+        raise DataError(f"{error}{advice.propose_video_pattern(folder)}") from error
+
+
+def find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset]:
+    """Return the videos of a folder, which has frames, a known layout, or several videos.
+
+    If the folder is a single video, the video is called `name`. Raises DataError without videos.
+    """
+    if scanning.has_still_images(folder, folder.name):
+        return [catalogue.find(str(folder), folder.parent)]
+    if export := roboflow.find_clips(folder, name, reporter):
+        return [export]
+    if flat.find_frame_folder(folder):  # the frames of all videos share one folder
+        return [catalogue.find(str(folder), folder.parent, matched=False)]
+    entries = sorted(folders.list_entries(folder), key=lambda path: images.natural_key(path.name))
+    masks = select_and_report_masks(entries, reporter)
+    entries = [path for path in entries if path not in masks and not _is_sidecar(path)]
+    stills = [path for path in entries if is_still_image(path)]
+    not_videos = {*stills, *folders.find_proxies(entries)}
+    suffixes = images.VIDEO_SUFFIXES | images.IMAGE_SUFFIXES
+    video_files = [
+        path
+        for path in entries
+        if path not in not_videos and path.suffix.lower() in suffixes and path.is_file()
+    ]
+    clips = {
+        path: frame_folder for path in entries if (frame_folder := folders.find_frame_folder(path))
+    }
+    image_folders = [path for path in clips if folders.guess_kind(path) == "img"]
+
+    frame_folder = None
+    if stills:
+        frame_folder = folders.find_frame_folder(folder)
+    elif len(image_folders) == 1:  # such as RGB or images
+        frame_folder = image_folders[0]
+    if frame_folder and len(folders.list_images(frame_folder)) >= len(video_files):
+        # The folder is one video.
+        used_entries = {*stills, frame_folder}
+        datasets = [_load_clip(frame_folder, folder, name)]
+    elif video_layouts.detect_layout(folder):
+        # The folder is a dataset in a known layout. Its masks are matched to frames later.
+        used_entries = {*entries}
+        datasets = [catalogue.find(str(folder), folder.parent, matched=False)]
+        datasets += [catalogue.find(str(path), folder) for path in video_files]
+    elif video_files or clips:
+        # Each video file and each folder of frames is a video.
+        used_entries = {*video_files, *clips}
+        datasets = []
+        for path in entries:
+            if path in clips:
+                datasets.append(_load_clip(clips[path], path, path.name))
+            elif path in used_entries:
+                datasets.append(catalogue.find(str(path), folder))
+    else:
+        return _search_one_level_down(folder, entries, reporter)
+    _report_ignored(folder, entries, used_entries, reporter)
+    return datasets
+
+
+def _search_one_level_down(
+    folder: Path, entries: Sequence[Path], reporter: Reporter
+) -> list[Dataset]:
+    """Return the videos in the subfolders of a folder whose own `entries` are no videos."""
+    subfolders = [path for path in entries if folders.is_folder(path)]
+    if len(subfolders) == 1:  # as in most archives
+        return find_in_folder(subfolders[0], subfolders[0].name, reporter)
+    class_folders = [path for path in subfolders if has_video_files(path)]  # as in Kinetics
+    if not class_folders:
+        raise DataError(
+            f"{folder}: no videos found. Expected frames, video files, or folders of frames."
+            f"{folders.suggest_conversion(folder)}"
+        )
+    _report_ignored(folder, entries, class_folders, reporter)
+    datasets = []
+    for path in class_folders:
+        datasets += find_in_folder(path, path.name, reporter)
+    return datasets
+
+
+def _report_ignored(
+    folder: Path, entries: Sequence[Path], used_entries: Collection[Path], reporter: Reporter
+) -> None:
+    if ignored := [path.name for path in entries if path not in used_entries]:
+        reporter.say(f"note: {folder}: left out: {few(ignored)}. Name them to use them, too.")
+
+
+def has_video_files(folder: Path, depth: int = 1) -> bool:
+    """Return whether `folder` has video files, within `depth` levels; masks and results aside."""
+    paths = folders.list_entries(folder)
+    suffixes = images.VIDEO_SUFFIXES
+    if any(path.suffix.lower() in suffixes and not _is_sidecar(path) for path in paths):
+        return True
+    return depth > 1 and any(has_video_files(p, depth - 1) for p in paths if not _is_sidecar(p))
+
+
+def select_and_report_masks(paths: Sequence[Path], reporter: Reporter) -> set[Path]:
+    """Return and report the `paths` that are masks of another path, as `cat_mask` of `cat`."""
+    masks = mask_siblings.select_masks(paths)
+    if masks:
+        reporter.say(f"note: these are masks, not videos: {few(sorted(p.name for p in masks))}")
+    return masks
+
+
+def is_still_image(path: Path) -> bool:
+    """Return whether a file is an image with a single frame."""
+    is_image = path.suffix.lower() in images.IMAGE_SUFFIXES and path.is_file()
+    return is_image and not stacks.is_stack(path)
+
+
+def _is_sidecar(path: Path) -> bool:
+    """Return whether a file or folder comes with videos but is none: masks, flow, a document."""
+    if folders.is_mask_or_result(path) or path.suffix.lower() in folders.DOCUMENT_SUFFIXES:
+        return True
+    kind = folders.guess_kind(path)
+    return kind not in (None, "img") and folders.is_folder(path)
+
+
+def _load_clip(frame_folder: Path, folder: Path, name: str) -> Dataset:
+    """Return a dataset with the root `folder` and one video: the images in `frame_folder`."""
+    (video,) = catalogue.find(str(frame_folder), folder).videos
+    return Dataset(name, folder, (replace(video, name=name),))

@@ -1,0 +1,81 @@
+"""Decode the bitmaps in exports of labelling tools: run-length encodings (RLE) and base64 PNGs."""
+
+import base64
+import io
+from collections.abc import Sequence
+
+import numpy as np
+from numpy.typing import NDArray
+from PIL import Image
+
+
+def decode_rle(
+    runs: Sequence[int], height: int, width: int, *, by_column: bool
+) -> NDArray[np.bool_]:
+    """Return the bitmap (H, W) whose pixels are `runs` of background and object in turn."""
+    if sum(runs) != height * width or min(runs, default=0) < 0:
+        raise ValueError(f"runs that do not fill {width}x{height} pixels")
+    pixels = np.repeat(np.arange(len(runs)) % 2 == 1, runs)
+    return pixels.reshape(width, height).T if by_column else pixels.reshape(height, width)
+
+
+def decode_coco_rle(counts: str | Sequence[int], height: int, width: int) -> NDArray[np.bool_]:
+    runs = parse_coco_rle(counts) if isinstance(counts, str) else counts
+    return decode_rle(runs, height, width, by_column=True)
+
+
+def parse_coco_rle(text: str) -> list[int]:
+    """Return the run lengths in COCO's compressed RLE string.
+
+    Each character, minus 48, has five bits of a signed number, lowest first, and a sixth bit that
+    says whether more follow. From the fourth on, a number is the difference to the run two before.
+    """
+    runs: list[int] = []
+    number = shift = 0
+    for character in text:
+        code = ord(character) - 48
+        number |= (code & 31) << shift
+        shift += 5
+        if not code & 32:  # the last character of a number
+            number -= (code & 16) << (shift - 4)  # extend the sign bit
+            runs.append(number + (runs[-2] if len(runs) > 2 else 0))
+            number = shift = 0
+    return runs
+
+
+def decode_brush_rle(code: Sequence[int], height: int, width: int) -> NDArray[np.bool_]:
+    """Decode Label Studio's brush format to a bitmap (H, W).
+
+    `code` is a bit stream of RGBA values. Its header has the number of values, the bits per value,
+    and four possible widths of a length field. Each chunk then has a flag, a choice of width, a
+    length, and either one repeated value or literal values. The alpha channel is the mask.
+    """
+    bits = "".join(f"{byte:08b}" for byte in code)
+    offset = 0
+
+    def read_bits(count: int) -> int:
+        nonlocal offset
+        offset += count
+        return int(bits[offset - count : offset], 2)
+
+    total = read_bits(32)
+    value_bits = read_bits(5) + 1
+    if total != height * width * 4:
+        raise ValueError(f"a brush that does not fill {width}x{height} pixels")
+    length_bits = [read_bits(4) + 1 for _ in range(4)]
+    values = np.empty(total, np.uint8)
+    start = 0
+    while start < total:
+        is_run = read_bits(1)
+        end = start + 1 + read_bits(length_bits[read_bits(2)])
+        values[start:end] = (
+            read_bits(value_bits) if is_run else [read_bits(value_bits) for _ in range(start, end)]
+        )
+        start = end
+    return values.reshape(height, width, 4)[..., 3] > 0
+
+
+def decode_base64_png(text: str) -> NDArray[np.bool_]:
+    """Return the bitmap in a PNG in base64, as in LabelMe."""
+    with Image.open(io.BytesIO(base64.b64decode(text)), formats=["PNG"]) as image:
+        return np.array(image.convert("L")) > 0

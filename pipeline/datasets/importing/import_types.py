@@ -1,0 +1,86 @@
+"""What the importers share: their settings, a frame to import, and the summary of the result."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from vsodpipe.io import images
+
+
+@dataclass(frozen=True, kw_only=True)
+class ImportSettings:
+    """How to import a dataset. The fields up to `remove` apply only with `--own`."""
+
+    masks: Path | None = None
+    """A folder, archive, video, array, export of a labelling tool, or a pattern."""
+    unlabelled: str | None = None
+    """`empty` gives empty masks to the frames without one, in videos that have any; or `skip`."""
+    classes: Sequence[str] = ()
+    """Classes of these masks that are foreground (default: all)."""
+    maps: Sequence[str] = ()
+    """Further maps of the frames, each as `KEY[:ROLE]=FOLDER`."""
+    damaged: bool = False
+    """Accept video files with corrupt frames."""
+    remove: Sequence[str] = ()
+    """Videos to take out of the dataset; `*` stands for any text."""
+    stride: int | None = None
+    """Import only frames whose numbers are this far apart (default: as the card says)."""
+    masks_as: str | None = None
+    """What counts as foreground, a value of `mask_survey.CHOICES` (default: detected)."""
+    force: bool = False
+    """Replace what was imported before."""
+
+
+@dataclass(frozen=True, slots=True)
+class ImportFrame:
+    """A frame or still image to import."""
+
+    img: Path
+    masks: tuple[Path, ...] = ()
+    """One mask, or one for each object; in FBMS, the mask and the index of its regions."""
+    maps: Mapping[str, Path] = field(default_factory=dict)
+    """Further files by kind, such as depth."""
+    name: str = ""
+    """The frame's name in the dataset; by default the stem of `img`."""
+    object_ids: tuple[int, ...] = ()
+    """The ID of the object in each of the `masks`, if a pattern gives it."""
+    is_empty: bool = False
+    """Whether to write an empty mask for this frame, which has no `masks`."""
+
+    @property
+    def stem(self) -> str:
+        """The name of its files in the dataset, without their suffix."""
+        return self.name or self.img.stem
+
+    def describe_size_mismatch(self) -> str | None:
+        """Describe a mask that differs in size from the frame; None if there is none."""
+        masks = [mask for mask in self.masks if mask.suffix != ".dat"]  # FBMS's index
+        height, width = images.image_size(self.img) if masks else (0, 0)
+        for mask in masks:
+            mask_height, mask_width = images.image_size(mask)
+            if (mask_height, mask_width) != (height, width):
+                return (
+                    f"{mask}: mask of {mask_width}x{mask_height} for a frame of "
+                    f"{width}x{height} ({self.img})"
+                )
+        return None
+
+
+@dataclass(frozen=True)
+class ImportedDataset:
+    """An imported dataset."""
+
+    dataset: str
+    folder: Path
+    videos: int
+    """0 for still images."""
+    frames: int
+    notes: tuple[str, ...]
+    """Differences from the card, and what was assumed."""
+    written: tuple[str, ...] = field(default=(), compare=False)
+    """The videos of this import."""
+    added: tuple[str, ...] = field(default=(), compare=False)
+    """The `written` videos that the dataset did not have before."""
+
+
+DEFAULT_SETTINGS = ImportSettings()

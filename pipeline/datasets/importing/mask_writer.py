@@ -1,0 +1,211 @@
+"""Write the masks of an imported video: the folder GT, and folders of object IDs and void pixels.
+
+The entry point is `import_masks`. `target` is the folder of the video, and a `rule` says how the
+source masks are read (see `mask_rules`). Each folder gets a record: a file with hashes of the
+source masks, by which the next import skips a folder that is up to date. Void pixels are
+unlabelled.
+"""
+
+import functools
+import os
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+import numpy as np
+
+from vsodpipe import arrays, record_files
+from vsodpipe.datasets import array_files
+from vsodpipe.datasets.importing import mask_objects, mask_rules
+from vsodpipe.datasets.importing.import_types import ImportFrame
+from vsodpipe.datasets.masks import cut_outs, objects
+from vsodpipe.datasets.naming import folders
+from vsodpipe.io import derived, images
+from vsodpipe.io.files import (
+    link_or_copy,
+    remove_atomically,
+    replace_atomically,
+)
+from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.runtime.background import run_behind
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
+
+
+def import_masks(
+    rule: mask_rules.Rule,
+    target: Path,
+    frames: Sequence[ImportFrame],
+    force: bool,
+    say: Callable[[str], None],
+) -> bool:
+    """Write or link the masks of `frames` as `target`/GT, unless that folder is up to date.
+
+    If no frame has a mask, an existing folder is kept unless `force`. Masks that have changed since
+    the last import are reported to `say`. Masks that tell objects apart also give folders of object
+    IDs and void pixels.
+
+    Returns:
+        Whether the mask files of different objects overlap.
+    """
+    gt = target / "GT"
+    masked_frames = {
+        f"{frame.stem}.png": frame for frame in frames if frame.masks or frame.is_empty
+    }
+    if not masked_frames:
+        if force:
+            _remove_objects(target)
+            remove_atomically(gt)
+        return False
+
+    def fingerprint_inputs() -> dict[str, str]:
+        """Return the rule, and a hash of the source files of each mask."""
+        files = ({str(n): file for n, file in enumerate(f.masks)} for f in masked_frames.values())
+        encoding = f"{rule}, compared with the frames" if cut_outs.is_lossy(rule) else str(rule)
+        # the key is stored in records
+        return {
+            "their reading": encoding,
+            **dict(zip(masked_frames, compute_fingerprints(files), strict=True)),
+        }
+
+    def is_whole(_: derived.Record) -> bool:
+        """Return whether GT has exactly the expected masks, with links to the right files."""
+        complete = {path.name for path in folders.list_images(gt)} == masked_frames.keys()
+        sources = {
+            gt / name: frame.masks[0] for name, frame in masked_frames.items() if frame.masks
+        }
+        return complete and all(map(is_file_or_link_to, sources, sources.values()))
+
+    has_overlap = _import_objects(rule, target, masked_frames, fingerprint_inputs, force)
+    record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
+    with derived.build_result(
+        gt / record_files.CONVERTED_MASKS,
+        record,
+        fingerprint_inputs,
+        anew=force,
+        is_whole=is_whole,
+        say=say,
+    ) as draft:
+        if draft is None:  # up to date; otherwise `draft` is the temporary folder to fill
+            return has_overlap
+
+        def write_mask(name: str, frame: ImportFrame) -> None:
+            if frame.is_empty:
+                blank = np.zeros(images.image_size(frame.img), np.uint8)
+                (draft / name).write_bytes(images.encode_png(blank))
+            elif mask_rules.can_link(rule, frame.masks):
+                link_or_copy(frame.masks[0], draft / name, relative=True)
+            else:
+                mask = mask_rules.read_frame_mask(rule, frame.masks, frame.img)
+                (draft / name).write_bytes(images.encode_png(mask))
+
+        _convert_frames(write_mask, masked_frames)
+    return has_overlap
+
+
+def _convert_frames(
+    convert: Callable[[str, ImportFrame], None], frames: Mapping[str, ImportFrame]
+) -> None:
+    """Call `convert` with each of the `frames` and its name, in threads."""
+    height, width = images.image_size(next(iter(frames.values())).img)
+    threads = choose_threads(THREAD_BYTES_PER_PIXEL * height * width)
+    with run_behind(threads, 2 * threads) as run:
+        for name, frame in frames.items():
+            run(functools.partial(convert, name, frame))
+
+
+def _import_objects(
+    rule: mask_rules.Rule,
+    target: Path,
+    masked_frames: Mapping[str, ImportFrame],
+    fingerprint_masks: Callable[[], dict[str, str]],
+    force: bool,
+) -> bool:
+    """Write the folders of object IDs and void pixels, if the masks tell objects apart.
+
+    `masked_frames` has the frames by the file name of their mask. Returns whether the files of
+    different objects overlap.
+    """
+    frames = [frame for frame in masked_frames.values() if frame.masks]
+    # If each object has its own files, their IDs come from a pattern or else from their names.
+    id_by_file = {file: n for f in frames for file, n in zip(f.masks, f.object_ids, strict=False)}
+    if not id_by_file and rule != "fbms":
+        id_by_file = objects.number_files(frame.masks for frame in frames)
+    id_array, void_array = (arrays.TABLE[name] for name in objects.Objects._fields)
+    has_id_map = any(id_array.kind in frame.maps for frame in frames)
+    if has_id_map or not (id_by_file or mask_objects.tells_objects_apart(rule, frames[0].masks[0])):
+        _remove_objects(target)
+        return False
+
+    def fingerprint_inputs() -> dict[str, str]:
+        files = [mask_objects.locate_object_ids(frame.masks[0]) for frame in frames]
+        (ids,) = compute_fingerprints([{str(n): f for n, f in enumerate(files) if f.exists()}])
+        return fingerprint_masks() | {"IDs": f"{ids} {list(id_by_file.values())}"}
+
+    def is_whole(record: derived.Record) -> bool:
+        id_count = len(folders.list_images(target / id_array.folder))
+        void_count = len(folders.list_images(target / void_array.folder))
+        if id_by_file and "overlaps" not in record.made:  # painted by an older rule
+            return False
+        return id_count == len(masked_frames) and void_count >= record.made.get("void", 0)
+
+    record = derived.Record("vsodpipe import", {}, fingerprint_inputs())
+    record_file = target / id_array.folder / record_files.CONVERTED_MASKS
+    with derived.build_result(
+        record_file, record, fingerprint_inputs, anew=force, is_whole=is_whole
+    ) as draft:
+        if draft is None:  # up to date
+            return False
+        void_files = {}
+        overlapping_frames = []
+
+        def write_objects(name: str, frame: ImportFrame) -> None:
+            if id_by_file or frame.is_empty:
+                regions = mask_objects.read_region_per_file(rule, frame.masks, frame.img)
+                numbered_regions = zip(
+                    map(id_by_file.__getitem__, frame.masks), regions, strict=True
+                )
+                object_ids = objects.paint_objects(numbered_regions, images.image_size(frame.img))
+                if objects.have_overlap(regions):
+                    overlapping_frames.append(name)
+            else:
+                object_ids, ignore = mask_objects.read_ids_and_void(rule, frame.masks)
+                if ignore.any():
+                    _, void_png = array_files.encode_array(void_array, ignore)
+                    void_files[name] = void_png
+            _, id_png = array_files.encode_array(id_array, object_ids)
+            (draft / name).write_bytes(id_png)
+
+        _convert_frames(write_objects, masked_frames)
+        record.made.update(void=len(void_files), overlaps=len(overlapping_frames))
+        _replace_void_folder(target / void_array.folder, void_files, record)
+    return bool(overlapping_frames)
+
+
+def _replace_void_folder(folder: Path, files: Mapping[str, bytes], record: derived.Record) -> None:
+    """Replace the images of void pixels, unless the user has imported that folder as a map."""
+    _remove_converted(folder)
+    if not files or folder.exists():
+        return
+    with replace_atomically(folder) as draft:
+        draft.mkdir()
+        for name, data in files.items():
+            (draft / name).write_bytes(data)
+        (draft / record_files.CONVERTED_MASKS).write_bytes(record.dump())
+
+
+def _remove_objects(target: Path) -> None:
+    """Delete the object IDs and void pixels that a video has from earlier masks."""
+    for name in objects.Objects._fields:
+        _remove_converted(target / arrays.TABLE[name].folder)
+
+
+def _remove_converted(folder: Path) -> None:
+    """Delete a folder if an import has derived it from masks."""
+    if (folder / record_files.CONVERTED_MASKS).is_file():
+        remove_atomically(folder)
+
+
+def is_file_or_link_to(file: Path, source: Path) -> bool:
+    """Return whether `file` exists and, if it is a link, points to `source`."""
+    if file.is_symlink():
+        return os.path.realpath(file) == os.path.realpath(source)
+    return file.is_file()

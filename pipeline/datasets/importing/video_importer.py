@@ -1,0 +1,236 @@
+"""Write one of the user's videos into a dataset: link its frames, or decode its video file.
+
+The entry point is `VideoImporter.import_video`. `target` is the video's folder in the dataset.
+Decoded frames get a record: a file with the stride and the video file's path and hash, by which the
+next import knows whether to decode again.
+"""
+
+import os
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import chain, islice
+from pathlib import Path
+
+from vsodpipe import record_files
+from vsodpipe.datasets import array_files
+from vsodpipe.datasets import card as dataset_cards
+from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.importing import data_folder, import_record, mask_writer
+from vsodpipe.datasets.importing.frame_labels import FrameLabeller
+from vsodpipe.datasets.importing.import_types import (
+    ImportFrame,
+    ImportSettings,
+)
+from vsodpipe.datasets.masks import mask_survey, objects, survey_report
+from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
+from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.io import derived, images
+from vsodpipe.io import video as video_files
+from vsodpipe.io.files import read_link, shorten_path
+from vsodpipe.io.fingerprints import compute_digests
+from vsodpipe.io.images.in_memory import Image
+from vsodpipe.runtime.background import run_behind
+from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
+from vsodpipe.runtime.progress import Counter, Reporter
+
+
+@dataclass
+class VideoImporter:
+    """Writes videos to the data root."""
+
+    settings: ImportSettings
+    labeller: FrameLabeller
+    reporter: Reporter
+    counter: Counter
+    surveys: list[mask_survey.Survey] = field(default_factory=list)
+    """How the masks of each video are read."""
+    overlapping: list[str] = field(default_factory=list)
+    """The videos in which the files of different objects overlap."""
+
+    def import_video(self, video: FoundVideo, frames: Sequence[ImportFrame], target: Path) -> None:
+        """Write a video to the folder `target`. For a video file, `frames` is empty.
+
+        Masks in `target` are kept if the video has no new masks.
+        """
+        with data_folder.drop_leftovers(target, self.reporter.say):
+            if frames:
+                self._import_frame_folder(video, frames, target)
+            else:
+                self._import_video_file(video, target)
+
+    def report(self, dataset: str) -> None:
+        """Tell the user how the masks of all imported videos were read and paired."""
+        survey_report.report_surveys(dataset, self.surveys, self.reporter)
+        self.labeller.report(self.reporter)
+        if self.overlapping:
+            self.reporter.warn(f"{dataset}: {objects.describe_overlap(self.overlapping)}")
+
+    def _detect_mask_encoding(self, frames: Sequence[ImportFrame]) -> MaskEncoding:
+        """Return how the masks of a video are encoded, and add the findings to `surveys`."""
+        masks = [mask for frame in frames for mask in frame.masks]
+        files = [frame.img for frame in frames for _ in frame.masks]
+        survey = mask_survey.survey_masks(masks, choice=self.settings.masks_as, image_files=files)
+        if masks:
+            self.surveys.append(survey)
+        return survey.encoding
+
+    def _import_frame_folder(
+        self, video: FoundVideo, frames: Sequence[ImportFrame], target: Path
+    ) -> None:
+        """Import a folder of frames."""
+        encoding = self._detect_mask_encoding(frames)
+        _check_sizes(video.name, frames)
+        rgb_dir = target / "RGB"
+        force = self.settings.force
+        is_linked = data_folder.has_exact_files(rgb_dir, data_folder.index_images_by_name(frames))
+        if not is_linked and not force and rgb_dir.is_dir():
+            _check_same_source(video, frames, rgb_dir)
+            self.reporter.say(
+                f"{rgb_dir}: recreating it, because frames in {video.path} were added or removed."
+            )
+        if not is_linked or force or any(frame.masks or frame.maps for frame in frames):
+            has_overlap = data_folder.import_video(
+                encoding, target, frames, force, self.reporter.say
+            )
+            if has_overlap:
+                self.overlapping.append(video.name)
+        self.counter.advance(len(frames))
+
+    def _save_frames(self, frames: Iterator[Image], folder: Path) -> int:
+        """Write every `stride`-th frame as JPEG, in threads; return the number of all `frames`."""
+        stride = self.settings.stride or 1
+        first_frames = list(islice(frames, 1))  # the frame size limits the number of threads
+        pixels = max((image.shape[0] * image.shape[1] for image in first_frames), default=1)
+        threads = choose_threads(THREAD_BYTES_PER_PIXEL * pixels)
+        length = 0
+        with run_behind(threads, 2 * threads) as run:
+            for image in chain(first_frames, frames):
+                if length % stride == 0:
+                    run(partial(_save_jpeg, image, folder / f"{length:05d}.jpg"))
+                length += 1
+                self.counter.advance()
+        return length
+
+    def _import_video_file(self, video: FoundVideo, target: Path) -> None:
+        """Decode a video file to JPEGs, unless these are up to date; then write masks and maps."""
+        rgb_dir = target / "RGB"
+        say = self.reporter.say
+        settings = self.settings
+        stride = settings.stride or 1
+        old_record = derived.read_record(rgb_dir / record_files.DECODED_FRAMES)
+        record = _make_decoding_record(video, stride, old_record)
+        has_same_path = old_record is not None and old_record.inputs.keys() == record.inputs.keys()
+        is_same_video = has_same_path or _has_moved_with_project(video, old_record, target.parent)
+        if rgb_dir.is_dir() and not is_same_video and not settings.force:
+            raise _make_conflict_error(video, rgb_dir)
+
+        with derived.build_result(
+            rgb_dir / record_files.DECODED_FRAMES,
+            record,
+            lambda: _make_decoding_record(video, stride, old_record).inputs,
+            anew=settings.force,
+            is_whole=lambda old: len(folders.list_images(rgb_dir)) == old.made.get("frames"),
+            say=say,
+        ) as draft:
+            # `draft` is the temporary folder to decode into, or None if the frames are up to date.
+            length = 0  # frames in the video file, including those that the stride skips
+            if draft is None and old_record is not None:
+                length = old_record.made["length"]
+                self.counter.advance(video_files.length(video.path))
+            elif draft is not None:
+                warn = self.reporter.warn if settings.damaged else _raise_for_damage
+                length = self._save_frames(video_files.frames(video.path, warn=warn), draft)
+            frames = self.labeller.label_decoded(
+                video, length, folders.index_frames(draft or rgb_dir)
+            )
+            record.made.update(frames=len(frames), length=length)
+            self._import_masks_and_maps(video.name, frames, target)
+
+    def _import_masks_and_maps(
+        self, name: str, frames: Sequence[ImportFrame], target: Path
+    ) -> None:
+        """Check the sizes of a video's decoded `frames`, and write their masks and maps."""
+        force = self.settings.force
+        encoding = self._detect_mask_encoding(frames)
+        _check_sizes(name, frames)
+        has_overlap = mask_writer.import_masks(encoding, target, frames, force, self.reporter.say)
+        if has_overlap:
+            self.overlapping.append(name)
+        data_folder.import_maps(target, frames, force)
+
+
+def _raise_for_damage(damage: str) -> None:
+    raise DataError(f"{damage} Get the file again, or import it anyway with --damaged.")
+
+
+def _check_same_source(video: FoundVideo, frames: Sequence[ImportFrame], rgb_dir: Path) -> None:
+    """Raise UsageError unless the links in `rgb_dir` point into the folders of the new `frames`."""
+    links = [file for file in folders.list_images(rgb_dir) if file.is_symlink()]
+    source_folders = set(map(os.path.realpath, {frame.img.parent for frame in frames}))
+    if links and not any(file.exists() for file in links):
+        raise UsageError(
+            f"{rgb_dir}: its frames were in {_locate_linked_folder(links[0])}, which is "
+            f"gone. To use those in {video.path}, add --force."
+        )
+    if not links or not source_folders.issuperset(map(_locate_linked_folder, links)):
+        raise _make_conflict_error(video, rgb_dir)
+
+
+def _save_jpeg(image: Image, file: Path) -> None:
+    file.write_bytes(images.encode_jpeg(image))
+
+
+def _locate_linked_folder(link: Path) -> str:
+    """Return the folder of the file that a link points to, be it relative or absolute."""
+    return os.path.realpath((link.parent / read_link(link)).parent)
+
+
+def _check_sizes(video: str, frames: Sequence[ImportFrame]) -> None:
+    """Raise DataError if frames, masks or maps have different sizes."""
+    size = images.image_size(frames[0].img)
+    like = f"like the first frame of {video}"
+    card_file = f"{dataset_cards.PRIVATE_FOLDER}/NAME.toml"
+    remedy = f"Resize it. Your own still images need a card: {card_file} in the data root."
+    for frame in frames:
+        frame_size = images.image_size(frame.img)
+        images.check_size(frame.img, frame_size, size, like, remedy)
+        if mismatch := frame.describe_size_mismatch():
+            raise DataError(f"{mismatch}. Resize one of them.")
+        for file in frame.maps.values():
+            actual = array_files.read_size(file)
+            images.check_size(file, actual, size, "like its frame", "Resize it.")
+
+
+def _make_conflict_error(video: FoundVideo, rgb_dir: Path) -> UsageError:
+    return UsageError(
+        f"{rgb_dir}: already exists, with other frames than {video.path}. Choose another name, or "
+        "replace it with --force."
+    )
+
+
+def _has_moved_with_project(
+    video: FoundVideo, old_record: derived.Record | None, folder: Path
+) -> bool:
+    """Return whether a video file has its recorded relative path, in a moved or copied project."""
+    if old_record is None or not import_record.is_imported(folder):
+        return False
+    path_ending = f"{os.sep}{shorten_path(video.path)}"
+    if not any(name.endswith(path_ending) for name in old_record.inputs):
+        return False
+    calls = (call for call in import_record.read_calls(folder) if video.name in (call.videos or ()))
+    sources = (os.path.realpath(source) for call in calls for source in call.list_paths())
+    real_path = Path(os.path.realpath(video.path))
+    return any(real_path.is_relative_to(source) for source in sources)
+
+
+def _make_decoding_record(
+    video: FoundVideo, stride: int, old_record: derived.Record | None
+) -> derived.Record:
+    """Return the record of a video file; one that was only moved keeps its recorded path."""
+    (digest,) = compute_digests([video.path])
+    old_inputs = old_record.inputs if old_record else {}
+    old_paths = (path for path, old_digest in old_inputs.items() if old_digest == digest)
+    inputs = {next(old_paths, str(video.path)): digest}
+    return derived.Record("vsodpipe import", {"stride": stride}, inputs)

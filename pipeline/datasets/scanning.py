@@ -1,0 +1,229 @@
+"""Scan a dataset folder, and pair each frame with its mask, flow and maps (such as depth).
+
+The entry point is `scan_dataset`. A dataset has one of three forms:
+
+    nested    a folder for each video, as `bear/RGB/00000.jpg` (see `video_layouts`)
+    flat      all videos in one folder, as `RGB/bear_00000.jpg`
+    stills    unrelated images, each of which counts as a video of one frame
+
+Files are paired by video and frame number, never by their position in a sorted list.
+"""
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from pathlib import Path
+
+from vsodpipe import arrays, record_files
+from vsodpipe.datasets.card import find_card
+from vsodpipe.datasets.file_model import Dataset, FrameFiles, VideoFiles
+from vsodpipe.datasets.naming import flat, folders, frame_names, frame_pairing
+from vsodpipe.datasets.naming.folders import list_entries, list_images
+from vsodpipe.datasets.video_layouts import (
+    LAYOUTS,
+    VideoLayout,
+    check_single_layout,
+    detect_layout,
+    list_video_names,
+)
+from vsodpipe.errors import (
+    DataError,
+    shell,
+)
+from vsodpipe.io import images as io_images
+
+
+def scan_dataset(
+    folder: Path, name: str, pair_masks: bool = True, faults: dict[str, str] | None = None
+) -> Dataset:
+    """Detect the layout of `folder` and return its videos. Raises DataError if it has none.
+
+    Args:
+        folder: The folder of a dataset, or of a single video.
+        name: The name for the dataset.
+        pair_masks: If False, the masks of nested and flat datasets are not paired with frames, but
+            listed in `VideoFiles.masks`.
+        faults: If given, videos whose files do not match are left out, and this dict receives video
+            name -> error message.
+    """
+    marker = folder / record_files.UNFINISHED_IMPORT
+    if marker.is_file():
+        raise DataError(
+            f"{folder}: the import did not finish, so videos may be missing. Run it again, or "
+            f"delete {marker} to use the dataset as it is."
+        )
+    if has_still_images(folder, name):
+        return Dataset(name, folder, scan_still_images(folder))
+    if frame_folder := flat.find_frame_folder(folder):
+        return Dataset(name, folder, _scan_flat_videos(frame_folder, pair_masks, faults))
+    if layout := detect_layout(folder):
+        names = list_video_names(folder, layout)
+        _check_is_one_dataset(folder, names)
+        check_single_layout(folder, layout, names)
+        read = partial(scan_video, folder, layout, matched=pair_masks)
+        return Dataset(name, folder, _scan_videos_noting_faults(names, read, faults))
+    if frames := folders.index_frames(folder):
+        return make_one_video_dataset(folder, frames, name)
+    for layout in LAYOUTS:  # one video of a dataset, such as DAVIS_train/bear
+        inner = layout.img.removeprefix("{video}/")
+        if inner != layout.img and folders.index_frames(folder / inner):
+            return Dataset(name, folder, (scan_video(folder.parent, layout, folder.name),))
+    patterns = ", ".join([*(layout.img for layout in LAYOUTS), "frames/{video}"])
+    raise DataError(
+        f"{folder}: no frames found. Expected images in the folder itself or in {patterns}."
+    )
+
+
+def scan_video(folder: Path, layout: VideoLayout, name: str, matched: bool = True) -> VideoFiles:
+    """List the files of one video. Raises DataError if they do not match its frames.
+
+    Args:
+        folder: The folder of the dataset.
+        layout: The layout of the dataset.
+        name: The name of the video.
+        matched: Whether to pair masks with frames. If not, they are listed in `VideoFiles.masks`.
+    """
+    frame_folder = folder / layout.img.format(video=name)
+    frames = folders.index_frames(frame_folder)
+    if not frames:
+        raise DataError(f"{frame_folder}: no frames found. Add them, or remove the folder.")
+    top_folder = layout.img.split("/")[0]
+    masks_and_maps = (
+        folders.index_maps_by_kind(frame_folder)
+        if top_folder == "{video}"
+        else folders.index_maps_by_kind(folder / top_folder, name)
+    )
+    mask_folder = layout.mask_folder(folder, name)
+    masks = list_images(mask_folder) if mask_folder else []
+    if matched:
+        masks_and_maps["gt"] = masks
+        masks = []
+    flow_base, flow_inner = layout.flow_place(folder, name)
+    files = _pair_frame_files(frames, masks_and_maps, _list_flow_files(flow_base / flow_inner))
+    return VideoFiles(name, flow_base, flow_inner, files, masks=tuple(masks))
+
+
+def _scan_flat_videos(
+    frame_folder: Path, pair_masks: bool, faults: dict[str, str] | None
+) -> tuple[VideoFiles, ...]:
+    """Return the videos of a flat dataset. `pair_masks` and `faults` are as in `scan_dataset`."""
+    folder = frame_folder.parent
+    if layout := detect_layout(folder):
+        nested = layout.img.format(video=list_video_names(folder, layout)[0])
+        raise DataError(
+            f"{folder}: has frames in {frame_folder.name}, and also in {nested}. Use one layout "
+            "for all, or move them away."
+        )
+    frames = flat.index_frames_by_video(frame_folder)
+    kinds = ["gt", *dict(folders.list_map_folders(folder))]
+    files_by_kind = {kind: flat.index_files_by_video(folder, kind, frames) for kind in kinds}
+    flow_base = flat.find_flow_folder(folder)
+    flows = flat.group_by_video(list_images(flow_base))
+
+    def read(name: str) -> VideoFiles:
+        masks_and_maps = {kind: by_video.get(name, []) for kind, by_video in files_by_kind.items()}
+        masks = () if pair_masks else tuple(masks_and_maps.pop("gt"))
+        has_record = folders.locate_flow_record(flow_base, name).is_file()
+        flow_files = flows.get(name, []) if has_record else []  # else it may be incomplete
+        paired = _pair_frame_files(
+            frame_names.sort_frames(frames[name]), masks_and_maps, flow_files
+        )
+        return VideoFiles(name, flow_base, name, paired, masks=masks, is_flat=True)
+
+    return _scan_videos_noting_faults(frames, read, faults)
+
+
+def has_still_images(folder: Path, name: str) -> bool:
+    """Return whether `folder` has still images, according to the card of the dataset `name`."""
+    card_and_split = find_card(name, folder.parent)
+    if card_and_split is None:
+        return False
+    card, _ = card_and_split
+    return card.kind == "image" and bool(list_images(folder / "RGB"))
+
+
+def scan_still_images(folder: Path) -> tuple[VideoFiles, ...]:
+    """Return each still image in `folder` as a video of one frame, with its own size and flow."""
+    files_by_kind: dict[str, dict[str, Path]] = {}
+    for kind in ("img", "gt", *dict(folders.list_map_folders(folder))):
+        kind_folder = folder / arrays.get_file_array(kind).folder
+        files = list_images(kind_folder)
+        file_by_stem = {path.stem: path for path in files}
+        if len(file_by_stem) < len(files):
+            raise DataError(f"{kind_folder}: two images have the same name. Remove one.")
+        # The images come first and match themselves. Masks and maps are then matched to them.
+        matches = frame_pairing.match_names(
+            files_by_kind.get("img", file_by_stem), file_by_stem, stills=True
+        ).frames
+        files_by_kind[kind] = {
+            frame_name: file_by_stem[name] for name, frame_name in matches.items()
+        }
+    names_with_flow = {path.name for path in list_entries(folder / "FLOW")}
+    videos = []
+    for image_name in sorted(files_by_kind["img"], key=io_images.natural_key):
+        flow_folder = folder / "FLOW" / image_name
+        frame_files = {
+            kind: by_name[image_name]
+            for kind, by_name in files_by_kind.items()
+            if image_name in by_name
+        }
+        if image_name in names_with_flow and (flows := _list_flow_files(flow_folder)):
+            frame_files["flow"] = flows[0]
+        frame = FrameFiles.from_files(image_name, frame_files)
+        videos.append(VideoFiles(image_name, folder / "FLOW", image_name, (frame,)))
+    return tuple(videos)
+
+
+def make_one_video_dataset(folder: Path, frames: dict[str, Path], name: str) -> Dataset:
+    """Return a dataset with one video, called `name`, made of these `frames` of `folder`."""
+    flow = folders.locate_flow_beside(folder)
+    files = _pair_frame_files(frames, folders.index_maps_by_kind(folder), _list_flow_files(flow))
+    return Dataset(name, folder, (VideoFiles(name, flow, frames=files),))
+
+
+def _scan_videos_noting_faults(
+    names: Iterable[str], read: Callable[[str], VideoFiles], faults: dict[str, str] | None
+) -> tuple[VideoFiles, ...]:
+    """Call `read` for each video name, and return the videos.
+
+    If `faults` is a dict, a DataError is noted there under the video's name instead of raised.
+    """
+    videos = []
+    for name in names:
+        try:
+            videos.append(read(name))
+        except DataError as error:
+            if faults is None:
+                raise
+            faults[name] = str(error)
+    return tuple(videos)
+
+
+def _check_is_one_dataset(folder: Path, names: list[str]) -> None:
+    """Raise DataError if what look like the videos of `folder` are flat datasets."""
+    for name in names:
+        if flat.is_split_name(name) and flat.has_several_videos(folder / name):
+            raise DataError(
+                f"{folder}: holds datasets, not videos. Name one: {shell(name, '--data', folder)}"
+            )
+
+
+def _pair_frame_files(
+    frames: dict[str, Path], masks_and_maps: dict[str, list[Path]], flows: list[Path]
+) -> tuple[FrameFiles, ...]:
+    """Pair the `frames` of a video with their masks, maps and flow images."""
+    paired = {"img": frames}
+    for kind, files in (*masks_and_maps.items(), ("flow", flows)):
+        noun = "mask" if kind == "gt" else f"{arrays.get_file_array(kind).key} image"
+        paired[kind] = frame_pairing.pair_files(frames, files, noun)
+    return tuple(
+        FrameFiles.from_files(
+            name, {kind: by_frame[name] for kind, by_frame in paired.items() if name in by_frame}
+        )
+        for name in frames
+    )
+
+
+def _list_flow_files(folder: Path) -> list[Path]:
+    """Return the flow images of a folder; none if it has no record, as it may be incomplete."""
+    files = list_images(folder)
+    return files if files and (folder / record_files.FLOW).is_file() else []

@@ -1,0 +1,120 @@
+"""Reconstruct the shell commands that prepared a manifest's data, for the report.
+
+`build_data_commands` gives `import`, `flow` and `pack`, and `build_manifest_commands` gives
+`manifest`. Paths that were not saved appear as placeholders, such as VIDEOS. A `Source` is an open
+manifest, and a `Split` one of its datasets, which is either in files or in a store.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from vsodpipe.datasets import card, catalogue
+from vsodpipe.datasets.hints import flow_hints, manifest_commands
+from vsodpipe.datasets.importing.import_record import read_calls
+from vsodpipe.errors import few
+from vsodpipe.io.files import shorten_path
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.pack import plan
+from vsodpipe.provenance.records.store_record import parse_settings
+from vsodpipe.report.runs import locate_manifest
+from vsodpipe.resolve import stores
+from vsodpipe.store.settings import FLOW_WORDS, format_size
+
+
+class Command(NamedTuple):
+    """A shell command, and what it produces, such as "flow of DAVIS_train"."""
+
+    product: str
+    words: list[object]
+
+
+def build_data_commands(source: Source) -> Iterator[Command]:
+    """Yield the import and the flow of each dataset, or the command that packs its store."""
+    split_by_name = {split.original_name: split for split in source.manifest.datasets}
+    splits_in_files = {
+        name: split for name, split in split_by_name.items() if source.of(split).store is None
+    }
+    if "://" not in source.root:
+        yield from _build_import_commands(source, splits_in_files)
+    for name, split in split_by_name.items():
+        has_engine = split.flow is not None and "engine" in split.flow
+        if name not in splits_in_files:
+            location = source.of(split).location
+            store = location if "://" in location else shorten_path(Path(location))
+            engine = _list_flow_options(split, flow_hints.ENGINE_OPTIONS) if has_engine else []
+            masks = ["--masks", "MASKS"] if split.masks else []
+            settings = _list_store_options(source, split)
+            yield Command(
+                f"store of {name}",
+                ["vsodpipe", "pack", "VIDEOS", *masks, *engine, *settings, "--out", store],
+            )
+        elif has_engine:
+            options = _list_flow_options(split, [*flow_hints.OPTIONS, "format"])
+            yield Command(
+                f"flow of {name}",
+                ["vsodpipe", "flow", name, *options, *_build_data_option(source)],
+            )
+
+
+def build_manifest_commands(source: Source) -> Iterator[Command]:
+    """Yield the commands that write a manifest, if it is a local JSON file."""
+    file = locate_manifest(source)
+    if not isinstance(file, Path) or file.suffix != ".json":
+        return
+    recorded_commands = manifest_commands.split_commands(source.manifest.made_by)
+    for words in recorded_commands or [["vsodpipe", "manifest", source.manifest.name]]:
+        data_option = [] if "--data" in words else _build_data_option(source)
+        yield Command(f"manifest {file}", [*words, "--out", str(file.parent), *data_option])
+
+
+def _build_import_commands(source: Source, splits: Mapping[str, Split]) -> Iterator[Command]:
+    """Yield the imports of each dataset: of a download, or of the user's own videos."""
+    datasets_by_arguments: dict[tuple[object, ...], list[str]] = {}
+    for dataset, split in splits.items():
+        card_match = card.find_card(dataset, catalogue.cards_root(source.root))
+        target = [card_match[0].key] if card_match else ["--own", dataset]
+        masks = ["--masks", "MASKS"] if split.masks else []
+        placeholders = ["DOWNLOAD"] if card_match else ["VIDEOS", *masks]
+        for call in read_calls(Path(source.of(split).root, dataset)):
+            arguments = call.list_arguments() if call.sources else placeholders
+            datasets_by_arguments.setdefault((*target, *arguments), []).append(dataset)
+    for words, datasets in datasets_by_arguments.items():
+        command = ["vsodpipe", "import", *words, *_build_data_option(source)]
+        yield Command(f"import of {few(datasets)}", command)
+
+
+def _list_store_options(source: Source, split: Split) -> list[str]:
+    """Return the options of `pack` that decide the frames and the flow in the store of `split`."""
+    store = stores.open_store(source, split)
+    assert store is not None
+    settings = parse_settings(store.attributes, store.url)
+    values = plan.settings_to_dict(settings, ("stride", "fps", "direction", "occlusion"))
+    values = {"size": format_size(settings.size), "compression": settings.compression, **values}
+    if store.holds("flow"):
+        values["flow"] = FLOW_WORDS[settings.flow]
+    if settings.has_vectors:
+        values["flow_error"] = settings.flow_error
+    options = list(
+        flow_hints.format_settings({key: value for key, value in values.items() if value})
+    )
+    for array in store.maps.values():
+        if array.is_own:
+            options += ["--map", f"{array.key}:{array.role.name}=FOLDER"]
+    return options
+
+
+def _list_flow_options(split: Split, keys: Iterable[str]) -> list[str]:
+    """Return the settings `keys` of a dataset's flow as command-line words, as `--engine dis`."""
+    options = flow_hints.read_options(split.flow or {})
+    return list(flow_hints.format_settings({key: options[key] for key in keys if key in options}))
+
+
+def _build_data_option(source: Source) -> list[str]:
+    """Return the option for the data root, empty for the default and for URLs."""
+    is_default = source.root == str(Path("datasets").resolve())
+    return (
+        []
+        if is_default or "://" in source.root
+        else ["--data", str(shorten_path(Path(source.root)))]
+    )
