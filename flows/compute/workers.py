@@ -64,7 +64,7 @@ def _create_engine(spec: EngineSpec) -> tuple[flows.Engine, str | None]:
             # otherwise each would plan with all free memory
             settings.setdefault("memory", _get_memory_budget(settings["device"]) / sharers)
     engine = flows.create(spec.name, **settings)
-    engine.say = cluster.warn_client  # such as of a smaller plan for want of memory
+    engine.say = cluster.warn_client  # the engine reports, for example, that memory is short
     return engine, settings.get("device")
 
 

@@ -45,7 +45,7 @@ CPU_ENGINE_COST = 0.1
 EXPECTED_SETTINGS = 6
 """The number of settings that share the time for measuring, including the job's setting."""
 OVERSAMPLING = 2.5
-"""Longer side of the computed flow, over that of a store; measured in docs/benchmarks.md."""
+"""Flow is accurate enough at this multiple of the stored size; see docs/benchmarks.md."""
 MIN_PROPOSED_SIDE = 960
 """Below this `--max-side`, the measured error grows."""
 MIN_SAVING = 0.4

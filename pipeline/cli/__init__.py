@@ -1,1 +1,4 @@
-"""The command line, one file for each group of commands."""
+"""The command line, one file for each group of commands.
+
+Read `app` first.
+"""

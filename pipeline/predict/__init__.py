@@ -18,4 +18,6 @@ There are three ways in:
 
 A manifest has frames and flow images on disk, so these go straight to `FramePredictor`.
 `default`, `networks` and `download` choose, load and download the networks.
+
+Read `job` first.
 """

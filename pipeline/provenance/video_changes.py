@@ -86,7 +86,9 @@ class _StoreCheck:
             *islice(range(len(store.videos)), PROBED_VIDEOS),
             *self._videos_with_images[:PROBED_VIDEOS],
         )
-        self._relocator.probe(map(self._source_list.load_video, dict.fromkeys(probed_numbers)))
+        self._relocator.detect_move(
+            map(self._source_list.load_video, dict.fromkeys(probed_numbers))
+        )
         self._urls = self._relocator.translate_paths(self._source_list.urls)
         self._cache = _VerifiedCache(store)
 
@@ -178,7 +180,7 @@ class _StoreCheck:
         if video.mask_root is not None:
             self._mask_roots[video.mask_root] = None
         if video.converted is not None:
-            self._exports.add_video(video.converted)
+            self._exports.check_video(video.converted)
 
         # The cache entry changes if the video is packed again, or if any of its files is modified.
         paths = video.list_paths()

@@ -1,1 +1,4 @@
-"""All steps in one command: from a download to a table that compares networks."""
+"""All steps in one command: from a download to a table that compares networks.
+
+Read `job` first.
+"""

@@ -1,1 +1,4 @@
-"""How work runs: progress, clusters, devices, threads, signals and locks."""
+"""How work runs: progress, clusters, devices, threads, signals and locks.
+
+Read `progress` first.
+"""

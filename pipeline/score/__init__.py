@@ -1,1 +1,4 @@
-"""Evaluation of saliency maps and optical flow: protocols, metrics, tables and curves."""
+"""Evaluation of saliency maps and optical flow: protocols, metrics, tables and curves.
+
+Read `job` first.
+"""

@@ -7,4 +7,6 @@
     client     the other end: `--server`
 
 The server process does not import torch; each job has its own process.
+
+Read `command` first.
 """

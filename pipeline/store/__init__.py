@@ -1,1 +1,4 @@
-"""The chunked store of a dataset, local or remote: its format, and reading it."""
+"""The chunked store of a dataset, local or remote: its format, and reading it.
+
+Read `schema` first.
+"""

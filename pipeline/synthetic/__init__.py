@@ -1,4 +1,7 @@
-"""Synthetic clips: rendered scenes with exact masks, and still images that are set in motion."""
+"""Synthetic clips: rendered scenes with exact masks, and still images that are set in motion.
+
+Read `clips` first.
+"""
 
 from vsodpipe.synthetic.clips import MadeClip, make_clip
 from vsodpipe.synthetic.photographs import moving_photo, photo

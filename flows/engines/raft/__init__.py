@@ -1,1 +1,4 @@
-"""RAFT for whole videos: encodes every frame once and adapts to the available memory."""
+"""RAFT for whole videos: encodes every frame once and adapts to the available memory.
+
+Read `engine` first.
+"""

@@ -3,6 +3,8 @@
 Decoding is strict: a damaged image raises an error that names the file. Images are rotated by
 their EXIF orientation, and sizes are those after rotation. Images of 16 bits are read as 8 bits,
 with the range that all images of their folder have in common (`bit_depth`).
+
+Read this file first.
 """
 
 import functools

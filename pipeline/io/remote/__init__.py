@@ -1,7 +1,9 @@
-"""Files at URLs, through fsspec. `remote_listing` finds them, and `remote_file` seeks in them.
+"""Files at URLs, through fsspec. `url_listing` finds them, and `seekable_file` seeks in them.
 
 Every request is repeated while the server is unavailable. All functions raise MissingFileError if
 there is no such file, RefusedError if the server refuses, and RemoteError if it stays unavailable.
+
+Read this file first.
 """
 
 import glob

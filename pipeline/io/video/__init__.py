@@ -3,6 +3,8 @@
 Frames come as a player shows them: upright, with the colours that the tags specify, without the
 parts that an edit list cuts. Each stored frame comes once, whatever the frame rate. Non-square
 pixels, interlacing and transparency are left as they are. `stacks` reads files of several images.
+
+Read this file first.
 """
 
 import dataclasses

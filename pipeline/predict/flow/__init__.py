@@ -1,1 +1,4 @@
-"""Step 2, flow: the optical flow that a network needs."""
+"""Step 2, flow: the optical flow that a network needs.
+
+Read `settings` first.
+"""

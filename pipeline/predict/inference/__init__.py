@@ -1,1 +1,4 @@
-"""Step 3, inference: from frames and flow to saliency maps."""
+"""Step 3, inference: from frames and flow to saliency maps.
+
+Read `video_pass` first.
+"""

@@ -1,1 +1,4 @@
-"""Step 4, outputs: overlays, boxes and other exports."""
+"""Step 4, outputs: overlays, boxes and other exports.
+
+Read `exports` first.
+"""

@@ -8,7 +8,7 @@
     EXPORT/VIDEO/cat/00000.png    the masks of the video `cat`
 
 To check a store, get each video's folder from `find_converted`, pass it to
-`ExportChanges.add_video`, and then read `ExportChanges.outdated`.
+`ExportChanges.check_video`, and then read `ExportChanges.outdated`.
 """
 
 import os
@@ -47,9 +47,9 @@ class ExportChanges:
         self._versions: dict[Path, str | None] = {}
         """The cache of `_read_current_version`, since many videos share an export."""
         self.outdated: dict[str | None, list[str]] = {}
-        """The value of `--masks` -> the `pack` argument of each video with outdated masks."""
+        """The videos to pack again, by their `--masks`, as in `{"labels.json": ["cat.mp4"]}`."""
 
-    def add_video(self, folder: Path) -> None:
+    def check_video(self, folder: Path) -> None:
         """Add the video of the folder EXPORT/VIDEO to `outdated` if its export has changed."""
         # Users may delete the converted masks after packing, so a missing record is ignored.
         with suppress(DataError, ValidationError):
@@ -62,12 +62,14 @@ class ExportChanges:
             video_argument = _resolve_location(origin.video, folder)
             self.outdated.setdefault(masks_option, []).append(video_argument)
 
-    def _read_current_version(self, export: Path) -> str | None:
+    def _read_current_version(self, cache_folder: Path) -> str | None:
         """Return the hash of `EXPORT/.sources.json`; None if the files in it were edited since."""
-        if export not in self._versions:
-            changed_files = source_record.list_changed(export)
-            self._versions[export] = None if changed_files else source_record.hash_record(export)
-        return self._versions[export]
+        if cache_folder not in self._versions:
+            changed_files = source_record.list_changed(cache_folder)
+            self._versions[cache_folder] = (
+                None if changed_files else source_record.hash_record(cache_folder)
+            )
+        return self._versions[cache_folder]
 
 
 def find_converted(mask: str) -> Path | None:

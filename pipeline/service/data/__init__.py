@@ -1,1 +1,4 @@
-"""Data as URLs, uploads, and the watched folder."""
+"""Data as URLs, uploads, and the watched folder.
+
+Read `inventory` first.
+"""

@@ -1,1 +1,4 @@
-"""Commands as jobs: requests, the queue, and the processes that run them."""
+"""Commands as jobs: requests, the queue, and the processes that run them.
+
+Read `runner` first.
+"""

@@ -1,1 +1,4 @@
-"""The server process: settings, access control, metrics and log."""
+"""The server process: settings, access control, metrics and log.
+
+Read `app` first.
+"""

@@ -25,7 +25,10 @@ class SampleIndex(int):
 
     visit: Visit
     read_ahead: list[Batch] | None = None
-    """The sample, if a thread has read it already."""
+    """The result of `dataset.read([index])`, if a thread has read the sample already.
+
+    `VideoDataset` then uses this result, and does not read the sample again.
+    """
 
     @classmethod
     def of(cls, visit: Visit) -> Self:
@@ -56,26 +59,27 @@ class TwoStepDataset(Protocol):
 def begin_batch(dataset: TwoStepDataset, visits: Sequence[Visit]) -> Callable[[], Any]:
     """Read the samples of `visits`; return a function that transforms them into their batch.
 
-    Reading is thread-safe. The function is not, as it seeds the global random generators.
+    Reading is thread-safe. The returned function seeds the global random generators, so only one
+    thread at a time may call it.
     """
     indices = [*map(SampleIndex.of, visits)]
-    # Each branch defines `load(seeds)`, which returns the transformed samples. In the first two,
-    # the subclass decides what to read, so nothing can be read ahead.
+    # Each branch defines `make_samples(seeds)`, which returns the transformed samples. In the
+    # first two, the subclass decides what to read, so nothing can be read ahead.
     if dataset.overrides("__len__"):  # its indices have another meaning: pass plain ints
-        load = partial(_call_subclass, dataset, [visit.dataset_index for visit in visits])
+        make_samples = partial(_call_subclass, dataset, [visit.dataset_index for visit in visits])
     elif dataset.overrides("__getitems__"):
-        load = partial(_call_subclass, dataset, indices)
+        make_samples = partial(_call_subclass, dataset, indices)
     elif dataset.overrides("__getitem__"):
         for index in indices:
             index.read_ahead = dataset.read([index])
-        load = partial(_call_subclass, dataset, indices)
+        make_samples = partial(_call_subclass, dataset, indices)
     else:
-        load = partial(dataset.finish, dataset.read(indices))
+        make_samples = partial(dataset.finish, dataset.read(indices))
 
     def finish_batch() -> Any:
         token = current_epoch.set(visits[0].epoch)
         try:
-            return _collate_visits(load([visit.seed for visit in visits]), visits)
+            return _collate_visits(make_samples([visit.seed for visit in visits]), visits)
         finally:
             current_epoch.reset(token)
 

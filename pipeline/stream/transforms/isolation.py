@@ -47,6 +47,8 @@ def isolate(transform: T) -> Iterator[T]:
         if torch.cuda.is_initialized():
             stack.enter_context(torch.random.fork_rng([torch.cuda.current_device()]))
         duplicate = _copy_transform(transform)
+        # Register the generators of the copy, so that they are seeded like the global ones. Then
+        # save all states again, because the copy may share a generator with the original.
         groups = random_state.group_generators(find_generators([duplicate]))
         with random_state.include_generators(groups), random_state.keep_random_state():
             yield duplicate

@@ -20,19 +20,22 @@ from vsodpipe.stream.transforms.tensor_types import Flow
 
 MOTION = np.array([2.0, 1.0], np.float32)
 """The flow (u, v) of a patch, in pixels. Every flip and every transposition changes it."""
-_CELL_SIDES = 5
+_CELL_TO_PATCH_RATIO = 5
 """Side of a grid cell, in patch sides. Each cell has one patch, so any crop shows a few."""
 _NOISE_LEVELS = (50, 90)
 """Range of the noise in an image, of 255."""
 _BRIGHT_LEVELS = 100
-"""What the bright fields of a chessboard add to the noise. A patch swaps bright and dark, which
-keeps the histogram, so that autocontrast and equalisation change no other pixel."""
-_FIELDS = 4
-"""Fields of that chessboard along the short side of a frame."""
+"""Each image is a noisy chessboard, whose bright squares are brighter by this many levels.
+
+A patch swaps bright and dark. That keeps the histogram, so that autocontrast and equalisation
+change no other pixel.
+"""
+_CHESSBOARD_SQUARES = 4
+"""The number of chessboard squares along the short side of a frame."""
 
 
 def is_backward(key: str) -> bool:
-    """Return whether a key of flow leads to the previous frame."""
+    """Return whether a key of a sample holds backward flow, as `flow_backward` does."""
     return "backward" in key
 
 
@@ -46,10 +49,11 @@ class Patches:
         self.side = side
         self._size = size
         rng = np.random.default_rng(seed)
-        cell_side = _CELL_SIDES * side
+        cell_side = _CELL_TO_PATCH_RATIO * side
         grid_shape = [length // cell_side + 3 for length in size]  # with a margin to shift in
         self._canvas = np.zeros((grid_shape[0] * cell_side, grid_shape[1] * cell_side), bool)
-        corners = cell_side * np.argwhere(np.ones(grid_shape))
+        cell_indices = np.argwhere(np.ones(grid_shape))  # (row, column) of every cell
+        corners = cell_side * cell_indices
         for top, left in corners + rng.integers(0, cell_side // 2, corners.shape):
             self._canvas[top : top + side, left : left + side] = True
         self._origin = side + rng.integers(0, cell_side, 2)
@@ -74,11 +78,11 @@ class Scene:
         self.flow_channels = {k: v.shape[-3] for k, v in sample.items() if types[k] is Flow}
         """The keys of flow, with 2 for vectors and 3 for images."""
         self._background = {}
-        self._patch = {}
+        self._patch_values = {}
         for key, template in sample.items():
             background, patch = _render_contents(key, template, types[key])
             self._background[key] = torch.empty_like(template).copy_(background)
-            self._patch[key] = patch.to(template.dtype).expand(template.shape[-3:])
+            self._patch_values[key] = patch.to(template.dtype).expand(template.shape[-3:])
 
     def render_background(self) -> dict[str, Tensor]:
         """Return a new sample without patches."""
@@ -99,7 +103,7 @@ class Scene:
         for key, value in sample.items():
             if with_flow or key not in self.flow_channels:
                 image = value[frame] if value.ndim == 4 else value
-                image.numpy()[:, rows, columns] = self._patch[key].numpy()[:, rows, columns]
+                image.numpy()[:, rows, columns] = self._patch_values[key].numpy()[:, rows, columns]
         return sample
 
 
@@ -123,7 +127,9 @@ def _render_contents(
         mask[0, 0] = mask[-1, -1] = 1  # so that patches do not change its bounding box
         return mask, torch.ones(())
     noise = np.random.default_rng(0).integers(*_NOISE_LEVELS, template.shape[-3:], np.uint8)
-    rows, columns = np.indices(template.shape[-2:]) // max(1, min(template.shape[-2:]) // _FIELDS)
+    rows, columns = np.indices(template.shape[-2:]) // max(
+        1, min(template.shape[-2:]) // _CHESSBOARD_SQUARES
+    )
     is_bright = (rows + columns) % 2 == 1
     background = noise + np.uint8(_BRIGHT_LEVELS) * is_bright
     patch = noise + np.uint8(_BRIGHT_LEVELS) * ~is_bright
