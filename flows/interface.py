@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, VsodpipeError, check_whole, unknown
-from vsodpipe.io.images.in_memory import Image as Image
+from vsodpipe.io.image_arrays import Image as Image
 
 Frame = Image
 """An older name of `Image`."""

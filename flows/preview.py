@@ -23,7 +23,7 @@ from vsodpipe.flows.output.formats import OUTPUT_FORMATS
 from vsodpipe.io import contact_sheet, images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import replace_atomically
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.video import video_writer
 
 SUFFIXES = (".png", ".jpg", ".mp4")

@@ -8,7 +8,7 @@ such a *faint* cut is recognised by the low correlation of the thumbnails.
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.video.thumbnails import Change, compare_thumbnails, make_thumbnail
 
 THUMBNAIL = (18, 32)

@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.datasets import catalogue, file_model
 from vsodpipe.errors import UsageError, few
-from vsodpipe.io.images.in_memory import to_rgb
+from vsodpipe.io.image_arrays import to_rgb
 
 Video = str | os.PathLike[str] | Iterable[Any]
 

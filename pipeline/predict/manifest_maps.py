@@ -28,7 +28,7 @@ from vsodpipe.io import derived, images
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import make_relative, remove
 from vsodpipe.io.fingerprints import compute_digests
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.manifest import freshness, hashing
 from vsodpipe.manifest.schema import Source, Split, require_flow
 from vsodpipe.models import checkpoint, choose, flops, trained

@@ -25,7 +25,7 @@ from vsodpipe.flows.output.formats import JPEG_QUALITY
 from vsodpipe.io import derived
 from vsodpipe.io import images as io_images
 from vsodpipe.io.files import remove, shorten_path
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.predict.inference import video_pass
 from vsodpipe.predict.inference.frame_pass import NetworkTask, PredictedFrame
 from vsodpipe.predict.inference.tracking_state import StateRelay

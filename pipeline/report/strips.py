@@ -19,7 +19,7 @@ from PIL import Image as PILImage
 
 from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.io import images
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.manifest import mask_encodings
 from vsodpipe.report.scores import collect_video_scores, rank_videos
 from vsodpipe.runtime.progress import Reporter, escape_unprintable

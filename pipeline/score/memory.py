@@ -9,8 +9,8 @@ from numpy.typing import NDArray
 
 from vsodpipe.datasets.masks.objects import MAX_ID, Objects
 from vsodpipe.errors import DataError, UsageError, counted, few
+from vsodpipe.io.image_arrays import quantise_maps, to_array
 from vsodpipe.io.images import check_size
-from vsodpipe.io.images.in_memory import quantise_maps, to_array
 from vsodpipe.runtime.opencv import use_one_thread
 from vsodpipe.score import objects, protocols
 from vsodpipe.score.averages import average_videos

@@ -30,7 +30,7 @@ from vsodpipe.io import derived, images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import read_link, shorten_path
 from vsodpipe.io.fingerprints import compute_digests
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Counter, Reporter

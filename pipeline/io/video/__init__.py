@@ -28,8 +28,8 @@ from av.video.stream import VideoStream
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io import images
 from vsodpipe.io.files import summarise_error
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.images.bit_depth import LevelRange
-from vsodpipe.io.images.in_memory import Image
 from vsodpipe.io.remote.seekable_file import RemoteFile
 from vsodpipe.io.video import stacks
 from vsodpipe.io.video.video_colour import RgbConverter, read_deep_grey

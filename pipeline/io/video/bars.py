@@ -13,7 +13,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 
 COLOUR_TOLERANCE = 8
 """Grey levels by which compression lets a bar differ from its colour."""

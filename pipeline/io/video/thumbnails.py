@@ -6,7 +6,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 
 Thumbnail = NDArray[np.uint8]
 """Grey, (height, width)."""

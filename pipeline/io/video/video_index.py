@@ -29,7 +29,7 @@ from av.video.reformatter import VideoReformatter
 
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import video
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.remote.seekable_file import RemoteFile
 from vsodpipe.io.video import Location, stacks
 from vsodpipe.io.video.thumbnails import Change, Thumbnail, compare_thumbnails, make_thumbnail

@@ -22,7 +22,7 @@ from vsodpipe.flows.engines.resized import bypass_upscaling
 from vsodpipe.flows.output.formats import JPEG_QUALITY
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images as io_images
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.predict.inputs.video_source import VideoSource
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.progress import Reporter

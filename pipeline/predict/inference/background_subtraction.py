@@ -14,7 +14,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.predict.inference.frame_predictor import Saliency
 from vsodpipe.predict.inputs.video_source import VideoSource
 from vsodpipe.runtime.background import read_ahead

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from itertools import chain, islice, tee
 
 from vsodpipe.flows import Flow
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.predict.flow.live import PREFETCH_FRAMES, LiveFlow, VideoFlow, choose_probe_frames
 from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency
 from vsodpipe.predict.inference.frame_window import FrameWindow, FrameWithFlow, WindowReader

@@ -27,7 +27,7 @@ from torch import Tensor, nn
 
 from vsodpipe import models
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.models import layout, outputs
 from vsodpipe.models.recipe import Data, Maps, Stage
 from vsodpipe.predict import crf as dense_crf

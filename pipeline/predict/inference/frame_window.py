@@ -10,7 +10,7 @@ import torch
 
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Flow
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.predict.flow.live import FlowInputs, LiveFlow
 from vsodpipe.predict.inputs.video_source import VideoSource

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.flows import warping
 from vsodpipe.flows.engines.dis import MIN_SIDE
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 
 WORKING_SIDE = 432
 """Longer side at which frames are compared, at most; the distances below are in its pixels."""

@@ -15,7 +15,7 @@ from typing import NamedTuple, Self
 import cv2
 
 from vsodpipe.io import video as video_files
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.predict.inputs.video_source import Frame, VideoSource
 
 THUMBNAIL_SIDE = 216

@@ -6,7 +6,7 @@ from itertools import chain
 from pathlib import Path
 
 from vsodpipe.io import derived
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.video import bars
 from vsodpipe.predict.inputs import repeats, scene_check
 from vsodpipe.predict.inputs.video_source import Frame, VideoSource

@@ -9,7 +9,7 @@ import numpy as np
 
 from vsodpipe.errors import counted, few
 from vsodpipe.flows import shots
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.video import bars
 from vsodpipe.io.video.thumbnails import Change, Thumbnail, compare_thumbnails
 from vsodpipe.predict.inputs import object_motion

@@ -12,7 +12,7 @@ from vsodpipe.datasets.video_frames import read_frames
 from vsodpipe.errors import DataError
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video as video_files
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.video.bars import Bars
 
 DEFAULT_FPS = 24.0

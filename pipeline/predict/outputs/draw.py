@@ -9,8 +9,8 @@ from PIL import Image
 
 from vsodpipe.errors import DataError
 from vsodpipe.flows.colour import flow_to_picture
+from vsodpipe.io.image_arrays import quantise_maps, to_array, to_channels_last, to_rgb
 from vsodpipe.io.images import check_size
-from vsodpipe.io.images.in_memory import quantise_maps, to_array, to_channels_last, to_rgb
 from vsodpipe.predict.outputs import overlay
 
 

@@ -20,7 +20,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.io import derived
 from vsodpipe.io import images as io_images
 from vsodpipe.io.files import lock_partial_folder, remove, replace_atomically
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.video import video_writer
 from vsodpipe.predict.inference.frame_pass import PredictedFrame
 from vsodpipe.predict.inputs.video_source import VideoSource

@@ -12,7 +12,7 @@ from PIL import ImageDraw, ImageFont
 
 from vsodpipe.flows import Flow
 from vsodpipe.flows.colour import flow_to_picture
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 from vsodpipe.runtime.progress import escape_unprintable
 
 MAX_WIDTH = 2576

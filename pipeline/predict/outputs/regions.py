@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.io.images.in_memory import quantise_maps, to_array
+from vsodpipe.io.image_arrays import quantise_maps, to_array
 
 MIN_AREA = 1 / 2000
 """Share of the frame below which a region is noise."""

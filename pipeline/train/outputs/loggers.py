@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.errors import UsageError, unknown
-from vsodpipe.io.images.in_memory import Image
+from vsodpipe.io.image_arrays import Image
 
 
 class TensorBoard:

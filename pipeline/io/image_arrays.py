@@ -1,4 +1,7 @@
-"""Conversion of images in memory (numpy, torch, PIL) to arrays."""
+"""Conversion of images in memory (numpy, torch, PIL) to arrays.
+
+This module lies outside `images/`, so that importing it does not load OpenCV.
+"""
 
 from typing import Any
 
