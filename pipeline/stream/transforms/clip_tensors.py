@@ -191,7 +191,7 @@ def _convert_tensor(key: str, value: Tensor, data: Data) -> Tensor:
     if not _is_normalised(key, data):
         # a tensor, as CUDA would replace division by a number with a multiplication
         return value.float().div_(torch.full((), 255.0, device=value.device))
-    scale, shift = _compute_scale_and_shift(data.mean, data.std, pixels=1, device=value.device)
+    scale, shift = _compute_scale_and_shift(data.mean, data.std, 1, value.device)
     return value.float() * scale[:, None, None] + shift[:, None, None]
 
 

@@ -55,7 +55,7 @@ def test_damaged_shards_are_rebuilt(vsodpipe, request, monkeypatch, written, kin
     shard = output.read("img/c/1/0/0/0")
     output.write("img/c/1/0/0/0", bytes([shard[0] ^ 1]) + shard[1:])
     code, _, err = vsodpipe("store", url, "--check")
-    assert code == 2 and "faults. Run its vsodpipe pack command again" in err
+    assert code == 2 and "fault" in err and ". Run its vsodpipe pack command again" in err
     written.clear()
     code, _, err = vsodpipe(*pack)
     assert code == 0 and "rebuilding 1 damaged shard" in err and written == [1]
