@@ -399,12 +399,11 @@ def test_cuda_graphs_are_used_in_the_main_thread_only(monkeypatch):
 
 
 @pytest.mark.slow
-def test_failed_compilation_is_reported(
-    make: Callable[..., Any], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(torch._inductor.config.cpp, "cxx", ("no-such-compiler",))
+def test_failed_compilation_is_reported(make: Callable[..., Any]) -> None:
     torch._dynamo.reset()
-    with torch._inductor.config.patch(force_disable_caches=True):
+    # `monkeypatch` would delete the setting afterwards, and so break every later compilation.
+    settings = {"cpp.cxx": ("no-such-compiler",), "force_disable_caches": True}
+    with torch._inductor.config.patch(settings):
         with pytest.raises(VsodpipeError, match="compile.*--compile") as caught:
             list(make(updates=1, compile=True).clip(made_clip(6, 2, 16, 24)))
     assert "\n" not in str(caught.value)
