@@ -55,7 +55,7 @@ def read_run_record(run: Path) -> dict[str, Any]:
     """Return the content of a run's `run.json`. Raises DataError if it is invalid."""
     record = read_json(run / record_files.RUN)
     if not isinstance(record, dict):
-        raise DataError(f"{run / 'run.json'}: expected an object. Restore the file.")
+        raise DataError(f"{run / record_files.RUN}: expected an object. Restore the file.")
     return record
 
 

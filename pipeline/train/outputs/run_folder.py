@@ -79,7 +79,7 @@ def check_recipe(job: Job, saved: checkpoint.Checkpoint, reporter: Reporter) -> 
         raise UsageError(
             f"{job.run}: recipe.toml has changed since this run was trained: {changes}. "
             "Restore it, or start a new run: "
-            f"{shell('--recipe', job.run / 'recipe.toml', '--init', job.run)}"
+            f"{shell('--recipe', job.run / record_files.RECIPE, '--init', job.run)}"
         )
 
 
