@@ -1,5 +1,6 @@
 """The flow of any video, frame by frame."""
 
+import warnings
 from collections.abc import Iterator
 from typing import Any
 
@@ -42,4 +43,10 @@ def optical_flow(
     """
     if not hasattr(engine, "clip"):
         engine = flows.create(engine, **options)
+    elif options:
+        warnings.warn(
+            f"optical_flow ignores {', '.join(options)}, because the engine is already created. "
+            "Pass the options to vsodpipe.flows.create, or pass the engine's name.",
+            stacklevel=2,
+        )
     return engine.clip(read_frames(video), direction, gap)

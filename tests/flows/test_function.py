@@ -108,3 +108,10 @@ def test_a_checkpoint_never_runs_code(
         saved.provenance["flow_records"] = {"TINY_train": {"engine": record}}
         with pytest.raises(VsodpipeError, match="--engine FILE.py"):
             flow_settings.choose_engine(saved, None, {})
+
+
+def test_options_beside_a_created_engine_give_a_warning():
+    frames = np.zeros((2, 32, 32, 3), np.uint8)
+    with pytest.warns(UserWarning, match="ignores max_side"):
+        (flow,) = optical_flow(frames, flows.create("dis"), max_side=16)
+    assert flow.shape == (32, 32, 2)
