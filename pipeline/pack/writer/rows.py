@@ -101,7 +101,7 @@ def fetch_stored_rows(parts: Sequence[StoredRows]) -> dict[StoredRows, FetchedRo
     """
     if not parts:
         return {}
-    store = _open_store(parts[0].url, parts[0].fingerprint)
+    store = open_unchanged_store(parts[0].url, parts[0].fingerprint)
     indices_by_array: dict[str, set[int]] = {}
     for part in parts:
         for array in list_copied_arrays(store, part.arrays):
@@ -121,7 +121,7 @@ def fetch_stored_rows(parts: Sequence[StoredRows]) -> dict[StoredRows, FetchedRo
 
 
 @lru_cache(maxsize=1)
-def _open_store(url: str, fingerprint: str) -> Store:
+def open_unchanged_store(url: str, fingerprint: str) -> Store:
     """Open a store. Raises DataError if it has another fingerprint."""
     store = Store(url, allow_damage=True)  # a repair copies what is intact
     if store.fingerprint != fingerprint:

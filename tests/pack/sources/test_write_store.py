@@ -87,6 +87,39 @@ def test_every_key_keeps_its_values():
         assert np.array_equal(read(key.replace(":", ".")), values)
 
 
+def make_binary_video():
+    video = make_video(1)
+    return {"img": video["img"], "gt": {1: video["object_ids"][1] > 0}}
+
+
+def test_binary_masks_get_the_id_1_beside_object_ids():
+    dog = make_binary_video()
+    write({"cat": make_video(), "dog": dog})
+    samples = vp.VideoDataset(URL, keys=("gt", "object_ids"), videos=["dog"])
+    assert len(samples) == 1 and samples[0]["has_object_ids"]
+    assert np.array_equal(samples[0]["object_ids"].squeeze(), dog["gt"][1])
+    assert Store(URL).has("object_ids")[6:].tolist() == Store(URL).annotated(1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("url", [URL, "lab_train.h5"])
+def test_the_ids_of_binary_masks_do_not_depend_on_the_order_of_calls(url):
+    videos = {"dog": make_binary_video(), "cat": make_video()}
+    write({"dog": videos["dog"]}, url, size=16)
+    binary_fingerprint = Store(url).fingerprint
+    write({"cat": videos["cat"]}, url, size=16)  # the masks of the dog are only in the store
+    fresh = f"fresh/{url}"
+    write(videos, fresh, size=16)
+    assert Store(url).fingerprint == Store(fresh).fingerprint
+    ids = Store(url).read(0, 1, "object_ids")
+    assert ids.any() and np.array_equal(ids, Store(fresh).read(0, 1, "object_ids"))
+    assert write({"dog": videos["dog"]}, url, size=16)["kept"]
+    with pytest.raises(vp.VsodpipeError, match="video cat: would lose its stored object_ids"):
+        write({"cat": videos["dog"]}, url, size=16)
+    write({}, url, remove="cat", size=16)
+    assert Store(url).fingerprint == binary_fingerprint
+
+
 def test_given_flow_is_scaled_with_the_frames():
     flow = np.broadcast_to(np.float32([4, -2]), (6, *SIZE, 2))
     write({"cat": {**make_video(), "flow": flow}}, size=(16, 10))

@@ -25,11 +25,16 @@ from vsodpipe.pack.writer.rows import (
     ReadContext,
     Row,
     RowReader,
+    StoredRows,
+    open_unchanged_store,
     resize_frame,
     scale_flow,
 )
 from vsodpipe.store import shards
+from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import Size
+
+_ID_DTYPE = get_array("object_ids").role.dtype
 
 
 @dataclass(frozen=True)
@@ -103,9 +108,33 @@ class ColumnRows(RowReader):
                 row[array] = Cell(flow_to_picture(resized))
             elif array == "gt" and self.part.column.key == "object_ids":
                 row[array] = Cell((resized > 0).view(np.uint8))
+            elif array == "object_ids" and self.part.column.key == "gt":
+                row[array] = Cell(resized.astype(_ID_DTYPE))
             else:
                 row[array] = Cell(resized)
         return row
+
+
+@dataclass(frozen=True, slots=True)
+class StoredMaskIDs(RowReader):
+    """Reads binary masks from the existing store, and yields them as object IDs."""
+
+    masks: StoredRows
+
+    def read_rows(
+        self, context: ReadContext, size: Size, decoded: Iterator[Image]
+    ) -> Iterator[LazyRow]:
+        """Yield for each frame a function that returns its IDs. The masks have `size` already."""
+        store = open_unchanged_store(self.masks.url, self.masks.fingerprint)
+        return (partial(self._read_row, store, index) for index in self.masks.indices)
+
+    def _read_row(self, store: Store, index: int) -> Row:
+        if not store.has("gt")[index]:
+            return {}
+        shape, dtype = store.frame_shape("gt", index)
+        masks = np.empty((1, *shape), dtype)
+        store.read_into([index], "gt", masks)
+        return {"object_ids": Cell(masks[0].astype(_ID_DTYPE))}
 
 
 def plan_rows(

@@ -7,7 +7,7 @@ what one video has under one key, such as `gt`.
 import hashlib
 from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import numpy as np
@@ -19,12 +19,15 @@ from vsodpipe.io import images
 from vsodpipe.io.video.thumbnails import Change
 from vsodpipe.pack.sources.decoded.naming import clean_name
 from vsodpipe.pack.sources.memory.columns import Column, Videos, is_mapping, parse_key
+from vsodpipe.pack.writer.rows import StoredRows
 from vsodpipe.provenance.records.store_record import MemorySettings
 from vsodpipe.store import shards
 from vsodpipe.store.settings import MAX_VIDEO_FRAMES, PackSettings, Size
 
 ABSENT = -1
 """The checksum of a frame that a sparse column does not have."""
+_FROM_MASKS = "gt:"
+"""The prefix of the hash of object IDs that are derived from binary masks."""
 
 
 @dataclass(frozen=True)
@@ -50,6 +53,13 @@ class MemoryVideo:
     """For each array, which stored frames have it."""
     columns: Mapping[str, ScannedColumn] = field(default_factory=dict, compare=False)
     """The column from which each array is made; empty if only the store has the video."""
+    stored_masks: StoredRows | None = field(default=None, compare=False)
+    """Where the store has the masks of a video without `columns`."""
+
+    @property
+    def has_given_ids(self) -> bool:
+        """Whether the user has passed `object_ids`, as opposed to none or only binary masks."""
+        return not self.hashes.get("object_ids", _FROM_MASKS).startswith(_FROM_MASKS)
 
     @property
     def count(self) -> int:
@@ -142,6 +152,32 @@ def scan_video(
         present={array: column.checksums != ABSENT for array, column in by_array.items()},
         columns=by_array,
     )
+
+
+def complete_object_ids(videos: Sequence[MemoryVideo]) -> list[MemoryVideo]:
+    """Return `videos` with the ID 1 for binary masks, if any video has object IDs of its own.
+
+    This is what `pack` does for mask files. If no video has IDs of its own any more, the derived
+    IDs are dropped, so that the store does not depend on the order of its updates.
+    """
+    has_given_ids = any(video.has_given_ids for video in videos)
+    completed = []
+    for video in videos:
+        if "gt" in video.hashes and not video.has_given_ids:
+            hashes = dict(video.hashes)
+            present = dict(video.present)
+            columns = dict(video.columns)
+            if has_given_ids:
+                hashes["object_ids"] = _FROM_MASKS + hashes["gt"]
+                present["object_ids"] = present["gt"]
+                if columns:
+                    columns["object_ids"] = columns["gt"]
+            else:
+                hashes.pop("object_ids", None)
+                present.pop("object_ids", None)
+            video = replace(video, hashes=hashes, present=present, columns=columns)
+        completed.append(video)
+    return completed
 
 
 def _compute_checksums(frames: Iterable[NDArray[Any]]) -> NDArray[np.int64]:

@@ -8,7 +8,7 @@ has under one key, such as `videos["cat"]["gt"]`.
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from vsodpipe.arrays import get_array, sort_names
 from vsodpipe.errors import DataError, UsageError
@@ -20,9 +20,9 @@ from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, Sou
 from vsodpipe.pack.sources.decoded.naming import clean_name
 from vsodpipe.pack.sources.memory import scan
 from vsodpipe.pack.sources.memory.columns import Column, Videos
-from vsodpipe.pack.sources.memory.rows import plan_rows
+from vsodpipe.pack.sources.memory.rows import StoredMaskIDs, plan_rows
 from vsodpipe.pack.sources.memory.scan import MemoryVideo
-from vsodpipe.pack.writer.rows import ReadContext, RowReader
+from vsodpipe.pack.writer.rows import ReadContext, RowReader, StoredRows
 from vsodpipe.provenance.records.store_record import MemorySettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
@@ -95,7 +95,7 @@ class MemorySource:
                     frame_count += video.count
                     check_frame_count(frame_count)
                 counter.advance()
-        videos = list(by_name.values())
+        videos = scan.complete_object_ids(list(by_name.values()))
         _check_roles(videos)
         has_same_skipped = [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
         is_stored = videos == stored and has_same_skipped
@@ -123,9 +123,13 @@ class MemorySource:
     ) -> list[RowReader]:
         """Return readers for `arrays` of the stored frames `start` to `stop` - 1.
 
-        Raises DataError for a video that the user has not passed this time. The writer asks for
-        such a video only if its stored frames are damaged.
+        Of a video that the user has not passed this time, only the object IDs of its binary masks
+        can be made. The writer asks for other arrays only if they are damaged in the store, which
+        raises DataError.
         """
+        if video.stored_masks and set(arrays) == {"object_ids"} and not video.has_given_ids:
+            indices = video.stored_masks.indices[start:stop]
+            return [StoredMaskIDs(replace(video.stored_masks, indices=indices))]
         if not video.columns:
             raise DataError(
                 f"video {video.name}: is damaged in the store. Pass it to vsodpipe.write_store "
@@ -222,6 +226,7 @@ def _load_video(store: Store, record: derived.Record, number: int) -> MemoryVide
     hashes = {
         array: record.inputs[_make_input_key(name, array)] for array in ("img", *recorded_arrays)
     }
+    masks = StoredRows(store.url, store.fingerprint, ("gt",), range(rows.start, rows.stop))
     return MemoryVideo(
         name=name,
         size=store.size(number),
@@ -229,6 +234,7 @@ def _load_video(store: Store, record: derived.Record, number: int) -> MemoryVide
         cuts=tuple(store.cuts(number)),
         hashes=hashes,
         present={array: store.has(array)[rows] for array in hashes},
+        stored_masks=masks if "gt" in hashes else None,
     )
 
 
@@ -237,6 +243,8 @@ def _check_kept_arrays(stored: MemoryVideo, columns: Mapping[str, Column]) -> No
     given_keys = {column.array.key for column in columns.values()}
     if "object_ids" in given_keys:
         given_keys.add("gt")
+    if not stored.has_given_ids:  # any stored IDs are derived again from the masks
+        given_keys.add("object_ids")
     for array in map(get_array, stored.hashes):
         if array.origin != "engine" and array.key not in given_keys:
             raise DataError(
