@@ -152,11 +152,13 @@ def _find_masks(
     inherited_options = []
     if options.masks is None and choice.pattern is not None:
         inherited_options += ["--masks", shorten_location(choice.pattern)]
+    if options.masks is None and choice.ignores_nearby:
+        inherited_options += ["--masks", mask_choices.NO_MASKS]
     if options.unlabelled is None and choice.unlabelled == "empty":
         inherited_options += ["--unlabelled", "empty"]
     if inherited_options:
         context.reporter.say(f"note: the store keeps {shell(*inherited_options)}")
-    source = options.masks or choice.pattern
+    source = mask_choices.NO_MASKS if choice.ignores_nearby else options.masks or choice.pattern
     if source is None and context.frame_list is not None:  # its rows name the masks
         return discovery.videos
     is_named = options.masks is not None

@@ -47,7 +47,7 @@ class MaskChoice(BaseModel):
     With `empty`, frames without a mask file get an empty mask, and so count as background.
     """
     ignores_nearby: bool = False
-    """Whether the command had `--masks none`, so that masks beside the videos were not used."""
+    """Whether the command had or inherited `--masks none`, and so did not search for masks."""
     file_count: int = 0
     """The number of local files that the pattern has matched."""
     names_hash: str = ""
@@ -64,11 +64,11 @@ class MaskChoice(BaseModel):
         return all(any(contains(old, new) for old in folders_and_globs) for new in new_sources)
 
     def is_extended_by(self, sources: Sequence[str]) -> bool:
-        """Return whether `sources` include all earlier arguments, and the pattern suits new videos.
+        """Return whether `sources` include all earlier arguments, and `--masks` suits new videos.
 
         For example, the shell expands `clips/*.mp4` to more arguments once a video is added.
         """
-        suits_any_video = self.pattern is not None and _VIDEO_PLACEHOLDER in self.pattern
+        suits_any_video = self.ignores_nearby or _VIDEO_PLACEHOLDER in (self.pattern or "")
         return suits_any_video and set(self.sources) <= set(sources)
 
     def has_other_files(self) -> bool:
@@ -98,6 +98,8 @@ def read_choices(url: str, attributes: Mapping[str, Any]) -> list[MaskChoice]:
     locate = Relocator(url).locate_argument
     for choice in choices:
         choice.sources = list(map(locate, choice.sources))
+        if choice.ignores_nearby:  # earlier versions kept the previous value of `--masks` too
+            choice.pattern = choice.export = None
         if choice.pattern:
             choice.pattern = locate(choice.pattern)
         if choice.export:
@@ -125,7 +127,8 @@ def inherit_choice(
         old for old in stored_choices if old.covers(sources) or old.is_extended_by(sources)
     ]
     earlier_choice = related_choices[-1] if related_choices else MaskChoice(sources=[])
-    if masks is None or masks == NO_MASKS:  # no new masks are named, so the earlier ones stay
+    if masks is None:
+        choice.ignores_nearby = earlier_choice.ignores_nearby
         choice.pattern = earlier_choice.pattern
         choice.export = earlier_choice.export
     elif patterns.is_pattern(masks) and redact(masks) == masks:

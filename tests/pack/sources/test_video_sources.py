@@ -63,9 +63,33 @@ def test_class_folders_and_their_masks(pack, place):
 def test_masks_beside_the_videos_can_be_ignored(pack):
     write_video("clips/a.mp4", 0)
     write_masks("masks/a", [0], SIZE)
+    assert "has masks of 1 video" in pack("clips", out="with_masks.zarr")
     pack("clips", "--masks", "none")
     assert read_masks() == {"a": {}}
-    assert "has masks of 1 video" in pack("clips") and read_masks() == {"a": {0: 0}}
+    assert "keeps --masks none" in pack("clips") and read_masks() == {"a": {}}
+    pack("clips", "--masks", "masks")
+    assert read_masks() == {"a": {0: 0}} and "keeps --masks" not in pack("clips")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("source", ["clips", "clips/*.mp4"])
+def test_masks_none_replaces_an_earlier_pattern(pack, vsodpipe, source):
+    def pack_clips(*options):
+        return pack(*sorted(map(str, Path().glob(source))), *options)
+
+    pattern = "truth/{video}/{frame}.png"
+    write_video("clips/a.mp4", 0)
+    write_masks("truth/a", [0], SIZE)
+    pack_clips("--masks", pattern)
+    pack_clips("--masks", "none")
+    write_masks("truth/b", [1], SIZE)
+    assert "OUTDATED" not in "".join(vsodpipe("trace", "s.zarr")[1:])
+    write_video("clips/b.mp4", 1)
+    assert "keeps --masks none" in pack_clips()
+    assert read_masks() == {"a": {0: 0}, "b": {}}
+    pack_clips("--masks", pattern)
+    assert "keeps --masks 'truth/" in pack_clips()
+    assert read_masks() == {"a": {0: 0}, "b": {1: 1}}
 
 
 @pytest.mark.slow
