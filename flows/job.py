@@ -11,7 +11,6 @@ from contextlib import nullcontext
 from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
@@ -31,6 +30,7 @@ from vsodpipe.flows.engine_options import EngineOptions
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import continuation
+from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.flows.timing import advice, estimate
 from vsodpipe.io import archive
 from vsodpipe.runtime import cluster as clusters
@@ -66,7 +66,7 @@ class FlowSummary:
     """Videos finished by earlier runs or other processes."""
     folders: tuple[Path, ...]
     """All flow folders by video, flow images first."""
-    record: dict[str, Any]
+    record: FlowMetadata
     """The flow.json of the first format."""
     largest: float
     """Largest computed motion in pixels."""

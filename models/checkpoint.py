@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import torch
 from torch import nn
@@ -15,9 +15,10 @@ from torch import nn
 from vsodpipe import __version__, models, record_files
 from vsodpipe.errors import UsageError, WeightsError, check_local, shell, unknown
 from vsodpipe.io import torch_file
-from vsodpipe.io.files import read_json, replace_atomically
+from vsodpipe.io.files import replace_atomically
 from vsodpipe.io.torch_file import plain_state, strip_wrapper_prefixes
 from vsodpipe.models import recipe
+from vsodpipe.models.provenance import TrainingProvenance, read_run_json
 
 __all__ = ["load_published", "save_published"]
 
@@ -41,8 +42,8 @@ class Checkpoint:
     state_dict: dict[str, torch.Tensor]
     training: dict[str, Any]
     """State for resuming: position, optimiser, scaler; and `progress`, see `trained`."""
-    provenance: dict[str, Any]
-    """Fingerprints of manifest, flow and initial weights, the training videos and the version."""
+    provenance: TrainingProvenance
+    """What the network was trained on; empty for published weights."""
     is_plain: bool = False
     """Whether this is only a state dict of the user's own network; `stage` then has defaults."""
 
@@ -57,7 +58,7 @@ def save(
     stage: recipe.Stage,
     network: nn.Module,
     training: dict[str, Any],
-    provenance: dict[str, Any],
+    provenance: TrainingProvenance,
 ) -> None:
     """Write the weights of `network` to `file`, by atomic rename.
 
@@ -101,7 +102,7 @@ def locate(path: Path) -> Path:
     check_local("checkpoint", path)
     if path.is_dir():
         last = path / "checkpoints" / "last.pt"
-        metadata = read_json(path / record_files.RUN) if (path / record_files.RUN).is_file() else {}
+        metadata = read_run_json(path) if (path / record_files.RUN).is_file() else {}
         stages = metadata.get("stages") if isinstance(metadata, dict) else None
         if isinstance(stages, list) and stages:
             best = last.with_name(f"{Path(str(stages[-1])).name[:200]}-best.pt")
@@ -204,12 +205,17 @@ def read_without_code(path: Path) -> Checkpoint:
         return read(file, None)
     try:
         stage = recipe.Stage(name=content["stage"]["name"], network=None, data=recipe.Data())
-        state, training, origin = (
-            dict(content[k]) for k in ("state_dict", "training", "provenance")
-        )
-        return Checkpoint(file, str(content["model"]), stage, state, training, origin)
+        state = dict(content["state_dict"])
+        training = dict(content["training"])
+        provenance = _copy_provenance(content)
+        return Checkpoint(file, str(content["model"]), stage, state, training, provenance)
     except (KeyError, TypeError, ValueError) as error:
         raise WeightsError(f"{file}: invalid checkpoint ({error}).") from error
+
+
+def _copy_provenance(content: Mapping[str, Any]) -> TrainingProvenance:
+    """Return the provenance in the `content` of a checkpoint file. Its keys are not validated."""
+    return cast(TrainingProvenance, dict(content["provenance"]))
 
 
 def _get_default_stage(model: str) -> recipe.Stage:
@@ -237,7 +243,7 @@ def _parse_checkpoint(file: Path, content: dict[str, Any], model: str) -> Checkp
         stage = replace(stage, network=recipe.without_backbone_weights(stage.network))
         state = {key: value.detach() for key, value in content["state_dict"].items()}
         return Checkpoint(
-            file, model, stage, state, dict(content["training"]), dict(content["provenance"])
+            file, model, stage, state, dict(content["training"]), _copy_provenance(content)
         )
     except (KeyError, TypeError, ValueError, AttributeError, RuntimeError, UsageError) as error:
         raise WeightsError(

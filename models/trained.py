@@ -1,18 +1,14 @@
 """Training data and progress of a checkpoint.
 
-`vsodpipe train` saves both in every checkpoint as plain values:
-
-    provenance["trained_on"]   stage -> dataset -> video -> fingerprint of its frames, or None if
-                               unknown; also in run.json
-    provenance["validated_on"] the same for the videos that choose the best checkpoint
-    training["progress"]       epoch, epochs, the following stages, and whether the stage has ended
+`vsodpipe train` saves both in every checkpoint as plain values: the videos in its
+`TrainingProvenance`, and a `Progress` in `training["progress"]`.
 """
 
 import hashlib
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import TypedDict
 
 import torch
 from torch import Tensor
@@ -21,14 +17,25 @@ from vsodpipe.errors import DataError, WeightsError
 from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import checkpoint
+from vsodpipe.models.provenance import VideoHashes
 
-Videos = dict[str, str | None]
-"""Video -> fingerprint of its frames; None if unknown."""
 INITIAL_WEIGHTS = "initial weights"
 """Stage name for the training data of weights from `--init`."""
 MAX_SHARED_FRACTION = 0.1
 """A video counts as trained on if more than this fraction of its frames are training frames. A few
 equal frames, such as black ones, prove nothing."""
+
+
+class Progress(TypedDict):
+    """How far the training had got when a checkpoint was saved."""
+
+    epoch: float
+    """The number of finished epochs of the stage, with a fraction."""
+    epochs: int
+    following: list[str]
+    """The names of the remaining stages."""
+    ended: bool
+    """Whether the stage has finished. Its best weights can be from an earlier epoch."""
 
 
 def weights_sha256(state: Mapping[str, Tensor]) -> str:
@@ -40,16 +47,16 @@ def weights_sha256(state: Mapping[str, Tensor]) -> str:
     return digest.hexdigest()
 
 
-def read_training_videos(files: Sequence[Path]) -> dict[str, Videos]:
+def read_training_videos(files: Sequence[Path]) -> dict[str, VideoHashes]:
     """Return dataset -> videos that the weights in `files` were trained on, if known."""
-    by_dataset: dict[str, Videos] = {}
+    by_dataset: dict[str, VideoHashes] = {}
     for file in files:
         content = checkpoint.load(file)
         provenance = content.get("provenance") if isinstance(content, Mapping) else None
         recorded = provenance.get("trained_on") if isinstance(provenance, Mapping) else None
         for datasets in recorded.values() if isinstance(recorded, Mapping) else ():
-            for dataset, own in datasets.items():
-                by_dataset.setdefault(dataset, {}).update(own)
+            for dataset, videos in datasets.items():
+                by_dataset.setdefault(dataset, {}).update(videos)
     return by_dataset
 
 
@@ -63,11 +70,11 @@ def find_seen_videos(saved: checkpoint.Checkpoint, source: Source, split: Split)
     if recorded is None:
         published = split.dataset in saved.stage.data.datasets
         return [video.name for video in split.videos] if published else []
-    by_dataset: dict[str, Videos] = {}
+    by_dataset: dict[str, VideoHashes] = {}
     try:
         for stage, datasets in recorded.items():
-            for dataset, own in datasets.items():
-                by_dataset.setdefault(dataset, {}).update(own)
+            for dataset, videos in datasets.items():
+                by_dataset.setdefault(dataset, {}).update(videos)
             if stage == saved.stage.name:
                 break
         copies = find_common_videos(by_dataset, source, split)
@@ -90,17 +97,19 @@ def find_selection_videos(saved: checkpoint.Checkpoint, source: Source, split: S
         return []
     try:
         names = saved.provenance.get("best_chosen_on", {}).get(saved.stage.name, {})
-        known: dict[str, Videos] = {name: dict.fromkeys(videos) for name, videos in names.items()}
+        known: dict[str, VideoHashes] = {
+            name: dict.fromkeys(videos) for name, videos in names.items()
+        }
         known |= saved.provenance.get("validated_on", {}).get(saved.stage.name, {})
         return find_common_videos(known, source, split)
     except (AttributeError, TypeError, ValueError) as error:
         raise WeightsError(f"{saved.file}: corrupt record of its validation data.") from error
 
 
-def find_common_videos(known: Mapping[str, Videos], source: Source, split: Split) -> list[str]:
+def find_common_videos(known: Mapping[str, VideoHashes], source: Source, split: Split) -> list[str]:
     """Return the videos of `split` that are in `known` (dataset -> videos), including copies."""
     names = {*known.get(split.dataset, ()), *known.get(split.original_name, ())}
-    frames = {digest for own in known.values() for digest in own.values() if digest}
+    frames = {digest for videos in known.values() for digest in videos.values() if digest}
     return [
         n
         for n, digest in hashing.hash_images_per_video(source, split).items()
@@ -126,7 +135,7 @@ def count_shared_frames(source: Source, training: Sequence[Split], split: Split)
     return counts
 
 
-def _find_unchanged(known: Mapping[str, Videos], source: Source) -> list[Split]:
+def _find_unchanged(known: Mapping[str, VideoHashes], source: Source) -> list[Split]:
     """Return the videos in `known` that the manifest has with the same frames."""
     splits = []
     for split in source.manifest.datasets:
@@ -144,17 +153,14 @@ def _find_unchanged(known: Mapping[str, Videos], source: Source) -> list[Split]:
 
 def describe_progress(
     epoch: float, epochs: int, following: Sequence[str], *, ended: bool
-) -> dict[str, Any]:
-    """Return the progress record after `epoch` of `epochs`, with the remaining stages.
-
-    `ended` marks a finished stage, whose best weights can be from an earlier epoch.
-    """
+) -> Progress:
+    """Return the progress record after `epoch` of `epochs`, with the remaining stages."""
     return {"epoch": epoch, "epochs": epochs, "following": list(following), "ended": ended}
 
 
 def describe_unfinished(saved: checkpoint.Checkpoint) -> str | None:
     """Return text such as `epoch 2 of 400` for unfinished training, else None."""
-    recorded = saved.training.get("progress")
+    recorded: Progress | None = saved.training.get("progress")
     if recorded is None:
         return None
     try:

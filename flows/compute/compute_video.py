@@ -29,9 +29,8 @@ from vsodpipe.flows.engines.resized import unwrap_engine
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.output.formats import OCCLUSION, SIXTEEN_BIT_FORMATS, Entry
 from vsodpipe.flows.output.motion_limit import MotionLimiter
-from vsodpipe.flows.records import integrity
-from vsodpipe.flows.records.cuts import CUTS
 from vsodpipe.flows.records.journal import Checkpoint
+from vsodpipe.flows.records.record import get_details
 from vsodpipe.io.fingerprints import read_fingerprint
 from vsodpipe.io.images import MAX_PIXELS
 from vsodpipe.io.video.thumbnails import Change
@@ -132,12 +131,12 @@ def _summarise_finished_draft(video: VideoFiles, checkpoint: Checkpoint) -> Writ
 
 def _complete_record(folder: OpenOutput, video: VideoFiles, written_flow: WrittenFlow) -> None:
     """Add the number of entries, the cuts and a hash of the files to the folder's flow.json."""
-    facts = folder.record.made
+    facts = get_details(folder.record)
     if written_flow.entry_count:
         facts["entries"] = written_flow.entry_count
-    facts[CUTS] = written_flow.cuts.get(video.name, [])
+    facts["cuts"] = written_flow.cuts.get(video.name, [])
     files = index_video_flow_files(video, folder.output.format_name, folder.draft)
-    facts[integrity.CONTENT] = read_fingerprint(files)
+    facts["content"] = read_fingerprint(files)
 
 
 def find_video_cuts(video: VideoFiles) -> list[str]:

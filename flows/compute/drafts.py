@@ -13,7 +13,6 @@ from pathlib import Path
 
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import VideoFiles
-from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import DataError
 from vsodpipe.flows.compute import pairs as flow_pairs
 from vsodpipe.flows.compute.video_plan import (
@@ -64,7 +63,7 @@ def open_drafts(
     for output in sorted(todo, key=lambda output: output.folder):
         record = flow_record.make_derived_record({**output.metadata, "source": source_digests})
         if options.engine_files:
-            record.made[flow_hints.FILES] = options.engine_files
+            flow_record.get_details(record)["files"] = options.engine_files
         hash_inputs = partial(hash_sources, video)
         is_whole = partial(is_intact, video, output, force=True)
         record_file = output.record_file

@@ -23,6 +23,7 @@ from vsodpipe.flows.output import shared_folder
 from vsodpipe.flows.output.formats import OUTPUT_FORMATS
 from vsodpipe.flows.records import integrity
 from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.record import FlowMetadata, FlowSettings
 from vsodpipe.io import derived
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import is_being_made
@@ -36,7 +37,7 @@ class Output:
     format_name: str
     way: flow_pairs.Way
     folder: Path
-    metadata: dict[str, Any]
+    metadata: FlowMetadata
     shared_video_name: str = ""
     """The name of the video if all videos share the folder; otherwise empty."""
 
@@ -66,7 +67,7 @@ def list_outputs(
     folders_to_write = []
     for way in options.directions:
         for form in options.output_forms:
-            settings = {
+            settings: FlowSettings = {
                 "version": 1,
                 "engine": dict(engine_fingerprint),
                 "direction": way,
@@ -78,10 +79,13 @@ def list_outputs(
             if not OUTPUT_FORMATS[form].is_flow_image:
                 del settings["colour"]
             suffix = ("_BACKWARD" if way == "backward" else "") + OUTPUT_FORMATS[form].folder_suffix
-            record = flow_record.add_fingerprint(settings)
+            metadata: FlowMetadata = {
+                **settings,
+                "fingerprint": flow_record.hash_settings(settings),
+            }
             shared_video_name = video.flow_inner if video.is_flat and not suffix else ""
             folders_to_write.append(
-                Output(form, way, video.flow_beside(suffix), record, shared_video_name)
+                Output(form, way, video.flow_beside(suffix), metadata, shared_video_name)
             )
     return tuple(folders_to_write)
 
@@ -168,9 +172,8 @@ def plan_tasks(
         frames = video_files.length(video.file) if video.file else len(video.frames)
         tasks.append(FlowTask(video, all_outputs, todo, count_entries(frames, options)))
     for task in tasks:
-        if (
-            task.pending_outputs and task.video.file is None
-        ):  # only reading a video file tells its length
+        # The length of a video file is only known once it has been read.
+        if task.pending_outputs and task.video.file is None:
             check_length(task.video, len(task.video.frames), options)
     return tasks
 
@@ -228,7 +231,7 @@ def is_intact(
     if not _has_all_entries(video, output, record):
         return False
     files = index_video_flow_files(video, output.format_name, output.folder)
-    recorded_hash = record.made.get(integrity.CONTENT)
+    recorded_hash = flow_record.get_details(record).get("content")
     if recorded_hash is None:  # the record has no hash of the files
         if force or any(file.stat().st_size == 0 for file in files.values()):
             return integrity.is_decodable(output.folder, output.format_name, files)
@@ -257,7 +260,7 @@ def _has_all_entries(video: VideoFiles, output: Output, record: derived.Record) 
         file.stem for file in output.folder.glob(f"*{OUTPUT_FORMATS[output.format_name].extension}")
     }
     if video.file:
-        return len(stems) >= record.made.get("entries", 0)
+        return len(stems) >= flow_record.get_details(record).get("entries", 0)
     first, last = flow_pairs.get_frame_range(
         len(video.frames), output.way, output.metadata["gap"], output.metadata["tail"]
     )

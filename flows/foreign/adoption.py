@@ -22,12 +22,16 @@ from vsodpipe.flows.foreign import alignment, conversion
 from vsodpipe.flows.foreign.vector_files import detect_format, read_vectors
 from vsodpipe.flows.output import shared_folder
 from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.io import images
 from vsodpipe.runtime.progress import Counter, Reporter
 
 T = TypeVar("T")
 
-UNKNOWN_METADATA = {"engine": {"engine": "unknown"}, "fingerprint": "published-pictures"}
+UNKNOWN_METADATA: FlowMetadata = {
+    "engine": {"engine": "unknown"},
+    "fingerprint": "published-pictures",
+}
 """The record for flow images without a flow.json."""
 _FORWARD_NAME = re.compile(r"(?i)(^|[_.-])(f|fw|fwd|forward)([_.-]|$)")
 _BACKWARD_NAME = re.compile(r"(?i)(^|[_.-])(b|bw|bwd|backward)([_.-]|$)")
@@ -39,7 +43,7 @@ class FoundFlow:
     """A dataset with flow, and the record of each video."""
 
     dataset: Dataset
-    records: dict[str, dict[str, Any] | None]
+    records: dict[str, Mapping[str, Any] | None]
     """Video name -> the metadata of its flow; None if the video has no flow."""
     repeating_video_count: int
     """Number of videos with N - 1 flows for N frames, where one frame reuses its neighbour's."""
@@ -55,8 +59,8 @@ def find_existing_flow(dataset: Dataset, reporter: Reporter) -> FoundFlow:
     Raises:
         DataError: If frames lack flow, or flow files match no frame.
     """
-    records = {
-        video.name: flow_record.read_metadata(video.flow_folder, video.name)
+    records: dict[str, Mapping[str, Any] | None] = {
+        video.name: flow_record.read_flow_metadata(video.flow_folder, video.name)
         for video in dataset.videos
     }
     foreign_files = _collect_files_by_video([v for v in dataset.videos if records[v.name] is None])
@@ -89,7 +93,7 @@ def _find_alternative_folders(dataset: Dataset) -> list[str]:
 def _adopt_alternative_folder(dataset: Dataset, name: str, reporter: Reporter) -> FoundFlow:
     """Attach the flow in the folders called `name`. If it does not fit, warn and attach nothing."""
     videos = [replace(v, flow_base=v.flow_base.with_name(name)) for v in dataset.videos]
-    records: dict[str, dict[str, Any] | None] = {video.name: None for video in videos}
+    records: dict[str, Mapping[str, Any] | None] = {video.name: None for video in videos}
     try:
         flow = _attach_flow(dataset, dict(records), _collect_files_by_video(videos), reporter)
     except DataError as error:
@@ -121,7 +125,7 @@ def _collect_files_by_video(videos: Sequence[VideoFiles]) -> dict[str, list[Path
 
 def _attach_flow(
     dataset: Dataset,
-    records: dict[str, dict[str, Any] | None],
+    records: dict[str, Mapping[str, Any] | None],
     foreign_files: Mapping[str, list[Path]],
     reporter: Reporter,
 ) -> FoundFlow:
@@ -245,7 +249,7 @@ def _convert_to_images(
     needs_fitting: bool,
     counter: Counter,
     say: Callable[[str], None],
-) -> tuple[dict[str, Path], dict[str, Any]]:
+) -> tuple[dict[str, Path], Mapping[str, Any]]:
     """Return frame name -> flow image for one video, and the metadata of these images.
 
     Vector files are always converted. Images are used as they are, unless `needs_fitting` says that

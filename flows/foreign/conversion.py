@@ -8,7 +8,6 @@
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.errors import DataError
@@ -19,6 +18,7 @@ from vsodpipe.flows.foreign.foreign_size import Change, Size
 from vsodpipe.flows.foreign.vector_files import detect_format, read_vectors
 from vsodpipe.flows.output.formats import FLOW_FORMATS, JPEG_QUALITY
 from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.record import FlowMetadata, FlowSettings
 from vsodpipe.io import derived, images
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.runtime.background import map_in_threads
@@ -66,9 +66,7 @@ def fit_flow_images(
             # Two txt lists may select different frames of a video, so each selection gets a
             # folder that is named by its hash.
             files = (f"{frame} {file.name}" for frame, file in flows.items())
-            selection_hash = flow_record.add_fingerprint({"size": size, "files": [*files]})[
-                "fingerprint"
-            ]
+            selection_hash = flow_record.hash_settings({"size": size, "files": [*files]})
             record_file = (
                 file.parent / record_files.FITTED_FOLDER / selection_hash / record_files.FITTED_FLOW
             )
@@ -82,7 +80,7 @@ def convert_flow(
     record_file: Path,
     counter: Counter,
     say: Callable[[str], None],
-) -> tuple[dict[str, Path], dict[str, Any]]:
+) -> tuple[dict[str, Path], FlowMetadata]:
     """Convert the flow files of one video to flow images, unless an earlier result is up to date.
 
     Args:
@@ -97,19 +95,24 @@ def convert_flow(
     """
     vector_format = detect_format(next(iter(flows.values())))
     suffix = "jpg" if vector_format else "png"  # images are not compressed a second time
-    settings = {
+    settings: FlowSettings = {
         "version": 1,
         "engine": {"engine": "unknown"},
         "made_from": vector_format or "images",
-        **({"colour": "frame"} if vector_format else {}),
-        "format": FLOW_FORMATS[suffix].description,
     }
+    if vector_format:
+        settings["colour"] = "frame"
+    settings["format"] = FLOW_FORMATS[suffix].description
 
     def hash_sources() -> dict[str, str]:
         names = (file.name for file in flows.values())
         return dict(zip(names, compute_digests([*flows.values()]), strict=True))
 
-    record = {**flow_record.add_fingerprint(settings), "source": hash_sources()}
+    metadata: FlowMetadata = {
+        **settings,
+        "fingerprint": flow_record.hash_settings(settings),
+        "source": hash_sources(),
+    }
     flow_images = {name: record_file.with_name(f"{name}.{suffix}") for name in flows}
 
     def is_whole(_: derived.Record) -> bool:
@@ -118,7 +121,7 @@ def convert_flow(
 
     with derived.build_result(
         record_file,
-        flow_record.make_derived_record(record, len(flows)),
+        flow_record.make_derived_record(metadata, len(flows)),
         hash_sources,
         force=True,
         is_whole=is_whole,
@@ -126,7 +129,7 @@ def convert_flow(
     ) as draft:
         if draft is None:  # up to date; otherwise `draft` is a temporary folder to fill
             counter.advance(len(flows))
-            return flow_images, record
+            return flow_images, metadata
 
         def convert_frame(name: str) -> None:
             (draft / flow_images[name].name).write_bytes(
@@ -137,7 +140,7 @@ def convert_flow(
         with map_in_threads(convert_frame, flows, threads) as converted:
             for _ in converted:
                 counter.advance()
-    return flow_images, record
+    return flow_images, metadata
 
 
 def _encode_image(file: Path, vector_format: str, size: Size) -> bytes:

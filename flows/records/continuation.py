@@ -15,6 +15,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.compute.video_plan import list_outputs
 from vsodpipe.flows.engine_options import DEFAULT_ENGINE
 from vsodpipe.flows.flow_options import FlowOptions
+from vsodpipe.flows.records.record import get_details
 from vsodpipe.io import derived
 from vsodpipe.runtime.progress import Reporter
 
@@ -36,7 +37,7 @@ def inherit_engine(
         return {}
     fingerprint = record.settings["engine"]
     name = fingerprint["engine"]
-    engine = flow_hints.read_engine(fingerprint, record.made.get(flow_hints.FILES))
+    engine = flow_hints.read_engine(fingerprint, get_details(record).get("files"))
     has_code_hash = "source" in fingerprint  # as the user's own function has
     if has_code_hash or name not in flows.names() or engine.options["engine"] != name:
         raise UsageError(

@@ -12,9 +12,6 @@ from vsodpipe.flows.files import read_flo, read_kitti
 from vsodpipe.flows.output.formats import OUTPUT_FORMATS
 from vsodpipe.io import images
 
-CONTENT = "content"
-"""Key of the hash of the flow files, in the section `made` of flow.json. It may be missing."""
-
 
 def index_flow_files(folder: Path, form: str, frame_names: Collection[str]) -> dict[str, Path]:
     """Return the existing flow files of a video, by their path relative to `folder`.

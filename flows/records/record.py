@@ -1,9 +1,8 @@
 """Read, compare and describe `flow.json`, which says how a flow folder was computed.
 
 The *record* is the form on disk: a `derived.Record` with `settings` and `inputs` (hashes of the
-frames). The *metadata* is the flat dict that the entry point `read_metadata` makes of a record:
-
-    {"engine": {...}, "tail": ..., "fingerprint": HASH_OF_SETTINGS, "source": HASHES_OF_FRAMES}
+frames). The *metadata* is the flat dict, a `FlowMetadata`, that the entry point
+`read_flow_metadata` makes of a record. `get_details` gives the record's third section, `made`.
 """
 
 import hashlib
@@ -11,7 +10,7 @@ import json
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal, TypedDict, cast
 
 from vsodpipe import record_files
 from vsodpipe.datasets.hints import flow_hints
@@ -25,13 +24,69 @@ _NOT_SETTINGS = frozenset({"engine", "fingerprint", "version", "source"})
 """Keys of flow.json that a description leaves out."""
 
 
+class FlowSettings(TypedDict, total=False):
+    """The section `settings` of a flow.json. Flow from other programs lacks most of these keys."""
+
+    version: int
+    """The version of this record's format."""
+    engine: dict[str, Any]
+    """The engine's fingerprint: its name under `engine`, and its options that affect the flow."""
+    direction: Literal["forward", "backward"]
+    gap: int
+    """The distance between the two frames of a pair."""
+    tail: Literal["backward", "repeat", "zero", "none"]
+    """The rule for frames without a target frame; see `compute.pairs`."""
+    colour: str
+    """How the colours are normalised; only for flow images."""
+    format: str
+    """The description of the file format, from `FLOW_FORMATS`."""
+    made_from: str
+    """For converted flow of another program: its vector format, or `images`."""
+    store: str
+    """For flow from `vsodpipe unpack`: the fingerprint of the store."""
+
+
+class FlowMetadata(FlowSettings, total=False):
+    """The settings of some flow, with their hash and the hashes of its inputs."""
+
+    fingerprint: str
+    """The hash of the settings."""
+    source: dict[str, str]
+    """The name of each frame, or of the video file or converted file -> the hash of its content."""
+
+
+class FlowDetails(TypedDict, total=False):
+    """The section `made` of a flow.json: facts about the flow that are no settings."""
+
+    files: dict[str, str]
+    """The paths of `--engine` and `--weights`, where these are files."""
+    entries: int
+    """The number of flow fields."""
+    cuts: list[str]
+    """The names of the frames that begin a new shot."""
+    content: str
+    """The hash of the flow files."""
+    flow_at_cuts: dict[str, Any]
+    """For flow from `vsodpipe unpack`: see `cuts.FlowAtCuts`."""
+
+
+def get_details(record: derived.Record) -> FlowDetails:
+    """Return the section `made` of a flow.json. It is no copy, so a writer can fill it in."""
+    return cast(FlowDetails, record.made)
+
+
+def hash_settings(settings: Mapping[str, Any]) -> str:
+    """Return the fingerprint of `settings`, which does not depend on the order of their keys."""
+    text = json.dumps(settings, sort_keys=True, separators=(",", ":"))
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
 def add_fingerprint(settings: Mapping[str, Any]) -> dict[str, Any]:
     """Return `settings` with a `fingerprint`: a hash of everything that affects the result."""
-    text = json.dumps(settings, sort_keys=True, separators=(",", ":"))
-    return {**settings, "fingerprint": hashlib.sha256(text.encode()).hexdigest()[:16]}
+    return {**settings, "fingerprint": hash_settings(settings)}
 
 
-def read_metadata(folder: Path | str, video: str = "") -> dict[str, Any] | None:
+def read_flow_metadata(folder: Path | str, video: str = "") -> FlowMetadata | None:
     """Return the metadata of the flow in a folder or URL, or None without flow.
 
     Its `source` has the digest of every source frame. `video` names the one to read in a local
@@ -45,11 +100,16 @@ def read_metadata(folder: Path | str, video: str = "") -> dict[str, Any] | None:
     if record is None:
         return None
     try:
-        return validate_metadata(
-            {**add_fingerprint(record.settings), "source": dict(record.inputs)}
-        )
+        metadata = {**add_fingerprint(record.settings), "source": dict(record.inputs)}
+        return cast(FlowMetadata, validate_metadata(metadata))
     except ValueError as error:
         raise DataError(f"{folder}: not a flow record ({error}). Delete {folder}.") from error
+
+
+def read_metadata(folder: Path | str, video: str = "") -> dict[str, Any] | None:
+    """Return `read_flow_metadata` as an untyped dict, as manifests and stores hold it."""
+    metadata = read_flow_metadata(folder, video)
+    return None if metadata is None else dict(metadata)
 
 
 def read_metadata_of_image(flow_image: Path) -> dict[str, Any] | None:
@@ -82,7 +142,7 @@ def make_derived_record(metadata: Mapping[str, Any], entries: int = 0) -> derive
 
 def get_common_metadata(
     dataset: str,
-    metadata_by_video: Mapping[str, dict[str, Any] | None],
+    metadata_by_video: Mapping[str, Mapping[str, Any] | None],
     root: str | Path,
     extra_options: str = "",
 ) -> dict[str, Any] | None:

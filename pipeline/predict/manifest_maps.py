@@ -49,6 +49,7 @@ from vsodpipe.runtime import devices, locks
 from vsodpipe.runtime.background import check_cancelled, map_in_threads, run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads, use_cores
 from vsodpipe.runtime.progress import Counter, Reporter
+from vsodpipe.score.map_records import MapDetails, get_details
 from vsodpipe.stream import loader
 from vsodpipe.stream.reading.file_reader import FileReader
 from vsodpipe.stream.reading.readers import find_sparse_maps, is_zero_flow
@@ -121,7 +122,7 @@ def predict(
             records = _make_records(predictors[0], source, files, out / name, reporter)
             if pretrained:
                 for record in records.values():
-                    record.made["pretrained_weights"] = pretrained
+                    get_details(record)["pretrained_weights"] = pretrained
             todo[name] = _find_missing(records, source.split(name), out / name, force, reporter.say)
             if anew:
                 todo[name] = records
@@ -224,9 +225,9 @@ def _make_records(
     """
     saved = predictor.saved
     split = files.split
-    settings = dict(predictor.settings)
+    settings = predictor.settings.copy()
     inputs = {key.removeprefix("ref_") for key in saved.stage.data.inputs} - {"img"}
-    flow = split.flow if "flow" in inputs else None
+    flow: Mapping[str, Any] | None = split.flow if "flow" in inputs else None
     vectors = {}
     if isinstance(files, stored.StoredVectors):
         flow = files.record
@@ -240,7 +241,7 @@ def _make_records(
     for array in find_sparse_maps([files], sorted(inputs)).values():
         inputs |= {array.kind, "gt"} if array.origin == "objects" else {array.kind}
     contents = hashing.fingerprint_videos(source, split, sorted(inputs))
-    provenance = {"checkpoint_digest": compute_digests([saved.file])[0]}
+    provenance: MapDetails = {"checkpoint_digest": compute_digests([saved.file])[0]}
     if flow:
         provenance["flow"] = flow["fingerprint"]
     if "engine" in settings and predictor.flow is not None:
@@ -274,7 +275,7 @@ def _make_records(
         manifest = redact(str(source.file))
         if isinstance(source.file, Path):
             manifest = make_relative(source.file, folder / video.name)
-        origin = {
+        origin: MapDetails = {
             "frames": len(video.frames),
             "checkpoint": checkpoint_path,
             "manifest": manifest,
@@ -287,7 +288,7 @@ def _make_records(
         if variant := choose.name_variant(saved.stage.name):
             origin["variant"] = variant
         records[video.name] = Record(
-            "vsodpipe test", settings, frames[video.name] | other_inputs | vectors, origin
+            "vsodpipe test", settings, frames[video.name] | other_inputs | vectors, dict(origin)
         )
     return records
 
@@ -450,7 +451,9 @@ def _predict_video(
 
         with run_behind(threads, 2 * threads) as run:
             if _computes_flow(predictor.saved, files):
-                task = NetworkTask(predictor, predictor.flow, log=SceneLog(metadata=record.made))
+                task = NetworkTask(
+                    predictor, predictor.flow, log=SceneLog(metadata=get_details(record))
+                )
                 source = _open_video(files, video)
                 frames = video_pass.predict_video(source, [task], Reporter(quiet=True))
                 with closing(frames):

@@ -7,7 +7,7 @@ from contextlib import closing
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 from torch import nn
@@ -28,6 +28,19 @@ from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency,
 from vsodpipe.predict.inputs import video_source
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score.map_records import MapSettings
+
+_DATA_KEYS: Final = (
+    "size",
+    "resize",
+    "inputs",
+    "references",
+    "flow",
+    "normalise_flow",
+    "mean",
+    "std",
+)
+"""The keys of a recipe's table `data` that the record of saliency maps has."""
 
 
 class Predictor(FramePredictor):
@@ -143,26 +156,31 @@ class Predictor(FramePredictor):
         return LiveFlow(self.engine, self.look, is_adaptive) if self.engine and self.look else None
 
     @cached_property
-    def settings(self) -> dict[str, Any]:
+    def settings(self) -> MapSettings:
         """Everything except the video and its flow that affects the maps, as plain JSON."""
         data = recipe.to_dict(self.stage.data)
-        keys = ("size", "resize", "inputs", "references", "flow", "normalise_flow", "mean", "std")
         code = models.code(self.model)
-        revision = getattr(models.load(self.model), "REVISION", None)
-        return {
+        settings: MapSettings = {
             "model": self.model,
             "weights_sha256": trained.weights_sha256(self.saved.state_dict),
-            **({"code_sha256": code["sha256"]} if code else {}),
-            **{key: code[key] for key in code.keys() & {"modules_sha256"}},
-            **({"revision": revision} if revision else {}),
-            "network": recipe.to_dict(self.stage.network),
-            **{key: data[key] for key in keys},
-            **({"keep_shape": True} if self.stage.data.keep_shape else {}),
-            **({"fixed_camera": True} if self.fixed_camera else {}),
-            "frames": group_length(self.stage.data),
-            "maps": recipe.to_dict(self.maps),
-            "crf": self.crf,
         }
+        if code:
+            settings["code_sha256"] = code["sha256"]
+        if "modules_sha256" in code:
+            settings["modules_sha256"] = code["modules_sha256"]
+        if revision := getattr(models.load(self.model), "REVISION", None):
+            settings["revision"] = revision
+        settings["network"] = recipe.to_dict(self.stage.network)
+        for key in _DATA_KEYS:
+            settings[key] = data[key]
+        if self.stage.data.keep_shape:
+            settings["keep_shape"] = True
+        if self.fixed_camera:
+            settings["fixed_camera"] = True
+        settings["frames"] = group_length(self.stage.data)
+        settings["maps"] = recipe.to_dict(self.maps)
+        settings["crf"] = self.crf
+        return settings
 
     @property
     def pretrained_weights(self) -> dict[str, str]:

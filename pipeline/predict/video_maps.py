@@ -38,6 +38,7 @@ from vsodpipe.predict.predictor import Predictor
 from vsodpipe.runtime.background import write_in_order
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score.map_records import MapSettings, get_details
 
 MIN_QUEUED_FRAMES = 4
 """Frames that may wait to be written while inference goes on, however large they are."""
@@ -119,7 +120,7 @@ class VideoJob:
         }
         for label, network in networks.items():
             if network.pretrained_weights:
-                self.records[label].made["pretrained_weights"] = network.pretrained_weights
+                get_details(self.records[label])["pretrained_weights"] = network.pretrained_weights
         self.exports: list[Export] = []
         for form in forms:
             groups = {"": tuple(networks)}
@@ -162,7 +163,7 @@ class VideoJob:
             }
             count = self._write_frames(source, drafts, writers, reporter)
             for record in self.records.values():
-                record.made["frames"] = count
+                get_details(record)["frames"] = count
         return self._summarise(count, computed=True)
 
     def _open_drafts(self, stack: ExitStack, reporter: Reporter) -> dict[str, Path]:
@@ -206,7 +207,7 @@ class VideoJob:
         return {
             "force": self.options.force,
             "chosen": self.options.out is not None,
-            "is_whole": lambda record: _count_maps(folder) == record.made.get("frames"),
+            "is_whole": lambda record: _count_maps(folder) == get_details(record).get("frames"),
         }
 
     def _list_missing_exports(self) -> list[Export]:
@@ -233,7 +234,7 @@ class VideoJob:
     def _read_guessed_frames(self, label: str) -> list[list[str]]:
         """Return first and last frame of each range in which the finished maps are guesses."""
         record = derived.read_record(self._metadata_file(label))
-        findings = record.made.get(scene_check.METADATA_KEY) if record else None
+        findings = get_details(record).get("scene") if record else None
         return list(findings.get("guessed_frames", [])) if isinstance(findings, dict) else []
 
     def _write_frames(
@@ -296,7 +297,7 @@ class VideoJob:
     def _make_task(self, label: str, draft: Path, source: video_source.VideoSource) -> NetworkTask:
         log = scene_check.SceneLog(
             label=label if len(self.networks) > 1 else "",
-            metadata=self.records[label].made,
+            metadata=get_details(self.records[label]),
             read_map=partial(_read_map, draft, source),
         )
         network = self.networks[label]
@@ -349,7 +350,7 @@ def _add_to_exports(
             write_frame(encoded.frame, [encoded.maps[label] for label in export.labels])
 
 
-def _collect_settings(network: Predictor) -> dict[str, Any]:
+def _collect_settings(network: Predictor) -> MapSettings:
     """Return everything but the video that affects the maps."""
     kind = network.flow.fingerprint if network.flow else None
     return {**network.settings, "flow_kind": kind}

@@ -27,6 +27,7 @@ from vsodpipe.score import experiments, match_maps, run_differences, significanc
 from vsodpipe.score.evaluate import EvalOptions
 from vsodpipe.score.match_maps import Folder
 from vsodpipe.score.protocols import METRICS
+from vsodpipe.score.results import DatasetResult, EvalResult, RunComparison
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -43,7 +44,7 @@ class ReportOptions(EvalOptions):
     """CSV file with published scores, as `report.published_scores` describes it."""
     names: Mapping[Path, str] = field(default_factory=dict)
     """Resolved folder of a dataset's maps -> name of the method; by default the run's name."""
-    scores: Mapping[Path, dict[str, Any]] = field(default_factory=dict)
+    scores: Mapping[Path, DatasetResult] = field(default_factory=dict)
     """Resolved folder of a dataset's maps -> a result of `vsodpipe eval` to reuse."""
 
 
@@ -62,7 +63,7 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         replace(folder, method=options.names.get(folder.path.resolve(), folder.method))
         for folder in folders
     ]
-    evaluation: dict[str, Any] = {"methods": {}}
+    evaluation: EvalResult = {"manifests": [], "methods": {}}
     if folders:
         evaluation = report_scores.load_or_evaluate(folders, options, reporter, options.scores)
     strips, thumbnails, notes = report_strips.build_strips(evaluation, folders, reporter)
@@ -150,7 +151,7 @@ def _find_inputs(
     return list(dict.fromkeys(runs)), sources, folders
 
 
-def _test_significance(result: Mapping[str, Any]) -> list[dict[str, Any]]:
+def _test_significance(result: EvalResult) -> list[dict[str, Any]]:
     """Return significance tests of each dataset's first method against each other method."""
     return [
         {
@@ -166,7 +167,7 @@ def _test_significance(result: Mapping[str, Any]) -> list[dict[str, Any]]:
 
 def _list_run_differences(
     runs: Sequence[Path], folders: Sequence[Folder], reporter: Reporter
-) -> list[dict[str, Any]]:
+) -> list[RunComparison]:
     """Return what differs between the first run and each other one, with or without maps."""
     runs_without_maps = [run for run in runs if not (run / "maps").is_dir()]
     if len({folder.method for folder in folders}) + len(runs_without_maps) < 2:

@@ -9,6 +9,7 @@ directory with all its maps.
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import Literal
 
 from vsodpipe import models, record_files
 from vsodpipe.datasets.naming.folders import find_run_folder
@@ -24,6 +25,7 @@ from vsodpipe.report.runs import find_training_manifest, locate_manifest, read_r
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
+from vsodpipe.score.map_records import get_details, get_settings
 from vsodpipe.score.match_maps import Folder
 
 
@@ -107,13 +109,15 @@ def _locate_rerun_folder(folder: Path) -> Path:
     return shorten_path(absolute.with_name(f"{absolute.name}-again"))
 
 
-def _read_recorded_path(folder: Folder, key: str) -> Path | str | None:
+def _read_recorded_path(
+    folder: Folder, key: Literal["checkpoint", "manifest"]
+) -> Path | str | None:
     """Return the path or URL of an input that saliency maps were made with; None if unrecorded.
 
-    `key` is "checkpoint" or "manifest". Records hold paths relative to each video's folder.
+    Records hold paths relative to each video's folder.
     """
     for video, record in saved.read_records(folder).items():
-        if name := record.made.get(key):
+        if name := get_details(record).get(key):
             if "://" in str(name):
                 return str(name)
             return shorten_path(folder.path / video / str(name))
@@ -135,7 +139,7 @@ def _find_test_manifest(folder: Folder) -> Path | str:
 def _build_train_command(run: Path) -> Command:
     """Return the command that trains a run again."""
     initial_weights = read_run_record(run).get("initial_weights")
-    words = [
+    words: list[object] = [
         "vsodpipe",
         "train",
         _read_network_argument(run),
@@ -143,15 +147,14 @@ def _build_train_command(run: Path) -> Command:
         find_training_manifest(run),
     ]
     words += ["--recipe", run / record_files.RECIPE, "--run", _locate_rerun_folder(run)]
-    if not isinstance(initial_weights, list):
-        initial_weights = [initial_weights]
-    for weights in initial_weights:
+    entries = initial_weights if isinstance(initial_weights, list) else [initial_weights]
+    for weights in entries:
         if isinstance(weights, dict) and "file" in weights:
             words += ["--init", weights["file"]]
     return Command(f"training of {run}", words)
 
 
-def _read_network_argument(run: Path) -> object:
+def _read_network_argument(run: Path) -> Path | str | None:
     """Return the name of a run's network, or the user's own file."""
     record = read_run_record(run)
     network = record.get("network")
@@ -189,10 +192,10 @@ def _recover_test_arguments(folder: Folder) -> list[object] | None:
     checkpoint = _read_recorded_path(folder, "checkpoint")
     if checkpoint is None:
         return None
-    settings = next(iter(saved.read_records(folder).values())).settings
+    settings = get_settings(next(iter(saved.read_records(folder).values())))
     weights = Path(checkpoint)
     is_user_network = "code_sha256" in settings
-    model = "NETWORK.py" if is_user_network else settings.get("model")
+    model: Path | str | None = "NETWORK.py" if is_user_network else settings.get("model")
     if run := _find_run_of_checkpoint(weights):  # use the same checkpoint of the repeated run
         model = _read_network_argument(run)
         weights = _locate_rerun_folder(run) / weights.relative_to(run)

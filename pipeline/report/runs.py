@@ -13,12 +13,14 @@ from typing import Any, TypedDict
 
 from vsodpipe import record_files
 from vsodpipe.errors import DataError
-from vsodpipe.io.files import read_json, shorten_path
+from vsodpipe.io.files import shorten_path
 from vsodpipe.io.text import read_text
 from vsodpipe.manifest.schema import Source
+from vsodpipe.models.provenance import RunRecord, read_run_json
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
 from vsodpipe.score.frames import VALUES
+from vsodpipe.score.map_records import get_settings
 from vsodpipe.score.match_maps import Folder
 
 MAX_CURVE_POINTS = 400
@@ -51,9 +53,9 @@ class RunDescription(TypedDict):
     stages: list[StageCurves]
 
 
-def read_run_record(run: Path) -> dict[str, Any]:
+def read_run_record(run: Path) -> RunRecord:
     """Return the content of a run's `run.json`. Raises DataError if it is invalid."""
-    record = read_json(run / record_files.RUN)
+    record = read_run_json(run)
     if not isinstance(record, dict):
         raise DataError(f"{run / record_files.RUN}: expected an object. Restore the file.")
     return record
@@ -160,7 +162,7 @@ def list_fingerprints(
     for folder in folders:
         if records := saved.read_records(folder):
             first_record = next(iter(records.values()))
-            digest = str(first_record.settings.get("weights_sha256", "-"))
+            digest = str(get_settings(first_record).get("weights_sha256", "-"))
             rows.append(["weights of the maps, SHA-256", str(shorten_path(folder.path)), digest])
     return [list(map(escape_unprintable, row)) for row in rows]
 

@@ -2,31 +2,46 @@
 
 `load_or_evaluate` gets the metrics in the JSON form of `vsodpipe eval`, and `build_score_tables`
 rearranges them for `report.js`. `rank_videos` serves the choice of example images. A `Folder` is
-the saliency maps of one method on one dataset. An argument `methods` maps the name of each method
-to its evaluation on one dataset.
+the saliency maps of one method on one dataset.
 """
 
 import math
 import statistics
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, TypedDict, TypeVar
 
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import evaluate, saved, tables
 from vsodpipe.score.evaluate import EvalOptions
+from vsodpipe.score.map_records import get_details
 from vsodpipe.score.match_maps import Folder
 from vsodpipe.score.protocols import METRICS
+from vsodpipe.score.results import DatasetResult, EvalResult, ResultsByMethod
 
 CURVES = ("precision", "recall", "f_curve")
+
+Number = TypeVar("Number", bound=float)
+
+
+class NetworkCost(TypedDict, total=False):
+    """The size and the speed of a network, as far as its saliency maps record them."""
+
+    parameters: int
+    flops: int
+    flops_note: str
+    """The input for which the FLOPs were counted, or why they were not counted."""
+    fps: float
+    """Frames per second on `device`."""
+    device: str
 
 
 def load_or_evaluate(
     folders: Sequence[Folder],
     options: EvalOptions,
     reporter: Reporter,
-    evaluated: Mapping[Path, dict[str, Any]] | None = None,
-) -> dict[str, Any]:
+    evaluated: Mapping[Path, DatasetResult] | None = None,
+) -> EvalResult:
     """Return the metrics of all `folders`, and compute only those that are not available yet.
 
     Args:
@@ -48,9 +63,7 @@ def load_or_evaluate(
     return evaluate.collected(folders, saved_scores | new_scores, reporter)
 
 
-def build_score_tables(
-    result: Mapping[str, Any], folders: Sequence[Folder]
-) -> list[dict[str, Any]]:
+def build_score_tables(result: EvalResult, folders: Sequence[Folder]) -> list[dict[str, Any]]:
     """Return the protocol and scores of each dataset, as shown on the page.
 
     Control characters in names are escaped, and curves are rounded to 5 digits.
@@ -81,7 +94,7 @@ def build_score_tables(
 
 
 def _build_method_row(
-    method: str, evaluation: Mapping[str, Any], folder: Folder, videos: Sequence[str]
+    method: str, evaluation: DatasetResult, folder: Folder, videos: Sequence[str]
 ) -> dict[str, Any]:
     """Return the table row of one method on one dataset, with the metrics of `videos`."""
     curves = {}
@@ -107,22 +120,22 @@ def _build_method_row(
     }
 
 
-def read_cost(folder: Folder) -> dict[str, Any]:
+def read_cost(folder: Folder) -> NetworkCost:
     """Return the network's parameters, FLOPs, throughput and device from the maps' metadata.
 
     The throughput is the median over the videos; it is omitted if several devices were used.
     """
-    provenances = [record.made for record in saved.read_records(folder).values()]
-    parameter_counts = _collect_positive(provenances, "parameters")
-    rates = _collect_positive(provenances, "frames_per_second")
+    provenances = [get_details(record) for record in saved.read_records(folder).values()]
+    parameter_counts = _keep_positive(provenance.get("parameters") for provenance in provenances)
+    rates = _keep_positive(provenance.get("frames_per_second") for provenance in provenances)
     devices = {
         str(provenance.get("device"))
         for provenance in provenances
         if "frames_per_second" in provenance
     }
-    cost: dict[str, Any] = {"parameters": parameter_counts[0]} if parameter_counts else {}
+    cost: NetworkCost = {"parameters": parameter_counts[0]} if parameter_counts else {}
     for provenance in provenances:
-        if _collect_positive([provenance], "flops"):
+        if _keep_positive([provenance.get("flops")]):
             cost["flops"] = provenance["flops"]
             cost["flops_note"] = f"FLOPs for a frame of {provenance.get('flops_input')}"
             break
@@ -133,26 +146,25 @@ def read_cost(folder: Folder) -> dict[str, Any]:
     return cost
 
 
-def _collect_positive(provenances: Sequence[Mapping[str, Any]], key: str) -> list[float]:
-    """Return the values of `key` that are finite, positive numbers."""
-    numbers = (provenance.get(key) for provenance in provenances)
+def _keep_positive(numbers: Iterable[Number | None]) -> list[Number]:
+    """Return the finite, positive numbers. A damaged record can have values of any type."""
     return [n for n in numbers if isinstance(n, int | float) and 0 < n < math.inf]
 
 
-def collect_video_scores(methods: Mapping[str, Any], video: str, key: str) -> list[float]:
+def collect_video_scores(methods: ResultsByMethod, video: str, key: str) -> list[float]:
     """Return the metric `key` of a video, for each method that has a value."""
     rows = (evaluation["videos"].get(video, {}) for evaluation in methods.values())
     return [row[key] for row in rows if row.get(key) is not None]
 
 
-def _list_videos(methods: Mapping[str, Any]) -> list[str]:
+def _list_videos(methods: ResultsByMethod) -> list[str]:
     """Return the videos that any method has scores of."""
     return list(
         dict.fromkeys(video for evaluation in methods.values() for video in evaluation["videos"])
     )
 
 
-def rank_videos(methods: Mapping[str, Any], key: str) -> list[str]:
+def rank_videos(methods: ResultsByMethod, key: str) -> list[str]:
     """Return the videos with a value of metric `key`, best mean over the methods first."""
     by_video = {video: collect_video_scores(methods, video, key) for video in _list_videos(methods)}
     means = {video: statistics.fmean(numbers) for video, numbers in by_video.items() if numbers}

@@ -20,6 +20,7 @@ from vsodpipe.errors import VsodpipeError, counted, few, shell
 from vsodpipe.flows.flow_options import get_display_name
 from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import freshness, hashing, schema
 from vsodpipe.pack.maintenance import ledger
@@ -189,7 +190,7 @@ def _add_dataset(status: Status, folder: Path) -> None:
 
 def _read_flow_records(
     locations: Mapping[str, Sequence[tuple[Path, str]]],
-) -> dict[str, list[dict[str, object]]]:
+) -> dict[str, list[FlowMetadata]]:
     """Read the flow.json files of a dataset.
 
     Args:
@@ -198,10 +199,10 @@ def _read_flow_records(
     Returns:
         Flow format -> the metadata of each video that has flow in that format.
     """
-    flows: dict[str, list[dict[str, object]]] = {}
+    flows: dict[str, list[FlowMetadata]] = {}
     for name, candidates in locations.items():
         for flow_dir, video in candidates:
-            record = flow_record.read_metadata(flow_dir, video)
+            record = flow_record.read_flow_metadata(flow_dir, video)
             if record and record.get("format") == FLOW_FORMATS[name].description:
                 flows.setdefault(name, []).append(record)
     return flows
@@ -218,7 +219,7 @@ def _has_current_flow(folder: Path) -> bool:
     return False
 
 
-def _format_flow_command(folder: Path, format_name: str, record: dict[str, object]) -> str:
+def _format_flow_command(folder: Path, format_name: str, record: FlowMetadata) -> str:
     """Return the command that recomputes a dataset's flow with the options in `record`."""
     options = flow_hints.read_options(record)
     non_defaults = {

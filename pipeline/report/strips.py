@@ -7,7 +7,7 @@ The entry point is `build_strips`. J is the region similarity (IoU) of the DAVIS
 
 import base64
 import io
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
 from typing import Any
@@ -27,6 +27,7 @@ from vsodpipe.score import match_maps, tables
 from vsodpipe.score.frames import FrameToScore, Rules, read_pair, resize_map
 from vsodpipe.score.metrics.boundary import binarise, region_similarity
 from vsodpipe.score.protocols import METRICS
+from vsodpipe.score.results import EvalResult, ResultsByMethod
 
 BEST_VIDEOS = 2
 """Videos with the best headline metric that are shown per dataset."""
@@ -66,7 +67,7 @@ class ChosenVideo:
 
 
 def build_strips(
-    result: Mapping[str, Any], folders: Sequence[match_maps.Folder], reporter: Reporter
+    result: EvalResult, folders: Sequence[match_maps.Folder], reporter: Reporter
 ) -> tuple[list[dict[str, Any]], list[list[list[str]]], list[str]]:
     """Choose example videos, and render their thumbnails. Raises DataError for unreadable images.
 
@@ -125,7 +126,7 @@ def build_strips(
     return strips, thumbnails, notes
 
 
-def choose_videos(result: Mapping[str, Any]) -> tuple[list[ChosenVideo], int]:
+def choose_videos(result: EvalResult) -> tuple[list[ChosenVideo], int]:
     """Return the videos to show, and the number of others omitted because of `MAX_STRIPS`.
 
     Videos are ranked by the first metric of the protocol, averaged over the methods, and by its
@@ -143,11 +144,8 @@ def choose_videos(result: Mapping[str, Any]) -> tuple[list[ChosenVideo], int]:
     return choices, len(candidates) - len(choices)
 
 
-def _choose_in_dataset(dataset: str, methods: Mapping[str, Any]) -> list[ChosenVideo]:
-    """Return the worst, best and most different videos of a dataset, interleaved in that order.
-
-    `methods` maps the name of each method to its evaluation on the dataset.
-    """
+def _choose_in_dataset(dataset: str, methods: ResultsByMethod) -> list[ChosenVideo]:
+    """Return the worst, best and most different videos of a dataset, interleaved in that order."""
     metric = next(iter(methods.values()))["protocol"]["headline"][0]
     ranking = rank_videos(methods, metric)
     spread = {video: np.ptp(collect_video_scores(methods, video, metric)) for video in ranking}
@@ -175,7 +173,7 @@ class _VideoReader:
     """
 
     def __init__(
-        self, choice: ChosenVideo, folders: Sequence[match_maps.Folder], methods: Mapping[str, Any]
+        self, choice: ChosenVideo, folders: Sequence[match_maps.Folder], methods: ResultsByMethod
     ) -> None:
         source = folders[0].source
         split = folders[0].split
@@ -230,7 +228,7 @@ class _VideoReader:
 
 def _build_strip(
     choice: ChosenVideo,
-    methods: Mapping[str, Any],
+    methods: ResultsByMethod,
     folders: Sequence[match_maps.Folder],
     reader: _VideoReader,
 ) -> tuple[dict[str, Any], list[list[str]]]:

@@ -23,7 +23,7 @@ from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import derived, fingerprints
-from vsodpipe.io.files import read_bytes, read_json, shorten_path
+from vsodpipe.io.files import read_bytes, shorten_path
 from vsodpipe.manifest import freshness, hashing
 from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source, Split
 from vsodpipe.models import checkpoint, trained
@@ -31,7 +31,9 @@ from vsodpipe.provenance import changes
 from vsodpipe.report.training_data import inspect_stage_data
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved, tables
+from vsodpipe.score.map_records import get_details, get_settings
 from vsodpipe.score.protocols import METRICS
+from vsodpipe.score.results import EvalResult
 from vsodpipe.store.reader import Store
 
 
@@ -65,7 +67,7 @@ def _trace_path(path: Path) -> Iterator[Step]:
     if suffix in (".html", ".htm"):
         yield from _trace_scores(_read_report_scores(path), path)
     elif path.name == record_files.SCORES:
-        yield from _trace_scores(read_json(path), path)
+        yield from _trace_scores(saved.read_result(path), path)
     elif suffix in (".zarr", ".h5"):
         yield from _trace_store(path)
     elif suffix in MANIFEST_SUFFIXES:
@@ -91,8 +93,8 @@ def _trace_path(path: Path) -> Iterator[Step]:
         yield from _trace_weights(path)
 
 
-def _read_report_scores(file: Path) -> dict[str, Any]:
-    """Return the scores in a report, in the form of `vsodpipe eval`."""
+def _read_report_scores(file: Path) -> EvalResult:
+    """Return the scores in a report, with those keys of `vsodpipe eval` that tracing needs."""
     text = read_bytes(file).decode(errors="replace")
     block = re.search(r'<script type="application/json" id="data">(.*?)</script>', text, re.S)
     if block is None:
@@ -106,7 +108,7 @@ def _read_report_scores(file: Path) -> dict[str, Any]:
     return {"manifests": data["manifests"], "methods": methods}
 
 
-def _trace_scores(result: Mapping[str, Any], file: Path) -> Iterator[Step]:
+def _trace_scores(result: EvalResult, file: Path) -> Iterator[Step]:
     """Yield the scores of each method and dataset, each followed by its maps and its dataset.
 
     `result` is the output of `vsodpipe eval`, as read from `file`.
@@ -147,22 +149,24 @@ def _trace_map_group(dataset_dir: Path, records: Mapping[Path, derived.Record]) 
     """Trace maps with equal settings. `records` has the record of each video's folder."""
     dataset = dataset_dir.name
     video_dir, record = next(iter(records.items()))
-    about = f"{counted(len(records), 'video')} by {record.settings.get('model')}"
-    if crf := record.settings.get("crf"):
+    settings = get_settings(record)
+    details = get_details(record)
+    about = f"{counted(len(records), 'video')} by {settings.get('model')}"
+    if crf := settings.get("crf"):
         about += f", CRF {crf}"
 
     source = None
     fault = None
-    if manifest := record.made.get("manifest"):
+    if manifest := details.get("manifest"):
         is_file = "://" not in manifest and (video_dir / manifest).exists()
         source = open_source(shorten_path(video_dir / manifest) if is_file else manifest)
         if videos := _find_changed_videos(source, dataset, records):
             fault = f"frames or flow of {few(videos)} have changed since: run vsodpipe test again"
     yield Step("maps", str(shorten_path(dataset_dir)), about, fault)
 
-    if checkpoint_path := record.made.get("checkpoint"):
+    if checkpoint_path := details.get("checkpoint"):
         weights_file = shorten_path(video_dir / checkpoint_path)
-        yield from _trace_weights(weights_file, record.settings["weights_sha256"])
+        yield from _trace_weights(weights_file, settings["weights_sha256"])
     if source is not None and dataset in source.names():
         yield from _trace_dataset(source, source.split(dataset))
 
@@ -244,7 +248,7 @@ def _trace_store(path: Path) -> Iterator[Step]:
 
 def _trace_flow(folder: Path) -> Step:
     """Return the step of a flow folder, with a fault if its frames have changed."""
-    record = flow_record.read_metadata(folder) or {}
+    record = flow_record.read_flow_metadata(folder) or {}
     recorded_digests = record.get("source", {})
     fault = None
     frame_dir = folders.find_frame_folder(folder.parent)

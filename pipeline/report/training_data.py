@@ -6,7 +6,7 @@ whole run folder, and `inspect_stage_data` the given stages of such a record.
 
 from collections.abc import Collection, Mapping
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from vsodpipe import record_files
 from vsodpipe.errors import VsodpipeError, counted, few
@@ -14,6 +14,7 @@ from vsodpipe.io.derived import list_changed_keys
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Source
+from vsodpipe.models.provenance import TrainingProvenance, VideoHashes
 from vsodpipe.report.runs import read_run_record
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved
@@ -37,7 +38,7 @@ def inspect_run_data(run: Path) -> TrainingData:
 
 
 def inspect_stage_data(
-    provenance: Mapping[str, Any], stages: Collection[str], file: Path
+    provenance: TrainingProvenance, stages: Collection[str], file: Path
 ) -> TrainingData:
     """Describe the training data of `stages`, and compare its hashes with the current data.
 
@@ -47,9 +48,8 @@ def inspect_stage_data(
         file: Where `provenance` was read; relative paths are resolved against this file.
     """
     manifest = shorten_path(saved.resolve_path(str(provenance.get("manifest")), file))
-    # dataset -> video -> hash
-    train_hashes: dict[str, dict[str, str]] = {}
-    validation_hashes: dict[str, dict[str, str]] = {}
+    train_hashes: dict[str, VideoHashes] = {}
+    validation_hashes: dict[str, VideoHashes] = {}
     for stage in stages:
         train_hashes.update(provenance.get("trained_on", {}).get(stage, {}))
         validation_hashes.update(provenance.get("validated_on", {}).get(stage, {}))
@@ -70,7 +70,7 @@ def inspect_stage_data(
 
 
 def _list_data_changes(
-    source: Source, video_hashes: Mapping[str, Mapping[str, str]], content_hashes: Mapping[str, str]
+    source: Source, video_hashes: Mapping[str, VideoHashes], content_hashes: Mapping[str, str]
 ) -> list[str]:
     """Return the videos with changed frames or, if there are none, "the masks of DATASET".
 

@@ -4,10 +4,9 @@ import json
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from vsodpipe.errors import DataError
-from vsodpipe.io.files import read_json, write_bytes
+from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.run.options import RunOptions
 from vsodpipe.runtime.progress import Reporter
@@ -15,6 +14,7 @@ from vsodpipe.score import job as score_job
 from vsodpipe.score import match_maps, saved
 from vsodpipe.score.evaluate import EvalOptions
 from vsodpipe.score.match_maps import Folder
+from vsodpipe.score.results import DatasetResult, EvalResult
 
 
 @dataclass(frozen=True)
@@ -23,8 +23,7 @@ class Evaluation:
 
     method: str
     folder: Folder
-    scores: dict[str, Any]
-    """As `vsodpipe eval` gives them: `total`, `videos`, `curves`, `protocol` and more."""
+    scores: DatasetResult
 
 
 def locate_scores(method: str, options: RunOptions) -> Path:
@@ -55,7 +54,7 @@ def evaluate_maps(
     job = score_job.ScoreOptions(
         folders=places, manifest=[str(source.file)], form="json", workers=options.workers
     )
-    result = score_job.run(job, reporter).value
+    result: EvalResult = score_job.run(job, reporter).value
     write_bytes(locate_scores(method, options), json.dumps(result, indent=1).encode() + b"\n")
     (scores,) = result["methods"].values()
     return [
@@ -64,14 +63,16 @@ def evaluate_maps(
     ]
 
 
-def _load_scores(file: Path, folder: Folder, reporter: Reporter) -> dict[str, Any] | None:
+def _load_scores(file: Path, folder: Folder, reporter: Reporter) -> DatasetResult | None:
     """Return the scores in `file`, unless maps, masks or protocol have changed."""
     protocol = json.loads(json.dumps(EvalOptions().of(folder).facts()))
     scores = None
     with suppress(DataError, KeyError, TypeError, ValueError, AttributeError):  # missing or corrupt
-        (method,) = read_json(file)["methods"].values()
+        (method,) = saved.read_result(file)["methods"].values()
         candidate = method["datasets"][folder.split.dataset]
         record = saved.build_record(folder)  # without inputs, a change would not show
         if candidate["protocol"] == protocol and candidate["record"] == record and record["inputs"]:
             scores = candidate
-    return scores and {**scores, "notes": saved.collect_notes(folder, reporter)}
+    if scores is None:
+        return None
+    return {**scores, "notes": saved.collect_notes(folder, reporter)}

@@ -11,6 +11,7 @@ from vsodpipe.predict import job as predict_job
 from vsodpipe.run import training
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score.map_records import get_details
 
 
 def count_missing_maps(network: Network, datasets: Sequence[Dataset]) -> int:
@@ -26,7 +27,7 @@ def count_missing_maps(network: Network, datasets: Sequence[Dataset]) -> int:
             record = derived.read_record(
                 network.maps / dataset.name / video.name / record_files.MAPS
             )
-            if record is None or record.made.get("checkpoint_digest") != digest:
+            if record is None or get_details(record).get("checkpoint_digest") != digest:
                 missing += len(video.frames)
     return missing
 

@@ -3,7 +3,6 @@
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any
 
 from rich.markup import escape
 from rich.table import Table
@@ -18,6 +17,7 @@ from vsodpipe.runtime.progress import format_duration
 from vsodpipe.runtime.tables import make_table
 from vsodpipe.score import tables
 from vsodpipe.score.protocols import METRICS
+from vsodpipe.score.results import MetricRow
 
 TEXT_COLUMNS = ("network", "backbone")
 METRIC_COLUMNS = ("j_mean", "f_mean", "s_measure", "adaptive_f", "mae")
@@ -34,7 +34,7 @@ class Row:
     """`cpu` for the small variant of a network."""
     dataset: str
     protocol: str
-    scores: dict[str, Any]
+    scores: MetricRow
     """The totals of all metrics, with the number of frames."""
     notes: tuple[str, ...] = ()
     """Remarks on the scores, such as an unfinished training."""

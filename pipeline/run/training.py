@@ -4,14 +4,13 @@ import json
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 from vsodpipe import models, record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, shell, unknown
-from vsodpipe.io.files import read_json
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, choose, own_file
+from vsodpipe.models.provenance import RunRecord, read_run_json
 from vsodpipe.pack import for_stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.resolve.choice import derive_requirements, open_dataset
@@ -108,10 +107,10 @@ def list_runs(network: Network) -> list[Path]:
     return [network.run / "stage1", network.final_run] if network.task else [network.run]
 
 
-def read_metadata(run: Path) -> dict[str, Any]:
+def read_metadata(run: Path) -> RunRecord:
     """Return the run.json of a run folder; empty if the run has not begun."""
     file = run / record_files.RUN
-    metadata = read_json(file) if file.is_file() else {}
+    metadata: RunRecord = read_run_json(run) if file.is_file() else {}
     if not isinstance(metadata, dict):
         raise DataError(f"{file}: expected an object. Restore the file, or delete {run}.")
     return metadata
@@ -129,7 +128,7 @@ def is_trained(network: Network) -> bool:
     """Return whether the weights of `network` are final."""
     if network.final_run is None:
         return True
-    stages = read_metadata(network.final_run).get("stages", ())
+    stages = read_metadata(network.final_run).get("stages", [])
     return bool(stages) and (network.final_run / "checkpoints" / f"{stages[-1]}.pt").is_file()
 
 

@@ -13,6 +13,7 @@ import yaml
 
 from vsodpipe.errors import DataError
 from vsodpipe.io.text import make_name_key, read_text
+from vsodpipe.score.results import EvalResult, MetricRow
 
 LIST_PATHS = ("db_info.yml", "db_info.yaml", "Annotations/db_info.yml", "data/db_info.yaml")
 """Paths of the list in the download and the evaluation code."""
@@ -63,7 +64,7 @@ def _require_text(value: Any) -> str:
     return value
 
 
-def add_attribute_means(result: Mapping[str, Any], attributes: Mapping[str, Sequence[str]]) -> None:
+def add_attribute_means(result: EvalResult, attributes: Mapping[str, Sequence[str]]) -> None:
     """Add the mean metrics per attribute to each dataset of `result` that the list covers.
 
     Raises DataError if the list covers only some videos of a dataset, or no dataset at all.
@@ -91,8 +92,8 @@ def add_attribute_means(result: Mapping[str, Any], attributes: Mapping[str, Sequ
         )
 
 
-def _average_videos(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-    means: dict[str, Any] = {"videos": len(rows)}
+def _average_videos(rows: Sequence[MetricRow]) -> MetricRow:
+    means: MetricRow = {"videos": len(rows)}
     for key in rows[0]:
         values = [row[key] for row in rows if row.get(key) is not None]
         if key != "frames":

@@ -6,7 +6,6 @@ Videos are summed in the order of their names, so that results do not depend on 
 import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -16,6 +15,7 @@ from vsodpipe.score.frames import FrameTotals
 from vsodpipe.score.metrics.boundary import davis_statistics
 from vsodpipe.score.metrics.frame import a2s_f_curve
 from vsodpipe.score.protocols import METRICS, Protocol
+from vsodpipe.score.results import DatasetMetrics, GroupMeans, MetricRow
 
 FRAME_MEANS = {
     "mae": "mae",
@@ -37,7 +37,7 @@ class Averages:
     values: Values
     curves: dict[str, NDArray[np.float64]]
 
-    def to_row(self) -> dict[str, Any]:
+    def to_row(self) -> MetricRow:
         """Return the metrics in the order of METRICS."""
         scores = dict(self.values)
         for name in ("f", "e"):
@@ -49,7 +49,7 @@ class Averages:
 
 def average_videos(
     parts: Mapping[str, FrameTotals], protocol: Protocol, *, classes: bool = False
-) -> dict[str, Any]:
+) -> DatasetMetrics:
     """Average `parts`, the totals of each video, as `protocol` says.
 
     `classes` also averages by class. Returns the `total` that the protocol reports, all means, and
@@ -69,12 +69,19 @@ def average_videos(
         for video in order:
             groups.setdefault(protocols.class_of(video), []).append(videos[video])
         means["class"] = _average_groups(_average_groups(members) for members in groups.values())
-    class_rows = {name: _average_groups(members).to_row() for name, members in groups.items()}
+    group_means: GroupMeans = {
+        "frame_mean": means["frame"].to_row(),
+        "video_mean": means["video"].to_row(),
+    }
+    if groups:
+        group_means["class_mean"] = means["class"].to_row()
+        group_means["classes"] = {
+            name: _average_groups(members).to_row() for name, members in groups.items()
+        }
     total = means[protocol.average]
     return {
         "total": {"videos": len(videos), **total.to_row()},
-        **{f"{name}_mean": averages.to_row() for name, averages in means.items()},
-        **({"classes": class_rows} if class_rows else {}),
+        **group_means,
         "videos": {video: averages.to_row() for video, averages in videos.items()},
         "curves": {name: curve.tolist() for name, curve in total.curves.items()},
     }

@@ -4,7 +4,6 @@ They need matplotlib (extra `plots`).
 """
 
 import io
-from collections.abc import Mapping
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -12,6 +11,7 @@ from typing import Any
 from vsodpipe.errors import UsageError, check_suffix
 from vsodpipe.io.files import write_bytes
 from vsodpipe.score import tables
+from vsodpipe.score.results import EvalResult
 
 SUFFIXES = (".png", ".svg", ".pdf")
 
@@ -23,7 +23,7 @@ def check_plot_file(file: Path) -> None:
         raise UsageError('--curves needs matplotlib. Install it: pip install "vsodpipe[plots]"')
 
 
-def plot_curves(result: Mapping[str, Any], file: Path) -> None:
+def plot_curves(result: EvalResult, file: Path) -> None:
     """Plot the curves of all methods in `result` to `file`, with one row per dataset."""
     from matplotlib.figure import Figure
 

@@ -9,10 +9,9 @@ Results have all metrics in `protocols.METRICS` that the protocol defines, and n
 values, such as decay over the frames of several videos.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
 
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.hints import manifest_commands
@@ -30,6 +29,13 @@ from vsodpipe.score.averages import average_videos
 from vsodpipe.score.frames import FrameToScore, FrameTotals, Rules
 from vsodpipe.score.match_maps import Folder, Title
 from vsodpipe.score.protocols import Frames, Protocol
+from vsodpipe.score.results import (
+    DatasetDetails,
+    DatasetRemarks,
+    DatasetResult,
+    EvalResult,
+    MethodResult,
+)
 
 PROCESS_BYTES = 60 * 2**20
 """Memory of a process that evaluates frames, without these frames."""
@@ -71,7 +77,7 @@ class EvalOptions:
         return replace(protocol, frames=self.frames or protocol.frames, sizes=sizes)
 
 
-def evaluate(folders: Sequence[Folder], options: EvalOptions, reporter: Reporter) -> dict[str, Any]:
+def evaluate(folders: Sequence[Folder], options: EvalOptions, reporter: Reporter) -> EvalResult:
     """Return the metrics of all `folders` of saliency maps; `reporter` gets progress and warnings.
 
     Each annotated frame that the protocol counts needs a map, unless `options.partial`. Maps must
@@ -83,13 +89,13 @@ def evaluate(folders: Sequence[Folder], options: EvalOptions, reporter: Reporter
 
 
 def collected(
-    folders: Sequence[Folder], scored: Mapping[Path, dict[str, Any]], reporter: Reporter
-) -> dict[str, Any]:
+    folders: Sequence[Folder], scored: Mapping[Path, DatasetResult], reporter: Reporter
+) -> EvalResult:
     """Return the result of `evaluate` from `scored`, the result of `by_folder` for `folders`."""
     manifests = (redact(use_slashes(str(folder.source.file))) for folder in folders)
-    result: dict[str, Any] = {"manifests": list(dict.fromkeys(manifests)), "methods": {}}
+    result: EvalResult = {"manifests": list(dict.fromkeys(manifests)), "methods": {}}
     for folder in folders:
-        empty = {"maps": folder.root.as_posix(), "datasets": {}}
+        empty: MethodResult = {"maps": folder.root.as_posix(), "datasets": {}}
         method = result["methods"].setdefault(folder.method, empty)
         method["datasets"][folder.split.dataset] = scored[folder.path]
     for folder in {folder.split.dataset: folder for folder in folders}.values():
@@ -104,9 +110,9 @@ def collected(
 
 def by_folder(
     folders: Sequence[Folder], options: EvalOptions, reporter: Reporter
-) -> dict[Path, dict[str, Any]]:
+) -> dict[Path, DatasetResult]:
     """Return the metrics of each of the `folders` by its path; arguments as for `evaluate`."""
-    details: dict[Path, dict[str, Any]] = {}
+    details: dict[Path, DatasetDetails] = {}
     queue: list[tuple[Path, FrameToScore]] = []
     for folder in folders:
         frames, details[folder.path] = _list_frames(folder, options, reporter)
@@ -121,12 +127,14 @@ def by_folder(
             reporter.warn(
                 f"{dataset}: every mask of {few(empty)} is empty. See vsodpipe manifest --check."
             )
+    results = {}
     for folder in folders:
         parts = totals[folder.path]
         _warn_of_maps(folder, parts, reporter)
-        summary = _summarise_folder(parts, options.of(folder), folder, reporter)
-        details[folder.path] = {**summary, **details[folder.path]}
-    return details
+        results[folder.path] = _summarise_folder(
+            parts, options.of(folder), folder, details[folder.path], reporter
+        )
+    return results
 
 
 def _choose_workers(folders: Sequence[Folder]) -> int:
@@ -155,7 +163,7 @@ def _sum_videos(
 
 def _list_frames(
     folder: Folder, options: EvalOptions, reporter: Reporter
-) -> tuple[list[FrameToScore], dict[str, Any]]:
+) -> tuple[list[FrameToScore], DatasetDetails]:
     """Return the frames of a folder to evaluate, and additional fields of its result.
 
     Raises DataError if maps are missing, unless `options.partial`.
@@ -197,18 +205,30 @@ def _list_frames(
     if protocol.is_by_object:
         frames = object_files.attach_files(folder, frames)
     _refuse_ground_truth(folder, frames)
-    usual = protocols.of(split.original_name, folder.cards).name
-    details = {
-        "coverage": saved.measure_coverage(folder, protocol.frames, masks),
-        "card_protocol": usual if usual != protocol.name else None,
-        "of_videos": saved.count_official_videos(folder),
-        "selections": [step.model_dump() for step in split.selections or ()],
-        "selected_frames": split.frames if split.selections else None,
-        "variant": saved.read_variant(folder),
-        "notes": saved.collect_notes(folder, reporter),
-        "record": saved.build_record(folder),
-    }
-    return frames, {key: value for key, value in details.items() if value}
+    return frames, _collect_details(folder, protocol, masks, reporter)
+
+
+def _collect_details(
+    folder: Folder, protocol: Protocol, scored_frames: Collection[Title], reporter: Reporter
+) -> DatasetDetails:
+    """Return the remarks on the evaluation of a folder, and the provenance of its metrics."""
+    split = folder.split
+    card_protocol = protocols.of(split.original_name, folder.cards).name
+    remarks: DatasetRemarks = {}
+    if coverage := saved.measure_coverage(folder, protocol.frames, scored_frames):
+        remarks["coverage"] = coverage
+    if card_protocol != protocol.name:
+        remarks["card_protocol"] = card_protocol
+    if official_count := saved.count_official_videos(folder):
+        remarks["of_videos"] = official_count
+    if split.selections:
+        remarks["selections"] = [step.model_dump() for step in split.selections]
+        remarks["selected_frames"] = split.frames
+    if variant := saved.read_variant(folder):
+        remarks["variant"] = variant
+    if notes := saved.collect_notes(folder, reporter):
+        remarks["notes"] = notes
+    return {**remarks, "record": saved.build_record(folder)}
 
 
 def _warn_of_unknown_ends(folder: Folder, reporter: Reporter) -> None:
@@ -303,8 +323,12 @@ def _warn_of_maps(folder: Folder, parts: Mapping[str, FrameTotals], reporter: Re
 
 
 def _summarise_folder(
-    parts: Mapping[str, FrameTotals], protocol: Protocol, folder: Folder, reporter: Reporter
-) -> dict[str, Any]:
+    parts: Mapping[str, FrameTotals],
+    protocol: Protocol,
+    folder: Folder,
+    details: DatasetDetails,
+    reporter: Reporter,
+) -> DatasetResult:
     """Return the result of one folder from `parts`, the totals of its videos."""
     skipped = [video for video, part in parts.items() if not part.scored]
     if len(skipped) == len(parts):
@@ -329,4 +353,5 @@ def _summarise_folder(
         "skipped_videos": skipped,
         "empty_masks": sum(part.empty for part in scored.values()),
         "resized_maps": sum(part.resized for part in scored.values()),
+        **details,
     }

@@ -15,10 +15,11 @@ from vsodpipe import record_files
 from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import DataError, counted
 from vsodpipe.io import derived
-from vsodpipe.io.files import read_json
 from vsodpipe.io.text import read_toml
+from vsodpipe.models.provenance import RunRecord, VideoHashes, read_run_json
 from vsodpipe.models.recipe import FLOW_KEYS, ParameterGroup, to_dict
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score.map_records import get_details, get_settings
 from vsodpipe.score.match_maps import Folder
 
 Facts = dict[tuple[str, str], str]
@@ -68,18 +69,18 @@ def _read_test(folder: Folder) -> tuple[Path | None, Facts]:
         record = derived.read_record(folder.path / video.name / record_files.MAPS)
         if record is None:
             continue
-        weights = Path(
-            os.path.abspath(folder.path / video.name / str(record.made.get("checkpoint")))
-        )
+        settings = get_settings(record)
+        made = get_details(record)
+        weights = Path(os.path.abspath(folder.path / video.name / str(made.get("checkpoint"))))
         is_in_run = (weights.parent.parent / record_files.RUN).is_file()
-        code = [record.settings.get(key) for key in ("code_sha256", "modules_sha256", "revision")]
+        code = [settings.get(key) for key in ("code_sha256", "modules_sha256", "revision")]
         details = {
             ("weights", "tested checkpoint"): weights.name,
-            ("weights", "training"): str(record.made.get("unfinished", "finished")),
+            ("weights", "training"): str(made.get("unfinished", "finished")),
             ("code", "in the test"): _hash_value(code),
-            ("recipe", "CRF of the test"): _format_value(record.settings.get("crf")),
+            ("recipe", "CRF of the test"): _format_value(settings.get("crf")),
         }
-        if flow := record.made.get("flow"):
+        if flow := made.get("flow"):
             details["flow", f"in the test on {folder.split.dataset}"] = str(flow)[:HASH_DIGITS]
         return weights.parent.parent if is_in_run else run, details
     return run, {}
@@ -88,9 +89,7 @@ def _read_test(folder: Folder) -> tuple[Path | None, Facts]:
 def read_experiment(run: Path, reporter: Reporter) -> Experiment | None:
     """Return the facts about a run; None, with a warning, if its files cannot be read."""
     try:
-        return _describe_run(
-            read_json(run / record_files.RUN), read_toml(run / record_files.RECIPE)
-        )
+        return _describe_run(read_run_json(run), read_toml(run / record_files.RECIPE))
     except (DataError, KeyError, TypeError, AttributeError):
         reporter.warn(
             f"{run}: run.json or recipe.toml is missing or damaged, so its settings are not "
@@ -99,7 +98,7 @@ def read_experiment(run: Path, reporter: Reporter) -> Experiment | None:
         return None
 
 
-def _describe_run(record: Mapping[str, Any], recipes: Mapping[str, Any]) -> Experiment:
+def _describe_run(record: RunRecord, recipes: Mapping[str, Any]) -> Experiment:
     experiment = Experiment(
         stages={name: _describe_stage(name, record, recipes[name]) for name in record["stages"]},
         seeds=tuple(recipes[name]["seed"] for name in record["stages"]),
@@ -127,7 +126,7 @@ def _describe_run(record: Mapping[str, Any], recipes: Mapping[str, Any]) -> Expe
     return experiment
 
 
-def _describe_stage(name: str, record: Mapping[str, Any], recipe: Mapping[str, Any]) -> Experiment:
+def _describe_stage(name: str, record: RunRecord, recipe: Mapping[str, Any]) -> Experiment:
     stage = Experiment()
     group_defaults = dict(_flatten(to_dict(ParameterGroup())))
     for key, value in _flatten(recipe):
@@ -157,7 +156,7 @@ def _uses_flow(data: Mapping[str, Any]) -> bool:
     return any(key.removeprefix("ref_") in FLOW_KEYS for key in keys)
 
 
-def _name_videos(fingerprints: Mapping[str, Any], noun: str = "video") -> str:
+def _name_videos(fingerprints: VideoHashes, noun: str = "video") -> str:
     return f"{counted(len(fingerprints), noun)} ({_hash_value(fingerprints)})"
 
 

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path, PurePosixPath
-from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -19,6 +18,7 @@ from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.foreign import vector_files
 from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.io import images
 from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Reporter
@@ -47,7 +47,7 @@ class FlowFolder:
     folder: Path
     fields: dict[str, FlowField]
     """By the name of the frame."""
-    record: dict[str, Any]
+    record: FlowMetadata
     """Its flow.json; empty for flow of other programs."""
 
     @property
@@ -78,7 +78,7 @@ def find_videos(root: Path, reporter: Reporter) -> dict[str, FlowFolder]:
     first_image = None
     for folder in _walk_folders(root, set()):
         if fields := _list_fields(folder):
-            flow = FlowFolder(folder, fields, flow_record.read_metadata(folder) or {})
+            flow = FlowFolder(folder, fields, flow_record.read_flow_metadata(folder) or {})
             candidates.setdefault(_name_video(root, folder), []).append(flow)
         elif first_image is None:
             first_image = min(folders.list_images(folder), default=None)

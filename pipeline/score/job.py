@@ -29,6 +29,7 @@ from vsodpipe.score import (
 )
 from vsodpipe.score.evaluate import EvalOptions
 from vsodpipe.score.protocols import Metric
+from vsodpipe.score.results import EvalResult
 
 _ONLY_FOR_MAPS = (
     "manifest",
@@ -157,7 +158,7 @@ def _run_on_flow(options: ScoreOptions, truth: Path, reporter: Reporter) -> Outc
 
 
 def _format_result(
-    result: dict[str, Any], form: str, metrics: Sequence[Metric], wide: wide_table.WideTable | None
+    result: EvalResult, form: str, metrics: Sequence[Metric], wide: wide_table.WideTable | None
 ) -> tuple[Any, ...]:
     """Return the result as texts or tables; a `wide` table replaces those of the datasets."""
     if form == "json":

@@ -15,6 +15,7 @@ from vsodpipe.runtime.opencv import use_one_thread
 from vsodpipe.score import objects, protocols
 from vsodpipe.score.averages import average_videos
 from vsodpipe.score.frames import FrameTotals, Rules, evaluate_map, evaluate_objects
+from vsodpipe.score.results import DatasetMetrics
 
 DAVIS_VOID = 255
 """The void label in the masks of DAVIS."""
@@ -194,7 +195,7 @@ class Scores:
             )
         return dict(self._compute_averages()["objects"])
 
-    def _compute_averages(self) -> dict[str, Any]:
+    def _compute_averages(self) -> DatasetMetrics:
         if not self._videos:
             raise DataError("scores: no frames yet. Call update(preds, target) first.")
         short = [video for video, part in self._videos.items() if not part.scored + part.empty]

@@ -11,11 +11,10 @@ from vsodpipe.errors import DataError, few
 from vsodpipe.score.metrics.boundary import davis_statistics
 from vsodpipe.score.metrics.objects import ObjectScores
 from vsodpipe.score.protocols import OBJECT_METRICS, Protocol
+from vsodpipe.score.results import DatasetMetrics, MetricRow
 
 MAX_PROPOSALS = 20
 """The limit of the unsupervised task of DAVIS-2017, for a whole video."""
-
-Row = dict[str, Any]
 
 
 @dataclass(frozen=True)
@@ -31,7 +30,7 @@ def list_ids(ids: NDArray[Any]) -> frozenset[int]:
     return frozenset(np.unique(ids[ids > 0]).tolist())
 
 
-def average_objects(videos: Mapping[str, ObjectVideo], protocol: Protocol) -> Row:
+def average_objects(videos: Mapping[str, ObjectVideo], protocol: Protocol) -> DatasetMetrics:
     """Return the `total` over all objects, and the rows of all `videos` and `objects`.
 
     Raises DataError if a video has too many proposals, or if no video has an object.
@@ -83,11 +82,11 @@ def _list_proposals(video: ObjectVideo) -> set[int]:
     return set[int]().union(*(frame.proposals for frame in video.frames))
 
 
-def _measure_video(name: str, video: ObjectVideo, protocol: Protocol) -> dict[int, Row]:
+def _measure_video(name: str, video: ObjectVideo, protocol: Protocol) -> dict[int, MetricRow]:
     """Return the row of each object of a video."""
     objects = sorted(video.objects)
     chosen = _assign_proposals(name, video, objects) if protocol.assigns_proposals else objects
-    rows: dict[int, Row] = {}
+    rows: dict[int, MetricRow] = {}
     for own, proposal in zip(objects, chosen, strict=True):
         series = zip(*(frame.get_metrics(own, proposal) for frame in video.frames), strict=True)
         j, f = map(davis_statistics, series)
@@ -122,6 +121,6 @@ def _assign_proposals(name: str, video: ObjectVideo, objects: Sequence[int]) -> 
     return [proposals[column] for column in linear_sum_assignment(quality, maximize=True)[1]]
 
 
-def _average_rows(rows: Sequence[Row]) -> Row:
+def _average_rows(rows: Sequence[MetricRow]) -> MetricRow:
     means = {key: float(np.mean([row[key] for row in rows])) for key in OBJECT_METRICS}
     return {"objects": len(rows), "frames": rows[0]["frames"], **means}

@@ -8,11 +8,12 @@ They are described in docs/evaluation.md.
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Any, Literal, cast, get_args
+from typing import Literal, cast, get_args
 
 from vsodpipe.datasets import card
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.io.text import read_toml
+from vsodpipe.score.results import ProtocolFacts
 
 Frames = Literal["trim", "all", "non-empty"]
 Average = Literal["frame", "video", "class", "object"]
@@ -81,9 +82,9 @@ class Protocol:
             return metric.key in OBJECT_METRICS
         return self.flavour == "pysod" or metric.key not in ("max_e", "mean_e")
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> ProtocolFacts:
         """Return the protocol as JSON values."""
-        return asdict(self)
+        return cast(ProtocolFacts, asdict(self))
 
 
 PROTOCOLS: Mapping[str, Protocol] = {

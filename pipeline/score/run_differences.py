@@ -1,7 +1,7 @@
 """What differs between two runs, and which runs differ only in their seed."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from rich.markup import escape
 from rich.table import Table
@@ -10,6 +10,7 @@ from vsodpipe.errors import few
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.runtime.tables import make_table
 from vsodpipe.score.experiments import Experiment
+from vsodpipe.score.results import RunComparison
 from vsodpipe.score.tables import escape_name
 
 KINDS = ("data", "flow", "code", "weights", "recipe")
@@ -62,10 +63,10 @@ def _compare_facts(first: Experiment, other: Experiment) -> list[Difference]:
     return [fact for fact in facts if fact.first != fact.other]
 
 
-def compare_runs(experiments: Mapping[str, Experiment]) -> list[dict[str, Any]]:
+def compare_runs(experiments: Mapping[str, Experiment]) -> list[RunComparison]:
     """Return the `rows` of differences between the `first` run and each `other`, as JSON values."""
     names = list(experiments)
-    pairs = []
+    pairs: list[RunComparison] = []
     for other in names[1:]:
         differences = list_differences(experiments[names[0]], experiments[other])
         rows = [difference._asdict() for difference in differences]
@@ -73,18 +74,18 @@ def compare_runs(experiments: Mapping[str, Experiment]) -> list[dict[str, Any]]:
     return pairs
 
 
-def summarise_pair(pair: Mapping[str, Any]) -> str:
+def summarise_pair(pair: RunComparison) -> str:
     """Return one line on a pair of `compare_runs`, with the names of what differs."""
     names = ", ".join(f"{row['name']} ({row['kind']})" for row in pair["rows"])
     finding = f"differ in {names}" if names else "have the same data, flow, code and recipe"
     return escape_name(f"{pair['first']} and {pair['other']} {finding}")
 
 
-def make_terminal_table(pair: Mapping[str, Any]) -> Table | str:
+def make_terminal_table(pair: RunComparison) -> Table | str:
     """Return a table of a pair of `compare_runs`, or a line if nothing differs."""
     if not pair["rows"]:
         return summarise_pair(pair)
-    names = [escape(escape_name(pair[side])) for side in ("first", "other")]
+    names = [escape(escape_name(name)) for name in (pair["first"], pair["other"])]
     table = make_table("What differs", ["kind", "name", *names], [])
     for row in pair["rows"]:
         table.add_row(*(escape(escape_name(text)) for text in row.values()))

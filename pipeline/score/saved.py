@@ -8,7 +8,7 @@ import os
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any
+from typing import cast
 
 from vsodpipe import __version__, record_files
 from vsodpipe.arrays import get_file_array
@@ -23,23 +23,31 @@ from vsodpipe.resolve import stores
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, tables
+from vsodpipe.score.map_records import get_details, get_settings
 from vsodpipe.score.match_maps import Folder, Title
 from vsodpipe.score.protocols import Frames, Protocol
+from vsodpipe.score.results import Coverage, DatasetResult, EvalRecord, EvalResult
 
 
-def save(result: Mapping[str, Any]) -> list[Path]:
+def read_result(file: Path) -> EvalResult:
+    """Return the result of `vsodpipe eval` in a JSON file. Its keys are not validated."""
+    return cast(EvalResult, read_json(file))
+
+
+def save(result: EvalResult) -> list[Path]:
     """Write scores.json to the run folder of each method; return the files."""
     written = []
     for method, scores in result["methods"].items():
         if (run := find_run_folder(Path(scores["maps"]))) is not None:
-            own = {**result, "methods": {method: scores}}
-            own.pop("comparison", None)
-            write_bytes(run / record_files.SCORES, json.dumps(own, indent=1).encode() + b"\n")
+            run_result: EvalResult = {**result, "methods": {method: scores}}
+            run_result.pop("comparison", None)
+            text = json.dumps(run_result, indent=1)
+            write_bytes(run / record_files.SCORES, text.encode() + b"\n")
             written.append(run / record_files.SCORES)
     return written
 
 
-def load(folder: Folder, protocol: Protocol, reporter: Reporter) -> dict[str, Any] | None:
+def load(folder: Folder, protocol: Protocol, reporter: Reporter) -> DatasetResult | None:
     """Return the saved metrics of `folder`, None if maps, masks or protocol have changed.
 
     Raises DataError if the frames have changed since the maps were made.
@@ -49,12 +57,11 @@ def load(folder: Folder, protocol: Protocol, reporter: Reporter) -> dict[str, An
     if file is None or not file.is_file():
         return None
     try:
-        (of_method,) = read_json(file)["methods"].values()
-        scores: dict[str, Any] = of_method["datasets"][folder.split.dataset]
+        (of_method,) = read_result(file)["methods"].values()
+        scores = of_method["datasets"][folder.split.dataset]
         is_same_protocol = scores["protocol"] == json.loads(json.dumps(protocol.facts()))
-        details = "objects" if protocol.is_by_object else "curves"
-        is_complete = all(scores[key] for key in ("total", "videos", details))
-        is_complete = is_complete and bool(scores["record"]["inputs"])
+        details = scores["objects"] if protocol.is_by_object else scores["curves"]
+        is_complete = all((scores["total"], scores["videos"], details, scores["record"]["inputs"]))
         json.dumps(scores, allow_nan=False)  # raises for NaN
     except (DataError, KeyError, TypeError, ValueError, AttributeError):
         return None
@@ -64,8 +71,8 @@ def load(folder: Folder, protocol: Protocol, reporter: Reporter) -> dict[str, An
 
 
 def compare_with_files(
-    result: Mapping[str, Any], file: Path
-) -> Iterator[tuple[str, Mapping[str, Any], Folder, list[str]]]:
+    result: EvalResult, file: Path
+) -> Iterator[tuple[str, DatasetResult, Folder, list[str]]]:
     """Yield method, scores, maps, and which of maps and masks have changed since the evaluation.
 
     `result` is what `vsodpipe eval` wrote into `file`. Raises DataError if either is missing.
@@ -90,15 +97,15 @@ def find_outdated(file: Path) -> dict[tuple[str, str], str]:
     Raises DataError if maps or manifest are missing.
     """
     outdated = {}
-    for method, _, folder, changed in compare_with_files(read_json(file), file):
-        place = method, folder.split.dataset
+    for method, _, folder, changed in compare_with_files(read_result(file), file):
+        key = method, folder.split.dataset
         if changed:
-            outdated[place] = f"{' and '.join(changed)} have changed: run vsodpipe eval again"
+            outdated[key] = f"{' and '.join(changed)} have changed: run vsodpipe eval again"
             continue
         try:
             collect_notes(folder, Reporter(quiet=True))
         except DataError:
-            outdated[place] = "frames have changed since the maps were made: test again"
+            outdated[key] = "frames have changed since the maps were made: test again"
     return outdated
 
 
@@ -108,7 +115,7 @@ def resolve_path(name: str, file: Path) -> Path:
     return next((path for path in candidates if path.exists()), Path(name))
 
 
-def build_record(folder: Folder) -> dict[str, Any]:
+def build_record(folder: Folder) -> EvalRecord:
     """Return the provenance of the metrics of `folder`, as JSON values.
 
     Mask files at a URL are not read, so these metrics are always computed again.
@@ -136,13 +143,12 @@ def build_record(folder: Folder) -> dict[str, Any]:
         inputs = dict(
             zip(("maps", "masks"), fingerprints.compute_fingerprints(groups), strict=True)
         )
-    return asdict(
-        Record("vsodpipe eval", {"version": __version__, "masks": folder.split.masks}, inputs)
-    )
+    settings = {"version": __version__, "masks": folder.split.masks}
+    return cast(EvalRecord, asdict(Record("vsodpipe eval", settings, inputs)))
 
 
-def measure_coverage(folder: Folder, rule: Frames, scored: Collection[Title]) -> dict[str, int]:
-    """Return how many videos and frames were `scored` out of all, or {} if none is missing.
+def measure_coverage(folder: Folder, rule: Frames, scored: Collection[Title]) -> Coverage | None:
+    """Return how many videos and frames were `scored` out of all, or None if none is missing.
 
     All frames count, unless the card says that only some have masks.
     """
@@ -154,7 +160,7 @@ def measure_coverage(folder: Folder, rule: Frames, scored: Collection[Title]) ->
         if masked or folder.card is None or not folder.card.masked_only:
             skipped = 2 if video.ends is None else len(video.ends)
             sizes.append(max(0, count - skipped) if rule == "trim" else count)
-    counts = {
+    counts: Coverage = {
         "videos": len({video for video, _ in scored}),
         "of_videos": len(sizes),
         "frames": len(scored),
@@ -163,7 +169,7 @@ def measure_coverage(folder: Folder, rule: Frames, scored: Collection[Title]) ->
     # a selection may have only frames of a video that the protocol skips
     expected = len(sizes) - (sizes.count(0) if folder.split.selections else 0)
     complete = counts["videos"] >= expected and counts["frames"] >= counts["of_frames"]
-    return {} if complete else counts
+    return None if complete else counts
 
 
 def count_official_videos(folder: Folder) -> int | None:
@@ -183,7 +189,7 @@ def read_records(folder: Folder) -> dict[str, Record]:
 def read_variant(folder: Folder) -> str | None:
     """Return `cpu` if the maps are of the small variant of a network, else None."""
     first = derived.read_record(folder.path / folder.split.videos[0].name / record_files.MAPS)
-    return "cpu" if first is not None and first.made.get("variant") == "cpu" else None
+    return "cpu" if first is not None and get_details(first).get("variant") == "cpu" else None
 
 
 def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
@@ -207,13 +213,14 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
             f"{folder.path}: the frames of {few(changed)} have changed since these maps were made. "
             f"{again}"
         )
-    unfinished = (entry.made.get("unfinished") for entry in by_video.values())
+    details = {name: get_details(record) for name, record in by_video.items()}
+    unfinished = (entry.get("unfinished") for entry in details.values())
     remarks = [escape_unprintable(str(part)) for part in unfinished if part]
-    seen = [name for name, entry in by_video.items() if entry.made.get("trained_on")]
+    seen = [name for name, entry in details.items() if entry.get("trained_on")]
     if seen:
         remarks.append(f"trained on {len(seen)} of these {len(folder.split.videos)} videos")
         reporter.warn(f"{folder.path}: the network was trained on {few(seen)}.")
-    if selecting := [name for name, entry in by_video.items() if entry.made.get("chosen_on")]:
+    if selecting := [name for name, entry in details.items() if entry.get("chosen_on")]:
         count = f"{len(selecting)} of these {len(folder.split.videos)} videos"
         remarks.append(f"checkpoint chosen on {count}, so optimistic")
         reporter.warn(
@@ -221,7 +228,7 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
         )
     remarks += _describe_resizing(folder)
     flow = (folder.split.flow or {}).get("fingerprint")
-    if flow and any(entry.made.get("flow", flow) != flow for entry in by_video.values()):
+    if flow and any(entry.get("flow", flow) != flow for entry in details.values()):
         remarks.append("made with other flow")
         reporter.warn(f"{folder.path}: made with another flow than that in {folder.source.file}.")
     if file := _find_newer_weights(folder, by_video):
@@ -248,10 +255,12 @@ def _find_newer_weights(folder: Folder, by_video: Mapping[str, Record]) -> Path 
     It is only loaded if the file has changed. A missing file is ignored.
     """
     name, first = next(iter(by_video.items()))
-    file = Path(os.path.normpath(folder.path / name / str(first.made.get("checkpoint", ""))))
+    file = Path(
+        os.path.normpath(folder.path / name / str(get_details(first).get("checkpoint", "")))
+    )
     if not file.is_file():
         return None
-    if first.made.get("checkpoint_digest") == fingerprints.compute_digests([file])[0]:
+    if get_details(first).get("checkpoint_digest") == fingerprints.compute_digests([file])[0]:
         return None
     from vsodpipe.models import checkpoint, trained  # torch takes seconds to import
 
@@ -259,7 +268,7 @@ def _find_newer_weights(folder: Folder, by_video: Mapping[str, Record]) -> Path 
         digest = trained.weights_sha256(checkpoint.read(file, None).state_dict)
     except VsodpipeError:  # no longer a checkpoint, or one of a network in the user's own file
         return file
-    return None if digest == first.settings.get("weights_sha256") else file
+    return None if digest == get_settings(first).get("weights_sha256") else file
 
 
 def _find_changed_videos(folder: Folder, by_video: Mapping[str, Record]) -> list[str]:

@@ -7,7 +7,6 @@ observed one, in either direction: of all patterns for up to 20 videos, else of 
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -16,6 +15,7 @@ from rich.table import Table
 from vsodpipe.runtime.tables import make_table
 from vsodpipe.score import tables
 from vsodpipe.score.protocols import Metric
+from vsodpipe.score.results import EvalResult, MethodComparison, MetricComparison, MetricRow
 
 MAX_EXACT_VIDEOS = 20
 """Number of videos up to which all sign patterns are tried (a million)."""
@@ -25,13 +25,11 @@ _BATCHES = 100
 """They are sampled in this many batches, which bounds the memory."""
 
 
-def compare_methods(result: Mapping[str, Any], chosen: Sequence[Metric] = ()) -> dict[str, Any]:
-    """Compare the first method of each dataset with the others.
-
-    Each row has the metric, the means over the common videos, their difference (first minus other),
-    the numbers of videos on which the first is better and worse, and p.
-    """
-    pairs: dict[str, Any] = {}
+def compare_methods(
+    result: EvalResult, chosen: Sequence[Metric] = ()
+) -> dict[str, list[MethodComparison]]:
+    """Compare the first method of each dataset with the others; return the tests by dataset."""
+    pairs: dict[str, list[MethodComparison]] = {}
     for dataset, methods in tables.group_by_dataset(result).items():
         (first, scored), *rivals = methods.items()
         for name, rival in rivals:
@@ -64,7 +62,7 @@ def compute_p_value(differences: NDArray[np.float64]) -> float:
     return hits / (RANDOM_PATTERNS + 1)
 
 
-def make_terminal_tables(comparison: Mapping[str, Any]) -> list[Table]:
+def make_terminal_tables(comparison: Mapping[str, list[MethodComparison]]) -> list[Table]:
     """Return one table per pair of methods."""
     result = []
     for dataset, pairs in comparison.items():
@@ -73,9 +71,7 @@ def make_terminal_tables(comparison: Mapping[str, Any]) -> list[Table]:
             headings = ("first", "other", "difference", "better", "worse", "p")
             table = make_table(f"{name}: {first} vs {second}, per video", ["metric"], headings)
             for row in pair["rows"]:
-                numbers = (
-                    tables.format_metric(row[key]) for key in ("first", "other", "difference")
-                )
+                numbers = map(tables.format_metric, (row["first"], row["other"], row["difference"]))
                 counts = (str(row["better"]), str(row["worse"]))
                 table.add_row(row["heading"], *numbers, *counts, f"{row['p']:.4f}")
             result.append(table)
@@ -83,8 +79,9 @@ def make_terminal_tables(comparison: Mapping[str, Any]) -> list[Table]:
 
 
 def _compare_metric(
-    metric: Metric, first: Mapping[str, Any], other: Mapping[str, Any]
-) -> dict[str, Any] | None:
+    metric: Metric, first: Mapping[str, MetricRow], other: Mapping[str, MetricRow]
+) -> MetricComparison | None:
+    """Compare two methods, given their rows by video; None if no video has both values."""
     pairs = [
         (first[video][metric.key], other[video][metric.key])
         for video in first

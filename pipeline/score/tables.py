@@ -18,6 +18,7 @@ from vsodpipe.io.text import escape_csv
 from vsodpipe.runtime import progress
 from vsodpipe.runtime.tables import make_table
 from vsodpipe.score.protocols import METRICS, Metric
+from vsodpipe.score.results import DatasetResult, EvalResult, ResultsByMethod
 
 FRAME_RULES = {
     "trim": "without first and last frames",
@@ -28,28 +29,27 @@ FRAME_RULES = {
 DIGITS = 3
 """Decimal places in all tables but CSV."""
 Row = Mapping[str, Any]
+"""Key of a metric -> its value."""
 Rows = Sequence[tuple[str, Row]]
 """Names and scores; names may repeat."""
-Scored = dict[str, dict[str, Any]]
-"""Method -> its result for a dataset."""
 
 
-def group_by_dataset(result: Row) -> dict[str, Scored]:
+def group_by_dataset(result: EvalResult) -> dict[str, dict[str, DatasetResult]]:
     """Return dataset -> method -> scores, in the order of the result."""
-    by_dataset: dict[str, Scored] = {}
+    by_dataset: dict[str, dict[str, DatasetResult]] = {}
     for method, of_method in result["methods"].items():
         for dataset, scored in of_method["datasets"].items():
             by_dataset.setdefault(dataset, {})[method] = scored
     return by_dataset
 
 
-def choose_columns(scored: Row, chosen: Sequence[Metric] = ()) -> list[Metric]:
+def choose_columns(scored: DatasetResult, chosen: Sequence[Metric] = ()) -> list[Metric]:
     """Return the columns of a table: the chosen metrics, else those of the protocol."""
     keys = [metric.key for metric in chosen] or scored["protocol"]["headline"]
     return [METRICS[key] for key in keys]
 
 
-def make_terminal_tables(result: Row, chosen: Sequence[Metric] = ()) -> list[Table]:
+def make_terminal_tables(result: EvalResult, chosen: Sequence[Metric] = ()) -> list[Table]:
     """Return the tables for the terminal: per video and in total, with methods side by side."""
     tables = []
     for dataset, methods in group_by_dataset(result).items():
@@ -80,10 +80,9 @@ def make_terminal_tables(result: Row, chosen: Sequence[Metric] = ()) -> list[Tab
     return tables
 
 
-def _get_rows(scored: Row) -> Mapping[str, Row]:
+def _get_rows(scored: DatasetResult) -> Mapping[str, Row]:
     """Return the rows of which the total is made: those of objects, or else of videos."""
-    rows: Mapping[str, Row] = scored.get("objects") or scored["videos"]
-    return rows
+    return scored.get("objects") or scored["videos"]
 
 
 def make_metric_table(
@@ -105,7 +104,7 @@ def make_metric_table(
     return result
 
 
-def describe_coverage(scored: Row) -> str:
+def describe_coverage(scored: DatasetResult) -> str:
     """Return how much of a dataset was evaluated, as text, empty if all of it."""
     counts = scored.get("coverage")
     if not counts:
@@ -114,7 +113,7 @@ def describe_coverage(scored: Row) -> str:
     return f"{videos}, {counts['frames']} of {counts['of_frames']} frames"
 
 
-def describe_selection(scored: Row) -> str:
+def describe_selection(scored: DatasetResult) -> str:
     """Return how the frames of a dataset were filtered, as text, empty if they were not."""
     selections = scored.get("selections")
     if not selections:
@@ -124,13 +123,13 @@ def describe_selection(scored: Row) -> str:
     return f"filtered to {frames} {'where' if selections[0].get('where') else 'by'} {conditions}"
 
 
-def list_notes(scored: Row) -> list[str]:
+def list_notes(scored: DatasetResult) -> list[str]:
     """Return remarks on the results of a dataset, such as `epoch 2 of 400`."""
     remarks = (describe_selection(scored), describe_coverage(scored))
     return [*filter(None, remarks), *scored.get("notes", ())]
 
 
-def as_csv(result: Row, chosen: Sequence[Metric] = ()) -> str:
+def as_csv(result: EvalResult, chosen: Sequence[Metric] = ()) -> str:
     """Return a row per method, dataset and video, with all metrics unless some are `chosen`.
 
     By object, a row is that of VIDEO_ID. The last row of a dataset is its total. There are
@@ -163,17 +162,19 @@ def as_csv(result: Row, chosen: Sequence[Metric] = ()) -> str:
     return out.getvalue()
 
 
-def as_markdown(result: Row, chosen: Sequence[Metric] = ()) -> str:
+def as_markdown(result: EvalResult, chosen: Sequence[Metric] = ()) -> str:
     """Return one Markdown table per dataset, with the best values in bold."""
     return "\n".join(format_markdown_table(*content) for content in _list_totals(result, chosen))
 
 
-def as_latex(result: Row, chosen: Sequence[Metric] = ()) -> str:
+def as_latex(result: EvalResult, chosen: Sequence[Metric] = ()) -> str:
     """Return one `booktabs` table per dataset: best values bold, second best underlined."""
     return "\n".join(format_latex_table(*content) for content in _list_totals(result, chosen))
 
 
-def _list_totals(result: Row, chosen: Sequence[Metric]) -> Iterator[tuple[str, Rows, list[Metric]]]:
+def _list_totals(
+    result: EvalResult, chosen: Sequence[Metric]
+) -> Iterator[tuple[str, Rows, list[Metric]]]:
     """Yield the title, the totals of all methods, and the columns of each dataset."""
     for dataset, methods in group_by_dataset(result).items():
         metrics = choose_columns(next(iter(methods.values())), chosen)
@@ -247,7 +248,7 @@ def format_metric(value: float | None) -> str:
     return "-" if value is None else f"{value:.{DIGITS}f}"
 
 
-def make_title(dataset: str, methods: Scored) -> str:
+def make_title(dataset: str, methods: ResultsByMethod) -> str:
     """Return the title of a table: dataset, number of videos, and protocol."""
     first = next(iter(methods.values()))
     protocol = first["protocol"]
@@ -264,17 +265,17 @@ def make_title(dataset: str, methods: Scored) -> str:
     )
 
 
-def _has_videos(scored: Row) -> bool:
+def _has_videos(scored: DatasetResult) -> bool:
     """Return whether there are videos, and not only still images."""
     return any(row["frames"] > 1 for row in scored["videos"].values())
 
 
-def _list_remarks(scored: Row) -> list[str]:
+def _list_remarks(scored: DatasetResult) -> list[str]:
     """Return the variant of a method, such as `cpu`, and the notes on its results."""
     return [*filter(None, [scored.get("variant")]), *list_notes(scored)]
 
 
-def _label_totals(methods: Scored) -> list[tuple[str, Row]]:
+def _label_totals(methods: ResultsByMethod) -> list[tuple[str, Row]]:
     """Return name and total of each method, with remarks behind the name."""
     return [
         (
@@ -285,7 +286,7 @@ def _label_totals(methods: Scored) -> list[tuple[str, Row]]:
     ]
 
 
-def _compare_per_video(metric: Metric, methods: Scored) -> Table:
+def _compare_per_video(metric: Metric, methods: ResultsByMethod) -> Table:
     """Return a table of one metric per video, with one column per method."""
     names = [escape(escape_name(method)) for method in methods]
     result = make_table(f"{metric.heading} per video", ["video"], names)

@@ -7,12 +7,12 @@ import re
 import statistics
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import run_differences, tables
 from vsodpipe.score.experiments import Experiment
 from vsodpipe.score.protocols import METRICS, Metric
+from vsodpipe.score.results import EvalResult, MetricRow, ResultsByMethod
 
 
 @dataclass
@@ -61,7 +61,7 @@ class WideTable:
 
 
 def build_table(
-    result: Mapping[str, Any],
+    result: EvalResult,
     experiments: Mapping[str, Experiment],
     chosen: Sequence[Metric],
     reporter: Reporter,
@@ -99,7 +99,7 @@ def _name_group(group: list[str], experiments: Mapping[str, Experiment], taken: 
 def _build_row(
     name: str,
     group: list[str],
-    by_dataset: Mapping[str, tables.Scored],
+    by_dataset: Mapping[str, ResultsByMethod],
     metrics: Mapping[str, list[str]],
 ) -> WideRow:
     row = WideRow(name, group, cells={}, notes=[])
@@ -117,7 +117,7 @@ def _build_row(
     return row
 
 
-def _average_runs(totals: Sequence[Mapping[str, Any]], key: str) -> Cell:
+def _average_runs(totals: Sequence[MetricRow], key: str) -> Cell:
     values = [total[key] for total in totals if total.get(key) is not None]
     mean = statistics.fmean(values) if values else None
     return Cell(mean, statistics.stdev(values) if len(values) > 1 else None, len(values))

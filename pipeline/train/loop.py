@@ -14,7 +14,6 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import torch
 from torch import nn
@@ -23,6 +22,7 @@ from vsodpipe import models
 from vsodpipe.errors import few
 from vsodpipe.io.files import shorten_location
 from vsodpipe.models import checkpoint, data_hooks, recipe
+from vsodpipe.models.provenance import TrainingProvenance
 from vsodpipe.models.recipe import Stage
 from vsodpipe.provenance import changes
 from vsodpipe.runtime import devices
@@ -168,7 +168,9 @@ def _open_clips(
     )
 
 
-def _list_read_from_files(provenance: dict[str, Any], stage: Stage, data: StageData) -> list[str]:
+def _list_read_from_files(
+    provenance: TrainingProvenance, stage: Stage, data: StageData
+) -> list[str]:
     """Return the datasets whose image files a stage of a started run reads."""
     if stage.name in provenance.get("stages_from_files", ()):
         return list(data.datasets)
@@ -198,7 +200,7 @@ def _create_stage_runs(
     job: Job,
     data: Sequence[StageData],
     clips: Sequence[Clips],
-    provenance: dict[str, Any],
+    provenance: TrainingProvenance,
     reporter: Reporter,
 ) -> list[StageRun]:
     """Return a `StageRun` for each stage; their list of loggers is filled later."""

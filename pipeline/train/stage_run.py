@@ -4,8 +4,8 @@ A run trains the stages of a recipe in order, such as pretraining and then fine-
 """
 
 from dataclasses import dataclass, replace
-from typing import Any
 
+from vsodpipe.models.provenance import TrainingProvenance
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream.loader import Clips
@@ -23,7 +23,7 @@ class StageRun:
     data: StageData
     clips: Clips
     """The training samples of this rank."""
-    provenance: dict[str, Any]
+    provenance: TrainingProvenance
     """The record of the run's data and initial weights, which every checkpoint includes."""
     reporter: Reporter
     loggers: list[Logger]

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import Any, Self
+from typing import Self
 
 import numpy as np
 
@@ -21,6 +21,7 @@ from vsodpipe.flows.compute import video_plan as flow_video
 from vsodpipe.flows.engines.resized import bypass_upscaling
 from vsodpipe.flows.output.formats import JPEG_QUALITY
 from vsodpipe.flows.records import record as flow_record
+from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.io import images as io_images
 from vsodpipe.io.image_arrays import Image
 from vsodpipe.predict.inputs.video_source import VideoSource
@@ -56,12 +57,12 @@ class LiveFlow:
         return flow_video.list_outputs(video, self.engine.fingerprint, self.options)[0]
 
     @property
-    def record(self) -> dict[str, Any]:
+    def record(self) -> FlowMetadata:
         """The settings of this flow, as in flow.json."""
         return self.describe_output(VideoFiles("any", Path("FLOW"))).metadata
 
     @property
-    def fingerprint(self) -> Any:
+    def fingerprint(self) -> str:
         """What identifies this kind of flow in records."""
         return self.record["fingerprint"]
 
@@ -107,7 +108,7 @@ class VideoFlow:
         video = source.video
         if flow.options.is_flow_image and not self._has_backward and (video.file or video.frames):
             output = flow.describe_output(video)
-            record = flow_record.read_metadata(output.folder, output.shared_video_name)
+            record = flow_record.read_flow_metadata(output.folder, output.shared_video_name)
             if record is not None and record["fingerprint"] == output.metadata["fingerprint"]:
                 is_whole = flow_video.is_done(video, output)
                 self._folder = output.folder if is_whole and source.is_original() else None

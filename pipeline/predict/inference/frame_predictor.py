@@ -50,6 +50,7 @@ from vsodpipe.runtime.devices import (
     quote_ambiguous_error,
     torch_thread_pool,
 )
+from vsodpipe.score.map_records import InferenceCost
 from vsodpipe.stream import transforms
 from vsodpipe.stream.reading.readers import ClipReader
 from vsodpipe.stream.sampling import clip_frames
@@ -169,11 +170,11 @@ class FramePredictor:
     def _traits(self) -> models.InferenceTraits:
         return models.get_inference_traits(self.model)
 
-    def cost(self) -> dict[str, Any]:
+    def cost(self) -> InferenceCost:
         """Return parameters, device and, if measured, frames per second since the last call."""
         cuda = self.device.startswith("cuda")
         weights = (weight for part in self._load_networks() for weight in part.parameters())
-        figures = {
+        figures: InferenceCost = {
             "parameters": sum(weight.numel() for weight in weights),
             "device": torch.cuda.get_device_name(self.device) if cuda else self.device,
         }

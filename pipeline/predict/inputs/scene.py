@@ -8,9 +8,10 @@ from pathlib import Path
 from vsodpipe.io import derived
 from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.video import bars
-from vsodpipe.predict.inputs import repeats, scene_check
+from vsodpipe.predict.inputs import repeats
 from vsodpipe.predict.inputs.video_source import Frame, VideoSource
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score.map_records import get_details
 
 OUTDATED = "because an earlier version was misled by the video's bars or repeated frames"
 
@@ -49,7 +50,7 @@ def has_bars_or_repeats(read_images: Callable[[], Iterable[Image]]) -> bool:
 def is_unchecked(metadata_file: Path) -> bool:
     """Return whether the metadata in `metadata_file` predate the check of the scene."""
     record = derived.read_record(metadata_file)
-    return record is not None and scene_check.METADATA_KEY not in record.made
+    return record is not None and "scene" not in get_details(record)
 
 
 class OriginalFrames:

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass, field
-from typing import Any
 
 import cv2
 import numpy as np
@@ -15,6 +14,7 @@ from vsodpipe.io.video.thumbnails import Change, Thumbnail, compare_thumbnails
 from vsodpipe.predict.inputs import object_motion
 from vsodpipe.predict.inputs.video_source import VideoSource
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score.map_records import MapDetails
 
 THUMBNAIL_SIZE = shots.THUMBNAIL[::-1]
 MAX_STATIC_CHANGE = 0.3
@@ -25,8 +25,6 @@ MAX_ANIMATION_REPEATS = 12
 """A frame that is shown more often is a still image, not a step of an animation."""
 BARS_INTERVAL = 8
 """Distance between the frames that are searched for bars."""
-METADATA_KEY = "scene"
-"""Key in the metadata of maps: the bars, the number of repeats, and the guessed frames."""
 
 
 @dataclass(frozen=True)
@@ -35,8 +33,8 @@ class SceneLog:
 
     label: str = ""
     """Its name in warnings, if there are several."""
-    metadata: dict[str, Any] = field(default_factory=dict)
-    """Gets the key `METADATA_KEY` at the end of the video."""
+    metadata: MapDetails = field(default_factory=lambda: MapDetails())
+    """Gets the key `scene` at the end of the video."""
     read_map: Callable[[int], Image] | None = None
     """Returns the 8-bit map of a frame that an interrupted run has finished."""
 
@@ -90,7 +88,7 @@ class SceneCheck:
         for text in self._list_warnings(guesses):
             reporter.warn(f"{source.video.name}: {text}")
         for log, ranges in zip(self._logs, guesses, strict=True):
-            log.metadata[METADATA_KEY] = {
+            log.metadata["scene"] = {
                 "bars": asdict(source.bars) if source.bars else None,
                 "repeated_frames": repeats,
                 "guessed_frames": [

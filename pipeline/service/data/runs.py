@@ -108,7 +108,7 @@ def _check_scores(inventory: Inventory, file: Path) -> list[dict[str, Any]]:
 def _read_headline_scores(file: Path) -> list[dict[str, Any]]:
     """Return the main scores in a run's scores.json, one row per dataset."""
     rows = []
-    for method, result in read_json(file)["methods"].items():
+    for method, result in saved.read_result(file)["methods"].items():
         for dataset, about in result["datasets"].items():
             total = about["total"]
             headline = {

@@ -16,7 +16,6 @@ import os
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, WeightsError
@@ -40,6 +39,7 @@ from vsodpipe.runtime import devices
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import evaluate, match_maps, protocols
+from vsodpipe.score.results import MetricRow
 from vsodpipe.store import view
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.train.a2s import pseudo_labels
@@ -67,6 +67,9 @@ MOCO = "moco_v2_200ep_pretrain.pth.tar"
 """The file of the published backbone weights."""
 CPU_STAGE = "cpu"
 """The stage of all three networks that runs by default without a GPU."""
+
+TaskScores = dict[str, dict[str, MetricRow]]
+"""Method ("pseudo labels" or "stage 2") -> dataset -> its total metrics."""
 
 
 def run(options: TrainOptions, reporter: Reporter) -> Outcome:
@@ -145,7 +148,7 @@ def _choose_default_stage(
     return replace(settings, stage=CPU_STAGE) if uses_cpu_stage else settings
 
 
-def run_parts(chain: Chain, reporter: Reporter) -> dict[str, Any]:
+def run_parts(chain: Chain, reporter: Reporter) -> dict[str, TaskScores]:
     """Run all unfinished parts; return the scores by task, method and dataset.
 
     A new run that fails before its first step leaves no files. Raises UsageError for a run folder
@@ -181,7 +184,7 @@ def run_parts(chain: Chain, reporter: Reporter) -> dict[str, Any]:
 
 def _run_task(
     chain: Chain, letter: str, teacher: Checkpoint, stage: recipe.Stage, reporter: Reporter
-) -> dict[str, Any]:
+) -> TaskScores:
     """Label the data of one task with `teacher`, train stage 2, and return the task's metrics."""
     training_sets = list_training_sets(chain.options, letter)
     datasets = [name for name in training_sets if name in chain.source.names()]
@@ -276,7 +279,7 @@ def _pack_pseudo_dataset(
 
 def _evaluate_task(
     chain: Chain, letter: str, student: Checkpoint, labels: Path, run: Path, reporter: Reporter
-) -> dict[str, Any]:
+) -> TaskScores:
     """Run stage 2 on the task's test sets, and score its maps and the pseudo labels.
 
     Datasets without masks are skipped. The result, method -> dataset -> metrics, is saved in `run`
@@ -301,7 +304,7 @@ def _evaluate_task(
     else:
         reporter.warn(f"{source.file}: no test set for task {letter}, so stage 2 is not tested")
     evaluation = evaluate.EvalOptions(protocol=protocols.get("a2s"))
-    scores: dict[str, Any] = {}
+    scores: TaskScores = {}
     for method, folder in folders.items():
         annotated_folders = [
             replace(maps, method=method)
@@ -318,7 +321,7 @@ def _evaluate_task(
     return scores
 
 
-def describe_scores(scores: dict[str, Any]) -> list[str]:
+def describe_scores(scores: dict[str, TaskScores]) -> list[str]:
     """Return a line of metrics for each task, method and dataset in the result of `run_parts`."""
     headings = {"mean_f": "F", "adaptive_e": "E", "mae": "MAE", "s_measure": "S"}
     lines = []

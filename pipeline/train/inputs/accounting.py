@@ -4,11 +4,10 @@
 same facts for `run.json`. So no dataset of the manifest is left out silently.
 """
 
-from typing import NotRequired, TypedDict
-
 from vsodpipe.errors import counted
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest.schema import Split
+from vsodpipe.models.provenance import DatasetUsage
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import loader
@@ -17,16 +16,6 @@ from vsodpipe.train.inputs.splits import (
     format_datasets_option,
     is_unusable_still_dataset,
 )
-
-
-class DatasetUsage(TypedDict):
-    """How a stage uses one dataset, as saved in `run.json`."""
-
-    samples: int
-    """Samples per epoch."""
-    weight: NotRequired[float]
-    left_out: NotRequired[str]
-    """If there are no samples: the reason, and how to include the dataset."""
 
 
 def account_for_datasets(

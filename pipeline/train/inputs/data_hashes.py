@@ -10,19 +10,18 @@ are supported.
 
 import hashlib
 import json
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from typing import Any
 
 from vsodpipe.arrays import USUAL_MAPS
 from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.models.provenance import ManifestHashes
 from vsodpipe.models.recipe import Stage
 
 Encoder = Callable[[Source, Split], Iterator[bytes]]
 """Serialises the manifest entry of a dataset for hashing."""
 
-COMPACT = "has_compact_hashes"
-"""The key in `run.json` that is true if the run's hashes use the compact encoding."""
 _UNHASHED_FIELDS = ("root", "store", "files")
 """Fields of a `Split` that are not hashed: they give its location, or cover unlisted videos."""
 
@@ -51,14 +50,19 @@ def _encode_compactly(source: Source, split: Split) -> Iterator[bytes]:
         yield from (video.list_present(kind).tobytes() for kind in video.contents or _DEFAULT_KINDS)
 
 
-def build_hash_entries(source: Source, stages: Sequence[Stage]) -> dict[str, Any]:
+def build_hash_entries(source: Source, stages: Sequence[Stage]) -> ManifestHashes:
     """Return the entries of `run.json` that identify the manifest and its datasets."""
     hashes = hash_manifest_entries(source, stages)
     if _is_built_from_stores(source):  # there is no manifest file to hash
         manifest_hash = hashlib.sha256("".join(hashes.values()).encode()).hexdigest()
     else:
         manifest_hash = source.sha256()
-    return {"manifest_sha256": manifest_hash, **hashes, COMPACT: True}
+    return {
+        "manifest_sha256": manifest_hash,
+        "training_data_sha256": hashes["training_data_sha256"],
+        "validation_data_sha256": hashes["validation_data_sha256"],
+        "has_compact_hashes": True,
+    }
 
 
 def hash_manifest_entries(
@@ -89,7 +93,7 @@ def hash_contents(source: Source, split: Split) -> str | None:
 
 
 def has_same_data(
-    run_record: Mapping[str, Any], source: Source, stages: Sequence[Stage], is_finished: bool
+    run_record: ManifestHashes, source: Source, stages: Sequence[Stage], is_finished: bool
 ) -> bool:
     """Return whether `source` has the data whose hashes are in `run_record`, the `run.json`.
 
@@ -98,7 +102,7 @@ def has_same_data(
     keys = ["training_data_sha256"]
     if not is_finished:
         keys.append("validation_data_sha256")
-    is_compact = bool(run_record.get(COMPACT))
+    is_compact = bool(run_record.get("has_compact_hashes"))
     # Shortcut: an identical manifest has identical entries.
     has_hash_of_text = not (is_compact and _is_built_from_stores(source))
     if has_hash_of_text and run_record.get("manifest_sha256") == source.sha256():

@@ -7,13 +7,12 @@ functions compare the command with one run, and return text for an error message
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.errors import VsodpipeError, few
 from vsodpipe.io import derived
-from vsodpipe.io.files import read_json
 from vsodpipe.models import recipe
+from vsodpipe.models.provenance import read_run_json
 from vsodpipe.runtime import locks
 from vsodpipe.train.outputs import run_folder, run_provenance
 from vsodpipe.train.settings import Job
@@ -40,8 +39,8 @@ def describe_recipe_mismatch(
 
 def describe_initial_weights_mismatch(job: Job, run: Path) -> str | None:
     """Return how `--init` differs from that of `run`; None if it does not."""
-    recorded_weights: Any = read_json(run / record_files.RUN).get("initial_weights")
-    # --init is recorded as {"file", "sha256"} or a list of such; other values mean no --init.
+    recorded_weights = read_run_json(run).get("initial_weights")
+    # Only weights from --init have the key "file".
     entries = recorded_weights if isinstance(recorded_weights, list) else [recorded_weights]
     init_entries = [entry for entry in entries if isinstance(entry, dict) and "file" in entry]
     if not init_entries or not job.init:

@@ -15,17 +15,17 @@ import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 import torch
 
 from vsodpipe import __version__, models, record_files
 from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.io import derived, sync
-from vsodpipe.io.files import is_leftover, read_json, remove, write_bytes
+from vsodpipe.io.files import is_leftover, remove, write_bytes
 from vsodpipe.io.text import read_toml
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, recipe
+from vsodpipe.models.provenance import RunRecord, TrainingProvenance, read_run_json
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train.inputs import data_hashes
@@ -83,11 +83,11 @@ def check_recipe(job: Job, saved: checkpoint.Checkpoint, reporter: Reporter) -> 
         )
 
 
-def write_metadata(job: Job, provenance: dict[str, Any]) -> None:
+def write_metadata(job: Job, provenance: TrainingProvenance) -> None:
     """Write `recipe.toml` and `run.json`."""
     stage_tables = {stage.name: recipe.to_dict(stage) for stage in job.stages}
     write_bytes(job.run / record_files.RECIPE, recipe.to_toml(stage_tables).encode())
-    record = {
+    record: RunRecord = {
         "model": job.model,
         "stages": [stage.name for stage in job.stages],
         "device": job.device,
@@ -102,7 +102,7 @@ def write_metadata(job: Job, provenance: dict[str, Any]) -> None:
 def record_accumulate(job: Job, stage: recipe.Stage, accumulate: int) -> None:
     """Record in `run.json` that a stage ran out of memory and now has more micro-batches."""
     if job.ranks.is_main:
-        record = read_json(job.run / record_files.RUN)
+        record = read_run_json(job.run)
         record.setdefault("accumulate_after_out_of_memory", {})[stage.name] = accumulate
         write_bytes(job.run / record_files.RUN, json.dumps(record, indent=1).encode() + b"\n")
 
@@ -117,7 +117,7 @@ def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Sta
     recipe_file = run / record_files.RECIPE
     if not record_file.is_file() or not recipe_file.is_file():
         raise DataError(f"{run} is not a run folder (no run.json). Start one with vsodpipe train.")
-    record = read_json(record_file)
+    record = read_run_json(run)
     recipes = read_toml(recipe_file)
     try:
         trained_model = record["model"]

@@ -6,7 +6,7 @@ stage: its datasets, and its training samples.
 """
 
 import hashlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +16,13 @@ from vsodpipe.io import derived
 from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import checkpoint, recipe, trained
+from vsodpipe.models.provenance import (
+    FlowProvenance,
+    InitialWeights,
+    TrainingProvenance,
+    VideoHashes,
+    WeightsFile,
+)
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.redaction import redact
 from vsodpipe.stream.loader import Clips
@@ -26,7 +33,7 @@ from vsodpipe.train.settings import Job
 
 def build_provenance(
     job: Job, data_by_stage: Sequence[StageData], clips: Sequence[Clips]
-) -> dict[str, Any]:
+) -> TrainingProvenance:
     """Return what `run.json` and every checkpoint record of the data and the initial weights."""
     flow_entries = _describe_flow(job, data_by_stage, clips)
     initial_weights = _describe_initial_weights(job)
@@ -54,8 +61,9 @@ def build_provenance(
             stages_from_files.append(stage.name)
 
     network_code = models.code(job.model)  # empty for a built-in network
+    network_entry: TrainingProvenance = {"network": network_code} if network_code else {}
     return {
-        **({"network": network_code} if network_code else {}),
+        **network_entry,
         "manifest": redact(use_slashes(str(job.source.file))),
         **data_hashes.build_hash_entries(job.source, job.stages),
         **flow_entries,
@@ -64,7 +72,7 @@ def build_provenance(
         "training_sets": training_sets,
         "frames_and_masks": _hash_frames_and_masks(job.source, data_by_stage),
         "stores": describe_stores(clips),
-        "has_lanes": True,  # the order of samples; see `stream.sampling.lanes`
+        "has_lanes": True,
         "stages_from_files": stages_from_files,
         "features": _describe_features(clips),
         "recipe_also_names": missing_datasets,
@@ -77,7 +85,7 @@ def check_unchanged(
     job: Job,
     data_by_stage: Sequence[StageData],
     clips: Sequence[Clips],
-    provenance: Mapping[str, Any],
+    provenance: TrainingProvenance,
 ) -> None:
     """Raise DataError if frames, masks or stores have changed since the run started."""
     if changed := find_changed_data(job, data_by_stage, provenance):
@@ -97,7 +105,7 @@ def check_unchanged(
 
 
 def find_changed_data(
-    job: Job, data_by_stage: Sequence[StageData], provenance: Mapping[str, Any]
+    job: Job, data_by_stage: Sequence[StageData], provenance: TrainingProvenance
 ) -> list[str]:
     """Return the datasets whose frames or masks have changed since the run started."""
     old = provenance.get("frames_and_masks", {})
@@ -105,7 +113,7 @@ def find_changed_data(
     return [name for name, digest in new.items() if old.get(name, digest) != digest]
 
 
-def identify_data(job: Job, data_by_stage: Sequence[StageData]) -> dict[str, Any]:
+def identify_data(job: Job, data_by_stage: Sequence[StageData]) -> dict[str, str]:
     """Return the names and hashes of a run's data, without paths, for comparison between nodes."""
     names = {name for data in data_by_stage for name in data.datasets}
     content_hashes = _hash_frames_and_masks(job.source, data_by_stage)
@@ -153,7 +161,7 @@ def hash_file(file: Path) -> str:
 
 def _describe_flow(
     job: Job, data_by_stage: Sequence[StageData], clips: Sequence[Clips]
-) -> dict[str, Any]:
+) -> FlowProvenance:
     """Return the entries of the provenance about flow, without the zero flow of still images."""
     names = dict.fromkeys(name for data in data_by_stage for name in data.datasets)
     splits = {name: job.source.split(name) for name in names}
@@ -176,11 +184,13 @@ def _describe_flow(
     }
 
 
-def _describe_initial_weights(job: Job) -> object:
+def _describe_initial_weights(job: Job) -> InitialWeights:
     """Return the initial checkpoints with their hashes, else the backbone weights or "random"."""
     if job.init:
         paths = locate_initial_weights(job)
-        files = [{"file": use_slashes(str(path)), "sha256": hash_file(path)} for path in paths]
+        files: list[WeightsFile] = [
+            {"file": use_slashes(str(path)), "sha256": hash_file(path)} for path in paths
+        ]
         return files[0] if len(files) == 1 else files
     stage = job.stages[0]
     pretrained_file = checkpoint.locate_pretrained(stage)
@@ -189,7 +199,7 @@ def _describe_initial_weights(job: Job) -> object:
     return recipe.to_dict(stage.network).get("backbone_weights") or "random"
 
 
-def _describe_features(clips: Sequence[Clips]) -> dict[str, Any]:
+def _describe_features(clips: Sequence[Clips]) -> dict[str, dict[str, Any]]:
     """Return dataset -> the description of the cached features in its store, if any."""
     features = {}
     for stage_clips in clips:
@@ -199,9 +209,7 @@ def _describe_features(clips: Sequence[Clips]) -> dict[str, Any]:
     return features
 
 
-def _fingerprint_videos(
-    source: Source, splits: Sequence[Split]
-) -> dict[str, dict[str, str | None]]:
+def _fingerprint_videos(source: Source, splits: Sequence[Split]) -> dict[str, VideoHashes]:
     """Return dataset -> video -> hash of the frames."""
     return {split.dataset: hashing.hash_images_per_video(source, split) for split in splits}
 

@@ -7,7 +7,6 @@ best.pt          a copy of the latest STAGE-best.pt
 """
 
 from dataclasses import asdict
-from typing import Any
 
 from vsodpipe.errors import WeightsError, shell
 from vsodpipe.io import sync
@@ -82,7 +81,7 @@ def save_best(run: StageRun, state: TrainState, epoch: int, metrics: dict[str, f
     write_bytes(job.last.with_name("best.pt"), file.read_bytes())
 
 
-def _describe_progress(run: StageRun, position: Position, *, ended: bool) -> dict[str, Any]:
+def _describe_progress(run: StageRun, position: Position, *, ended: bool) -> trained.Progress:
     """Return the training progress at `position`, for the checkpoint."""
     names = [stage.name for stage in run.job.stages]
     later_stages = names[names.index(run.stage.name) + 1 :]
