@@ -11,6 +11,9 @@ from typing import Any, NotRequired, TypedDict, cast
 from vsodpipe import record_files
 from vsodpipe.io.files import read_json
 
+INIT_STAGE = "initial weights"
+"""The stage under which `trained_on` lists the training data of the weights from --init."""
+
 VideoHashes = dict[str, str | None]
 """Video -> the fingerprint of its frames; None if unknown."""
 
@@ -74,7 +77,7 @@ class TrainingProvenance(ManifestHashes, FlowProvenance, total=False):
     """The path or URL of the manifest."""
     initial_weights: InitialWeights
     trained_on: dict[str, dict[str, VideoHashes]]
-    """Stage -> dataset -> its training videos. Those of --init are under "initial weights"."""
+    """Stage -> dataset -> its training videos. Those of --init are under `INIT_STAGE`."""
     training_sets: dict[str, dict[str, DatasetUsage]]
     """Stage -> dataset -> how many samples it gave."""
     frames_and_masks: dict[str, str]

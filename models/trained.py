@@ -19,8 +19,6 @@ from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import checkpoint
 from vsodpipe.models.provenance import VideoHashes
 
-INITIAL_WEIGHTS = "initial weights"
-"""Stage name for the training data of weights from `--init`."""
 MAX_SHARED_FRACTION = 0.1
 """A video counts as trained on if more than this fraction of its frames are training frames. A few
 equal frames, such as black ones, prove nothing."""

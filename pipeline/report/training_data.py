@@ -14,7 +14,7 @@ from vsodpipe.io.derived import list_changed_keys
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Source
-from vsodpipe.models.provenance import TrainingProvenance, VideoHashes
+from vsodpipe.models.provenance import INIT_STAGE, TrainingProvenance, VideoHashes
 from vsodpipe.report.runs import read_run_record
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved
@@ -34,7 +34,9 @@ class TrainingData(NamedTuple):
 def inspect_run_data(run: Path) -> TrainingData:
     """Describe the training data of all stages of a run, and whether that data has changed."""
     record = read_run_record(run)
-    return inspect_stage_data(record, record.get("trained_on", ()), run / record_files.RUN)
+    # The initial weights were trained by another run, whose data need not be in this manifest.
+    stages = [stage for stage in record.get("trained_on", ()) if stage != INIT_STAGE]
+    return inspect_stage_data(record, stages, run / record_files.RUN)
 
 
 def inspect_stage_data(

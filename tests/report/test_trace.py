@@ -12,6 +12,7 @@ import torch
 from helpers.map_sets import make_source, write, write_maps
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
+from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.score import saved as saved_scores
@@ -112,3 +113,18 @@ def test_the_scores_of_refined_maps_are_not_shown_for_the_raw_ones(
     text = (tmp_path / "report.html").read_text()
     data = json.loads(text.partition('id="data">')[2].partition("</script>")[0])
     assert data["datasets"][0]["methods"][0]["total"]["j_mean"] == pytest.approx(0.8)
+
+
+def test_the_data_of_the_initial_weights_is_not_sought_in_the_manifest(
+    vsodpipe: Run, source: Source, tmp_path: Path
+) -> None:
+    split = source.manifest.datasets[0]
+    trained_on = {
+        "initial weights": {"OTHER_train": {"bear": "0123456789abcdef"}},
+        "train": {split.dataset: hashing.hash_images_per_video(source, split)},
+    }
+    record = {"model": "dbsnet", "manifest": str(source.file), "trained_on": trained_on}
+    write_bytes(tmp_path / "runs/tuned/run.json", json.dumps(record).encode())
+    code, _, err = vsodpipe("report", "runs/tuned")
+    assert code == 0 and "cannot be reproduced" not in err, err
+    assert "older data" not in vsodpipe("trace")[1]

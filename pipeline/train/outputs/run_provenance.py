@@ -17,6 +17,7 @@ from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import checkpoint, recipe, trained
 from vsodpipe.models.provenance import (
+    INIT_STAGE,
     FlowProvenance,
     InitialWeights,
     TrainingProvenance,
@@ -46,7 +47,7 @@ def build_provenance(
     validation_videos = {}
     if job.init:
         init_files = locate_initial_weights(job)
-        trained_on[trained.INITIAL_WEIGHTS] = trained.read_training_videos(init_files)
+        trained_on[INIT_STAGE] = trained.read_training_videos(init_files)
     stages_from_files = []
     for stage, data, stage_clips in zip(job.stages, data_by_stage, clips, strict=True):
         training_splits = [data.training.split(name) for name in data.datasets]
