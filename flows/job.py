@@ -206,9 +206,8 @@ def compute_dataset_flow(
     if where is not None:
         assert spec is not None
         process_video = partial(_compute_on_worker, spec, dict(engine.fingerprint), options)
-        unfinished_tasks.sort(
-            key=lambda task: -task.entry_count
-        )  # longest first, to balance the load
+        # The longest videos go first, to balance the load.
+        unfinished_tasks.sort(key=lambda task: -task.entry_count)
     with reporter.task(
         f"flow {dataset.name}", total_entries, "frame", total_entries - missing_entries
     ) as counter:

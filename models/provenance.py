@@ -81,7 +81,7 @@ class TrainingProvenance(ManifestHashes, FlowProvenance, total=False):
     training_sets: dict[str, dict[str, DatasetUsage]]
     """Stage -> dataset -> how many samples it gave."""
     frames_and_masks: dict[str, str]
-    """Dataset -> the hash of its images and masks, if these are local."""
+    """Dataset -> the hash of its images and masks, unless these files were gone."""
     stores: dict[str, str]
     """Dataset -> the image size and lossy compression of the store that it was read from."""
     has_lanes: bool

@@ -64,7 +64,7 @@ def list_outputs(
     video: VideoFiles, engine_fingerprint: Mapping[str, Any], options: FlowOptions
 ) -> tuple[Output, ...]:
     """Return the output folders for `options`, flow images first."""
-    folders_to_write = []
+    outputs = []
     for way in options.directions:
         for form in options.output_forms:
             settings: FlowSettings = {
@@ -84,10 +84,10 @@ def list_outputs(
                 "fingerprint": flow_record.hash_settings(settings),
             }
             shared_video_name = video.flow_inner if video.is_flat and not suffix else ""
-            folders_to_write.append(
+            outputs.append(
                 Output(form, way, video.flow_beside(suffix), metadata, shared_video_name)
             )
-    return tuple(folders_to_write)
+    return tuple(outputs)
 
 
 def redirect_flow(dataset: Dataset, out: Path, several: bool = False) -> Dataset:
@@ -169,8 +169,8 @@ def plan_tasks(
         todo = tuple(
             output for output in all_outputs if not is_complete(output) or _has_leftovers(output)
         )
-        frames = video_files.length(video.file) if video.file else len(video.frames)
-        tasks.append(FlowTask(video, all_outputs, todo, count_entries(frames, options)))
+        frame_count = video_files.length(video.file) if video.file else len(video.frames)
+        tasks.append(FlowTask(video, all_outputs, todo, count_entries(frame_count, options)))
     for task in tasks:
         # The length of a video file is only known once it has been read.
         if task.pending_outputs and task.video.file is None:
@@ -253,7 +253,7 @@ def index_video_flow_files(video: VideoFiles, form: str, folder: Path) -> dict[s
 def _has_all_entries(video: VideoFiles, output: Output, record: derived.Record) -> bool:
     """Return whether the folder of `output`, whose flow.json is `record`, has all its entries."""
     if output.format_name == "raw" and record.made:
-        from vsodpipe.flows.output import raw
+        from vsodpipe.flows.output import raw  # zarr takes half a second to import
 
         return raw.is_complete(output.folder)
     stems = {

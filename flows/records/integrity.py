@@ -33,7 +33,7 @@ def is_decodable(folder: Path, form: str, files: Mapping[str, Path]) -> bool:
     """Return whether all flow in these `files` of a folder can be read."""
     try:
         if form == "raw" and files:
-            from vsodpipe.flows.output import raw
+            from vsodpipe.flows.output import raw  # zarr takes half a second to import
 
             names, array = raw.open_raw_flow(folder)
             for number in range(len(names)):

@@ -1,8 +1,7 @@
 """The results of timing a flow job, and the sentences that present them to the user.
 
 `advice.py` measures an `Advice`: the duration of the job, with a `Trial` for each other setting
-that
-was timed. A trial either should keep the flow (such as a lower precision), which its end-point
+that was timed. A trial either should keep the flow (such as a lower precision), which its end-point
 error verifies, or gives other flow (another engine, smaller frames). The fields appear in `--json`.
 """
 
@@ -68,7 +67,7 @@ class SizeProposal:
     saving: float
     """The share of pixels that RAFT is spared. Its work falls at least as much."""
     seconds: float | None = None
-    """The estimate for the flow with it; None if it was not measured."""
+    """The estimated duration of the flow with this `max_side`; None if it was not measured."""
 
     def format_line(self) -> str:
         """Return the proposal as a line of the plan."""

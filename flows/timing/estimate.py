@@ -148,12 +148,10 @@ def _estimate_files(tasks: list[FlowTask], sizes: Sizes) -> dict[str, FormatEsti
         for output in task.pending_outputs:
             total = estimates.setdefault(f"{output.format_name} {output.way}", FormatEstimate())
             header = FLO_HEADER_BYTES if output.format_name == "flo" else 0
-            total.files += (
-                task.entry_count if output.format_name != "raw" else 1
-            )  # raw flow is one zarr store
-            total.bytes += task.entry_count * round(
-                pixels * PIXEL_BYTES[output.format_name] + header
-            )
+            entry_bytes = round(pixels * PIXEL_BYTES[output.format_name] + header)
+            is_one_store = output.format_name == "raw"
+            total.files += 1 if is_one_store else task.entry_count
+            total.bytes += task.entry_count * entry_bytes
     return estimates
 
 
@@ -210,8 +208,8 @@ def format_estimate(plan: FlowEstimate) -> list[str]:
             f"working memory: about {filesize.decimal(plan.memory)} (batch {plan.batch}{volume})"
         )
     if plan.seconds is not None:
-        pair_count = f"{plan.measured} pairs" if plan.measured > 1 else "one pair"
+        pairs_text = f"{plan.measured} pairs" if plan.measured > 1 else "one pair"
         lines.append(
-            f"flow: about {format_duration(plan.seconds)} in one process (measured on {pair_count})"
+            f"flow: about {format_duration(plan.seconds)} in one process (measured on {pairs_text})"
         )
     return lines + (plan.advice.format_lines() if plan.advice else [])

@@ -31,7 +31,7 @@ def read_published_scores(file: Path, datasets: Collection[str]) -> dict[str, li
     1. Two more may be `parameters`, such as 27300000, and `fps`, frames per second.
 
     Raises DataError for a file of another form, for a dataset that is not among `datasets`, and
-    for scores outside 0..1.
+    for scores outside -1..1 (a decay can be negative).
     """
     lines = list(text.split_rows(text.read_text(file)))  # (line number, text)
     header = lines[0][1] if lines else ""

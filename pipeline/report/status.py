@@ -67,9 +67,7 @@ class Status:
             self.outdated.add(os.path.realpath(path))
 
     def describe_dependence(self, sources: Iterable[Path | str]) -> str | None:
-        """Return the fault "it is made from X" if any of a part's `sources` is outdated, or
-        None.
-        """
+        """Return the fault "it is made from X" if one of `sources` is outdated; else None."""
         names = [
             str(shorten_path(Path(s))) for s in sources if os.path.realpath(s) in self.outdated
         ]
@@ -156,10 +154,7 @@ def _list_manifest_stores(file: Path) -> list[Path]:
 
 
 def _add_dataset(status: Status, folder: Path) -> None:
-    """Add a dataset folder.
-
-    It is outdated if its imported originals changed, or its flow is stale.
-    """
+    """Add a dataset folder. It is outdated if its originals have changed, or its flow is stale."""
     if change := changes.find_dataset_change(folder):
         # Links to frames may be broken, so find the flow without listing the frames.
         locations = [(file.parent, "") for file in folder.glob(f"*/*/{record_files.FLOW}")]

@@ -252,7 +252,7 @@ def _trace_flow(folder: Path) -> Step:
     recorded_digests = record.get("source", {})
     fault = None
     frame_dir = folders.find_frame_folder(folder.parent)
-    if frame_dir is None:  # flat layout: NAME_FLOW lies next to NAME
+    if frame_dir is None:  # a bare folder of frames NAME has its flow beside it, in NAME_FLOW
         frame_dir = folder.with_name(folder.name.partition("_FLOW")[0])
     frames = (
         {file.stem: file for file in folders.list_images(frame_dir)} if frame_dir != folder else {}

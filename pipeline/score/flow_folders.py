@@ -121,7 +121,7 @@ def _list_fields(folder: Path) -> dict[str, FlowField]:
 
 
 def _list_raw_fields(folder: Path) -> dict[str, FlowField]:
-    from vsodpipe.flows.output import raw
+    from vsodpipe.flows.output import raw  # zarr takes half a second to import
 
     names, array = raw.open_raw_flow(folder)
 

@@ -42,7 +42,9 @@ def _are_saliency_maps(files: Sequence[Path]) -> bool:
     """Return whether predictions are grey, with foreground in white or with soft edges."""
     sample = images.sample_evenly(files, mask_survey.SAMPLE_SIZE)
     values = (array_files.decode_values(file, read_bytes(file)) for file in sample)
-    is_bright = any(own.ndim == 2 and own.itemsize == 1 and own.max() >= CUT for own in values)
+    is_bright = any(
+        image.ndim == 2 and image.itemsize == 1 and image.max() >= CUT for image in values
+    )
     return is_bright and array_files.detect_role(files) in ("mask", "scalar")
 
 

@@ -50,9 +50,11 @@ def average_objects(videos: Mapping[str, ObjectVideo], protocol: Protocol) -> Da
     total = {"videos": len(by_video), **_average_rows(rows), "frames": frames}
     return {
         "total": total,
-        "videos": {name: _average_rows(list(own.values())) for name, own in by_video.items()},
+        "videos": {name: _average_rows(list(by_id.values())) for name, by_id in by_video.items()},
         "objects": {
-            f"{name}_{number}": row for name, own in by_video.items() for number, row in own.items()
+            f"{name}_{number}": row
+            for name, by_id in by_video.items()
+            for number, row in by_id.items()
         },
         "curves": {},
     }
@@ -87,13 +89,18 @@ def _measure_video(name: str, video: ObjectVideo, protocol: Protocol) -> dict[in
     objects = sorted(video.objects)
     chosen = _assign_proposals(name, video, objects) if protocol.assigns_proposals else objects
     rows: dict[int, MetricRow] = {}
-    for own, proposal in zip(objects, chosen, strict=True):
-        series = zip(*(frame.get_metrics(own, proposal) for frame in video.frames), strict=True)
+    for object_id, proposal in zip(objects, chosen, strict=True):
+        series = zip(
+            *(frame.get_metrics(object_id, proposal) for frame in video.frames), strict=True
+        )
         j, f = map(davis_statistics, series)
         values = ((j.mean + f.mean) / 2, j.mean, j.recall, j.decay, f.mean, f.recall, f.decay)
-        rows[own] = {"frames": len(video.frames), **dict(zip(OBJECT_METRICS, values, strict=True))}
+        rows[object_id] = {
+            "frames": len(video.frames),
+            **dict(zip(OBJECT_METRICS, values, strict=True)),
+        }
         if protocol.assigns_proposals:
-            rows[own]["proposal"] = proposal if proposal in _list_proposals(video) else None
+            rows[object_id]["proposal"] = proposal if proposal in _list_proposals(video) else None
     return rows
 
 
@@ -113,10 +120,10 @@ def _assign_proposals(name: str, video: ObjectVideo, objects: Sequence[int]) -> 
     proposals += [-1] * (count - len(proposals))
     quality = [
         [
-            sum(sum(frame.get_metrics(own, proposal)) for frame in video.frames)
+            sum(sum(frame.get_metrics(object_id, proposal)) for frame in video.frames)
             for proposal in proposals
         ]
-        for own in objects
+        for object_id in objects
     ]
     return [proposals[column] for column in linear_sum_assignment(quality, maximize=True)[1]]
 

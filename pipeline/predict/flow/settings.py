@@ -25,8 +25,10 @@ def read_trained_flow(saved: Checkpoint) -> dict[str, Any]:
 
     Without one, it is that of its network, or empty. Raises WeightsError if it is invalid.
     """
-    own = getattr(models.load(saved.model), "FLOW", None)
-    records = saved.provenance.get("flow_records") or ({"": {"engine": own}} if own else {})
+    network_flow = getattr(models.load(saved.model), "FLOW", None)
+    records = saved.provenance.get("flow_records") or (
+        {"": {"engine": network_flow}} if network_flow else {}
+    )
     first: Any = next(iter(records.values()), {}) if isinstance(records, dict) else None
     if not isinstance(first, dict) or not isinstance(first.get("engine", {}), dict):
         raise _make_metadata_error(saved)
@@ -92,25 +94,25 @@ def describe_difference(saved: Checkpoint, record: Mapping[str, Any], frame_rate
             settings["colour"] = flow.get("colour", FlowOptions.colour)
         return {**settings, "tail": flow.get("tail"), "frames": rate or "all"}
 
-    own = select_settings(record, frame_rate)
+    tested = select_settings(record, frame_rate)
     rates = saved.provenance.get("frame_rates", {})
     differences = []
     try:
         for dataset, flow in saved.provenance["flow_records"].items():
             trained = select_settings(flow, rates.get(dataset, frame_rate))
-            differences.append(_compare_settings(own, trained))
+            differences.append(_compare_settings(tested, trained))
     except (TypeError, AttributeError) as error:
         raise _make_metadata_error(saved) from error
     return min(differences, key=len)
 
 
-def _compare_settings(own: Mapping[str, Any], trained: Mapping[str, Any]) -> str:
+def _compare_settings(tested: Mapping[str, Any], trained: Mapping[str, Any]) -> str:
     """Name the two engines if they differ, and else the settings that do."""
-    if (own["engine"] or {}).get("engine") != (trained["engine"] or {}).get("engine"):
-        before, now = map(flow_hints.name_engine, (trained, own))
+    if (tested["engine"] or {}).get("engine") != (trained["engine"] or {}).get("engine"):
+        before, now = map(flow_hints.name_engine, (trained, tested))
         return f"trained with {before}, tested with {now}"
-    keys = derived.list_changed_keys(own, trained)
-    return ", ".join(derived.describe_change(key, own, trained) for key in keys)
+    keys = derived.list_changed_keys(tested, trained)
+    return ", ".join(derived.describe_change(key, tested, trained) for key in keys)
 
 
 def describe_cut_difference(saved: Checkpoint, at_cuts: FlowAtCuts) -> str:

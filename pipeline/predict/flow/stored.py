@@ -47,6 +47,6 @@ def needs_vectors(split: Split, data: Data) -> bool:
 
 
 def open_vectors(source: Source, split: Split, data: Data) -> StoredVectors | None:
-    """Return a dataset of `source`, or some of its videos, with `packed.find_vectors`, if any."""
+    """Return a reader of `split` with the flow vectors of a store; None if no store has them."""
     store = store_choice.find_vectors(source, split, data)
     return None if store is None else StoredVectors(source.of(split), split, store)

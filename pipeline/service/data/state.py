@@ -155,7 +155,9 @@ def _list_changes(dataset: Store | Path) -> list[str]:
             found.append(changes.find_earliest_change(Store(str(store))))
         else:
             found.append(changes.find_dataset_change(dataset))
-    return [f"{Path(own.location).name}: {own.reason}" for own in found if own is not None]
+    return [
+        f"{Path(change.location).name}: {change.reason}" for change in found if change is not None
+    ]
 
 
 def _open_dataset(inventory: Inventory, request: Request) -> tuple[str, Store | Path]:

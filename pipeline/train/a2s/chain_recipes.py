@@ -79,6 +79,7 @@ def choose_stage2(options: ChainOptions, letter: str) -> recipe.Stage:
 
 
 def list_training_sets(options: ChainOptions, letter: str) -> tuple[str, ...]:
+    """Return the datasets that the task `letter` trains on; the stage `msra` has its own."""
     if options.stage == "msra":
         return models.stages("a2s")["msra"].data.datasets
     return a2s_tasks.TASKS[letter].train

@@ -85,7 +85,7 @@ def hash_manifest_entries(
 
 
 def hash_contents(source: Source, split: Split) -> str | None:
-    """Return a hash of the frame and mask files of a dataset; None if the files are not local."""
+    """Return a hash of the frame and mask files of a dataset; None if these files are gone."""
     if not hashing.is_data_available(source, split):
         return None
     contents = json.dumps(hashing.fingerprint_videos(source, split, ("img", "gt")), sort_keys=True)

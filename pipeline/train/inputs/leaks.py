@@ -70,7 +70,7 @@ def _report_by_name(
 
 
 def _list_evaluated(run: StageRun) -> list[Split]:
-    """Return the validation data, and the manifest's other val and test data with local files."""
+    """Return the validation data, and the manifest's other val and test data that still exists."""
     source = run.data.source
     used_names = {*run.data.datasets, *(split.dataset for split in run.data.validation)}
     splits = list(run.data.validation)
@@ -82,7 +82,7 @@ def _list_evaluated(run: StageRun) -> list[Split]:
 
 
 def _open_frames(run: StageRun, split: Split) -> DatasetReader:
-    """Return a reader of a dataset's files, or of its store if the files are not local."""
+    """Return a reader of a dataset's files, or of its store if the files are gone."""
     source = run.data.source.of(split)
     if not hashing.is_data_available(source, split):
         for reader in run.clips.readers:

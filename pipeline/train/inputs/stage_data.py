@@ -181,10 +181,10 @@ def check_current(source: Source, stages: Sequence[StageData]) -> None:
     """Raise DataError if the manifest is outdated for the data in use."""
     names = {name for data in stages for name in data.datasets}
     names |= {split.dataset for data in stages for split in data.validation}
-    local = [
+    available_names = [
         name for name in sorted(names) if hashing.is_data_available(source, source.split(name))
     ]
-    freshness.check_up_to_date(source, local)
+    freshness.check_up_to_date(source, available_names)
 
 
 def open_clips(
@@ -274,8 +274,7 @@ def move_to_device(batch: Sample, device: torch.device, model: str, data: Data) 
     }
     tensors |= {key: value.float() for key, value in frozen.select_features(tensors).items()}
     inputs = layout.lay_out_inputs(model, transforms.to_float(tensors, data))
-    sample = loader.to_network_input(
-        model, {**batch, **inputs}
-    )  # (B, T, ...) -> (B*T, ...) if it takes frames
+    # (B, T, ...) -> (B*T, ...) if the network takes single frames
+    sample = loader.to_network_input(model, {**batch, **inputs})
     annotated_indices = batch["valid"].flatten().nonzero()[:, 0]
     return {**sample, "annotated": copy_to_device(annotated_indices, device)}

@@ -14,9 +14,7 @@ from vsodpipe.train.settings import Job, Position
 
 
 def check_loss(job: Job, state: TrainState, batch: Sample, position: Position, loss: float) -> None:
-    """If the loss is NaN or infinite, list the samples in bad_batch.json and raise
-    VsodpipeError.
-    """
+    """Raise VsodpipeError for a NaN or infinite loss, and list the samples in bad_batch.json."""
     if math.isfinite(loss):
         return
     stage = state.stage

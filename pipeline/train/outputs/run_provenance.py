@@ -216,7 +216,7 @@ def _fingerprint_videos(source: Source, splits: Sequence[Split]) -> dict[str, Vi
 
 
 def _hash_frames_and_masks(source: Source, data_by_stage: Sequence[StageData]) -> dict[str, str]:
-    """Return dataset -> hash of its frames and masks, for local files."""
+    """Return dataset -> hash of its frames and masks, unless these files are gone."""
     names = dict.fromkeys(name for data in data_by_stage for name in data.datasets)
     hashes = {name: data_hashes.hash_contents(source, source.split(name)) for name in names}
     return {name: digest for name, digest in hashes.items() if digest is not None}
