@@ -190,9 +190,8 @@ def _write_and_check(
     started = time.monotonic()
     with Cluster(options.cluster, reporter.say) as cluster:
         result = pack_store(request, cluster, reporter)
-    ledger.mark_as_user_store(
-        plan.url
-    )  # the user has packed this store, so `train` must not delete it
+    # The user has packed this store, so `train` must not delete it.
+    ledger.mark_as_user_store(plan.url)
     video_changes.fill_cache(result.path, len(result.layout.videos), started)
     pixels.warn_of_pixels(source, result, reporter)
     return result
@@ -222,7 +221,7 @@ def _write_missing_manifest(plan: PackPlan, result: PackResult) -> tuple[Path | 
 
 def _describe_plan(plan: PackPlan, proposal: advice_text.SizeProposal | None) -> dict[str, Any]:
     """Return the entries of `--json` for the plan, and for a proposed `--max-side`."""
-    entries = {"plan": plan.as_record()}
+    entries: dict[str, Any] = {"plan": plan.as_record()}
     if proposal is not None:
         entries["proposal"] = asdict(proposal)
     return entries

@@ -7,7 +7,7 @@ Each setting, such as the size, remembers where its value comes from, so that th
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields
 from pathlib import Path
-from typing import Any
+from typing import Any, TypedDict
 
 from vsodpipe.pack.source import PackSource
 from vsodpipe.provenance.pack_options import PackOptions
@@ -30,6 +30,16 @@ class Setting:
 
     value: Any
     origin: str
+
+
+class PlanRecord(TypedDict):
+    """A `PackPlan` in the output of `vsodpipe pack --json`."""
+
+    source: str
+    store: str
+    settings: dict[str, dict[str, Any]]
+    """The fields of each `Setting`, by the name of the setting."""
+    flow: str
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -76,7 +86,7 @@ class PackPlan:
             lines.append(f"plan: {flow}, {self.flow}")
         return lines
 
-    def as_record(self) -> dict[str, Any]:
+    def as_record(self) -> PlanRecord:
         """Return the plan as JSON values."""
         settings = {key: vars(setting) for key, setting in self.settings.items()}
         return {"source": self.source, "store": self.url, "settings": settings, "flow": self.flow}

@@ -7,7 +7,7 @@ for each missing range of frames, and `check_unchanged` before the commit.
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, Protocol, TypedDict, TypeVar
 
 from vsodpipe.io.derived import Record
 from vsodpipe.pack.transaction.journal import PackJournal
@@ -53,6 +53,13 @@ class PackVideo(Protocol):
 V = TypeVar("V", bound=PackVideo)
 
 
+class SkippedRecord(TypedDict):
+    """An entry of the attribute `skipped` of a store: a video that was left out, and why."""
+
+    video: str
+    reason: str
+
+
 @dataclass(frozen=True, slots=True)
 class BadVideo:
     """A video that cannot be packed, and why."""
@@ -60,7 +67,7 @@ class BadVideo:
     url: str
     reason: str
 
-    def as_record(self) -> dict[str, str]:
+    def as_record(self) -> SkippedRecord:
         """Return its entry in the attribute `skipped` of a store."""
         return {"video": self.url, "reason": self.reason}
 

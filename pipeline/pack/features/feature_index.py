@@ -19,8 +19,7 @@ from vsodpipe.errors import DataError, RefusedError
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.features import PREFIX
-
-METADATA = "zarr.json"
+from vsodpipe.store.zarr_format import METADATA_FILE
 
 
 def fingerprint_images(checksums: NDArray[np.uint32]) -> str:
@@ -34,7 +33,7 @@ def read_array_metadata(store: OutputFolder) -> dict[str, dict[str, Any]]:
     The result is empty if `store` is no readable zarr store.
     """
     try:
-        arrays = json.loads(store.read(METADATA) or b"")["consolidated_metadata"]["metadata"]
+        arrays = json.loads(store.read(METADATA_FILE) or b"")["consolidated_metadata"]["metadata"]
         return {
             name: {**metadata, "provenance": dict(metadata["attributes"]["provenance"])}
             for name, metadata in arrays.items()
@@ -53,10 +52,10 @@ def register_array(store: OutputFolder, name: str, metadata: bytes) -> None:
     """Mark a feature array as finished, so that zarr and xarray see it."""
     if name in read_array_metadata(store):
         return
-    store.write(f"{name}/{METADATA}", metadata)
-    root = json.loads(store.read(METADATA) or b"")
+    store.write(f"{name}/{METADATA_FILE}", metadata)
+    root = json.loads(store.read(METADATA_FILE) or b"")
     root["consolidated_metadata"]["metadata"][name] = json.loads(metadata)
-    store.write(METADATA, json.dumps(root, indent=2).encode())
+    store.write(METADATA_FILE, json.dumps(root, indent=2).encode())
 
 
 def register_kept_arrays(store: OutputFolder, earlier_arrays: Iterable[str]) -> None:
@@ -66,7 +65,7 @@ def register_kept_arrays(store: OutputFolder, earlier_arrays: Iterable[str]) -> 
     invalid array.
     """
     for name in earlier_arrays:
-        metadata = store.read(f"{name}/{METADATA}")
+        metadata = store.read(f"{name}/{METADATA_FILE}")
         if metadata is not None:
             register_array(store, name, metadata)
 
@@ -75,7 +74,9 @@ def report_dropped_arrays(
     store: OutputFolder, earlier_arrays: Iterable[str], reporter: Reporter
 ) -> None:
     """Tell the user which of the `earlier_arrays` an update has made incomplete, or deleted."""
-    invalid_arrays = [name for name in earlier_arrays if store.read(f"{name}/{METADATA}") is None]
+    invalid_arrays = [
+        name for name in earlier_arrays if store.read(f"{name}/{METADATA_FILE}") is None
+    ]
     deleted_arrays = [
         name
         for name in invalid_arrays

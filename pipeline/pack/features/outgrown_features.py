@@ -3,9 +3,10 @@
 A feature array must cover all frames, so it is *outgrown* once videos are added, changed or
 removed. Two steps save its features:
 
-1. At the commit, `plan_kept_features` keeps the shards of the array, and replaces its `zarr.json`
-by `outgrown.json`, which maps the new frame indices to the old rows. 2. When the same encoder
-caches features again, `adopt_features` moves or copies these rows into the new array.
+1. At the commit, `plan_kept_features` keeps the shards of the array, and replaces its
+   `zarr.json` by `outgrown.json`, which maps the new frame indices to the old rows.
+2. When the same encoder caches features again, `adopt_features` moves or copies these rows into
+   the new array.
 """
 
 import json
@@ -22,10 +23,10 @@ from pydantic import NonNegativeInt, TypeAdapter
 from vsodpipe import record_files
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack.features.feature_index import METADATA
 from vsodpipe.store import schema, shards
 from vsodpipe.store.features import PREFIX, FeatureLayout
 from vsodpipe.store.reader import Store
+from vsodpipe.store.zarr_format import METADATA_FILE
 
 _STORE_KEYS = ("images", "frames")
 """The keys of a provenance that describe the store, and not the encoder."""
@@ -81,7 +82,7 @@ def plan_kept_features(
     old_indices = _find_old_indices(old_store, videos, tables["video_offset"], checksums)
     markers = {}
     outgrown_arrays = _read_arrays(output, feature_files, record_files.OUTGROWN_FEATURES)
-    complete_arrays = _read_arrays(output, feature_files, METADATA)
+    complete_arrays = _read_arrays(output, feature_files, METADATA_FILE)
     for folder, array in (outgrown_arrays | complete_arrays).items():
         # new frame index -> old frame index -> row in the array
         rows = np.where(old_indices < 0, -1, array.locate_rows(len(old_store))[old_indices])
@@ -230,7 +231,7 @@ def _read_arrays(
         if folder.startswith(PREFIX) and rest == metadata_name:
             try:
                 values = json.loads(output.read(file) or b"")
-                if metadata_name == METADATA:
+                if metadata_name == METADATA_FILE:
                     frames, *shape = values["shape"]
                     provenance = values["attributes"]["provenance"]
                     values = {"frames": frames, "shape": shape, "provenance": provenance}

@@ -7,7 +7,7 @@
 import json
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, NotRequired, TypedDict
+from typing import Any, NotRequired, TypedDict, cast
 
 import numpy as np
 
@@ -21,6 +21,7 @@ from vsodpipe.io import images
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.manifest import preview as manifest_preview
 from vsodpipe.pack.features import feature_index
+from vsodpipe.pack.source import SkippedRecord
 from vsodpipe.provenance.records.scanned import VIDEOS
 from vsodpipe.redaction import has_secrets
 from vsodpipe.resolve import differences
@@ -37,6 +38,23 @@ PREVIEW_ROWS = 24
 """Frames on a contact sheet."""
 
 
+class ArrayDescription(TypedDict):
+    """A pixel array in a `StoreDescription`."""
+
+    frames: int
+    """The number of frames that have this array."""
+    codec: str
+
+
+class FeatureDescription(TypedDict):
+    """An array of cached features in a `StoreDescription`."""
+
+    shape: list[int]
+    """The shape of the features of one frame."""
+    provenance: dict[str, Any]
+    """The encoder, and the images that it was run on."""
+
+
 class StoreDescription(TypedDict):
     """The result of `vsodpipe store --json`."""
 
@@ -50,8 +68,7 @@ class StoreDescription(TypedDict):
     frames: int
     sizes: dict[str, int]
     """HEIGHTxWIDTH -> the number of frames."""
-    arrays: dict[str, dict[str, Any]]
-    """Array -> its number of `frames`, and its `codec`."""
+    arrays: dict[str, ArrayDescription]
     shards: int
     frames_a_shard: list[int]
     bytes: int
@@ -60,9 +77,8 @@ class StoreDescription(TypedDict):
     flow_error: float | None
     renders_flow_images: bool
     cuts: int
-    skipped: list[dict[str, str]]
-    features: dict[str, dict[str, Any]]
-    """Feature array -> the `shape` of a frame, and its `provenance`."""
+    skipped: list[SkippedRecord]
+    features: dict[str, FeatureDescription]
     preview: NotRequired[str]
     """The file of `--preview`."""
     check: NotRequired[dict[str, Any]]
@@ -90,7 +106,9 @@ def describe(store: Store) -> StoreDescription:
         "flow_error": store.flow_error,
         "renders_flow_images": store.name_source("flow_picture") == "flow",
         "cuts": sum(len(store.cuts(video)) for video in range(len(store.videos))),
-        "skipped": [dict(bad) for bad in store.attributes.get("skipped", ())],
+        "skipped": [
+            cast(SkippedRecord, dict(entry)) for entry in store.attributes.get("skipped", ())
+        ],
         "features": {
             name: {"shape": array.get("shape", [])[1:], "provenance": array["provenance"]}
             for name, array in feature_index.read_array_metadata(OutputFolder(store.url)).items()
@@ -121,9 +139,9 @@ def format_description(description: StoreDescription) -> list[str]:
         lines.append(f"flow vectors are at most {max_error:g} px from the computed ones")
     if description["renders_flow_images"]:
         lines.append("flow images are rendered from the vectors")
-    for name, array in description["features"].items():
-        origin = ", ".join(f"{key} {value}" for key, value in array["provenance"].items())
-        lines.append(f"  {name}: float16 {'x'.join(map(str, array['shape']))} ({origin})")
+    for name, features in description["features"].items():
+        origin = ", ".join(f"{key} {value}" for key, value in features["provenance"].items())
+        lines.append(f"  {name}: float16 {'x'.join(map(str, features['shape']))} ({origin})")
     if description["cuts"]:
         lines.append(f"{counted(description['cuts'], 'cut')} between shots")
     lines += [f"skipped: {bad.get('reason')}" for bad in description["skipped"]]

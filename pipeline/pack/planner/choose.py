@@ -26,9 +26,7 @@ from vsodpipe.pack.planner.inherit import (
     choose_file_settings,
     serves_stage,
 )
-from vsodpipe.pack.planner.listed import (
-    plan_listed,
-)
+from vsodpipe.pack.planner.listed import plan_listed
 from vsodpipe.pack.planner.memory import open_stored_arrays
 from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.sources.decoded import listing
@@ -98,9 +96,7 @@ def _adds_folder_to_videos(context: PlanContext) -> bool:
 
 
 def _has_only_update_options(options: PackOptions) -> bool:
-    """Return whether no option is given besides `--remove`, `--cluster`, `--data` and
-    `--format`.
-    """
+    """Return whether the only options are `--remove`, `--cluster`, `--data` and `--format`."""
     plain = PackOptions(
         options.name, remove=options.remove, cluster=options.cluster, data=options.data
     )

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from vsodpipe.datasets import card, catalogue
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
+from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest import build, freshness
@@ -88,14 +89,12 @@ def _assign_removals(
         videos = overwrite_check.list_stored_names(inspect_target(store_plan.url).attributes)
         videos += [video.name for video in split.videos if video.name not in videos]
         matching = [
-            pattern
-            for pattern in patterns
-            if any(map(overwrite_check.Removal([pattern]).is_removed, videos))
+            pattern for pattern in patterns if any(map(Removal([pattern]).is_removed, videos))
         ]
         assigned.append(replace(store_plan, remove=matching))
         all_names += videos
     unmatched = set(patterns).difference(*(store_plan.remove for store_plan in assigned))
-    overwrite_check.Removal(unmatched).check_used(context.options.name, all_names)
+    Removal(unmatched).check_used(context.options.name, all_names)
     return assigned
 
 

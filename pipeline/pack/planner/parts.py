@@ -50,9 +50,8 @@ def refuse_replacing_whole(url: str, attributes: Mapping[str, Any], part: Datase
         else:
             whole_frame_count = sum(group["frames"] for group in attributes["groups"])
         # Earlier versions did not mark partial stores. So refuse only if the store is larger.
-        if whole_frame_count > part.frame_count or not set(attributes["videos"]) <= set(
-            part.videos
-        ):
+        has_other_videos = not set(attributes["videos"]) <= set(part.videos)
+        if whole_frame_count > part.frame_count or has_other_videos:
             raise UsageError(
                 f"{url}: holds more of {attributes['dataset']} than {part.name}, which must not "
                 "replace it. Choose another store with --out, or delete that one."

@@ -84,7 +84,7 @@ class RemainderSource:
         )
 
     def report_videos(self, videos: Sequence[FileVideo], reporter: Reporter) -> None:
-        """Report nothing. Nothing was read."""
+        """Report nothing, since a removal reads no source files."""
 
     def take_sample(self, frames: int) -> SourceSample:
         """Raise UsageError, since a removal has no dry run."""

@@ -130,10 +130,8 @@ def finish_commit(journal: PackJournal) -> None:
         return
     plan = json.loads(data)
     staged = set(journal.staging.list_files()) & set(plan["keep"])
-    for names in (
-        staged - {METADATA_FILE},
-        staged & {METADATA_FILE},
-    ):  # the root's metadata goes last
+    # The metadata of the root is moved last.
+    for names in (staged - {METADATA_FILE}, staged & {METADATA_FILE}):
         output.move_many((f"{STAGED}/{name}", name) for name in sorted(names))
     output.remove([name for name in plan["delete"] if _is_store_file(name)])
     journal.discard()

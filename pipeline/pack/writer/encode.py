@@ -211,9 +211,8 @@ def _encode_pixels(
     """Compress one array of one frame. Flow (H, W, 2) is stored as (2, H, W)."""
     if array in VECTOR_ARRAYS:
         flow = limiter.limit(pixels)
-        pixels = quantise_flow(flow, f"video {limiter.video}").transpose(
-            2, 0, 1
-        )  # also refuses NaN
+        # Quantising also refuses NaN, so it is done even if `flow_error` is set.
+        pixels = quantise_flow(flow, f"video {limiter.video}").transpose(2, 0, 1)
         if settings.flow_error is not None:
             return bounded_flow.encode_flow(flow.transpose(2, 0, 1), settings.flow_error)
     codec = settings.choose_codec(array)

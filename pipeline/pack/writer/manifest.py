@@ -64,9 +64,7 @@ def _choose_file(name: str, root: str) -> Path:
 
 
 def _read_head(file: Path) -> dict[str, Any]:
-    """Return the fields before `datasets` if `write_manifest` wrote the file; else an empty
-    dict.
-    """
+    """Return the fields before `datasets`; empty unless `write_manifest` wrote the file."""
     head = manifest_commands.read_head(file)
     return head if "store" in head and "made_by" not in head else {}
 

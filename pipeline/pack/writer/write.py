@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Generic
 
+from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, UsageError, VsodpipeError, counted, few, shell
 from vsodpipe.io import derived
 from vsodpipe.io.output import OutputFolder
@@ -76,7 +77,7 @@ class _StoreUpdate(Generic[V]):
         self._source = add_maps(
             request.source, request.maps, target.name, self._attributes, reporter
         )
-        self._removal = overwrite_check.Removal(request.remove)
+        self._removal = Removal(request.remove)
 
     def run(self) -> PackResult:
         """Bring the store up to date with its source."""
@@ -102,9 +103,7 @@ class _StoreUpdate(Generic[V]):
             attributes = self._attributes
             self._remove_leftovers()
         else:
-            ledger.check_not_being_read(
-                self._target.name
-            )  # raises if a training is reading the store
+            ledger.check_not_being_read(self._target.name)
             if self._request.remove:
                 self._report_rewrite(removed, stored, layout)
             attributes = self._write_and_commit(listing, layout, stored)
@@ -118,10 +117,9 @@ class _StoreUpdate(Generic[V]):
 
     def _remove_leftovers(self) -> None:
         """Delete the journal, shards and empty folders that an interrupted job has left."""
-        is_zarr = self._target.url == self._target.output.url
         if any(map(journal_files.is_journal_file, self._files)):
             commit.abandon_work(self._claim_store(), self._attributes)
-        elif is_zarr and self._target.output.is_local:
+        elif not self._target.is_hdf5 and self._target.output.is_local:
             with suppress(OSError):
                 self._journal.discard()
 

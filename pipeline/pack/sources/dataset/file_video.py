@@ -1,9 +1,8 @@
 """`FileVideo`: a video of a store that is packed from the files of a manifest.
 
 The store records no paths. It records *inputs*: one hash for each video and kind of file, under
-keys
-such as `bear/img`. `collect_input_hashes` gathers them for writing, and `load_file_videos` restores
-the videos of an existing store. `PackVideo` in `pack/source.py` explains the methods.
+keys such as `bear/img`. `collect_input_hashes` gathers them for writing, and `load_file_videos`
+restores the videos of an existing store. `PackVideo` in `pack/source.py` explains the methods.
 """
 
 import hashlib

@@ -83,9 +83,7 @@ class ComputedRows(RowReader):
             yield from (partial(self._make_row, image, flow, size) for image, flow in flows)
 
     def _make_row(self, image: Image, motion: FrameFlow | None, size: Size) -> Row:
-        """Return the requested arrays of one frame at `size`; only the image if `motion` is
-        None.
-        """
+        """Return the requested arrays of a frame at `size`. Without `motion`, only the image."""
         row = {"img": Cell(resize_frame(image, size))} if "img" in self.arrays else {}
         if motion is None:
             return row

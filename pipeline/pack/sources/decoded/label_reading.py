@@ -161,4 +161,5 @@ def _verify_and_checksum(url: str, array: str, frames: Frames, encoding: MaskEnc
 
 
 def hash_json(values: object) -> str:
+    """Return a short hash of `values` as JSON, with the secrets in URLs redacted."""
     return hashlib.sha256(redact(json.dumps(values)).encode()).hexdigest()[:16]

@@ -84,10 +84,10 @@ def collect_columns(videos: Videos, name: str) -> dict[str, Column]:
     video = videos[name]
     keys = list(video.keys()) if is_mapping(video) else []
     if "img" not in keys:
-        found = f"the keys {keys}" if is_mapping(video) else type(video).__name__
+        actual = f"the keys {keys}" if is_mapping(video) else type(video).__name__
         raise UsageError(
             f"video {name}: expected a mapping with the key img, as in "
-            f"{{'cat': {{'img': frames}}}}, got {found}."
+            f"{{'cat': {{'img': frames}}}}, got {actual}."
         )
     columns = [Column(videos, name, key, parse_key(name, key)) for key in keys]
     return {column.array.name: column for column in columns}
