@@ -185,9 +185,8 @@ def _agrees_with_list(source: Source, split: Split, frame_list: Source) -> bool:
     is_length_known = split.origin is None or bool(split.selections)
     if is_length_known and original_length != listed_split.frames:
         return False
-    return _collect_frame_paths(source.of(split), split) <= _collect_frame_paths(
-        frame_list, listed_split
-    )
+    listed_paths = _collect_frame_paths(frame_list, listed_split)
+    return _collect_frame_paths(source.of(split), split) <= listed_paths
 
 
 def _collect_frame_paths(source: Source, split: Split) -> set[tuple[str | None, str | None]]:
@@ -272,9 +271,9 @@ def _find_changed_sources(
         return None
     location = shorten_location(store.url)
     if folder_comparison is not None and folder_comparison.differences:
-        folder, differences, is_wrong = folder_comparison
+        folder, differences, contradicts_folder = folder_comparison
         commands = dataset_changes.propose_update(store, differences, folder.parent)
-        return Change(location, str(differences[0]), commands, is_wrong)
+        return Change(location, str(differences[0]), commands, contradicts_folder)
 
     with _limit_time(location, on_timeout) as limit:
         changed_map_folders = _find_changed_maps(store, limit)

@@ -67,8 +67,8 @@ def compare_with_folder(store: Store) -> FolderComparison | None:
             *_find_added_and_removed(store, files, faults),
         ]
         is_beside_folder = root == store_parent and name == store.dataset
-        is_wrong = is_beside_folder and _has_edited_files(differences, fingerprints)
-        return FolderComparison(root / name, differences, is_wrong)
+        contradicts_folder = is_beside_folder and _has_edited_files(differences, fingerprints)
+        return FolderComparison(root / name, differences, contradicts_folder)
     return None
 
 

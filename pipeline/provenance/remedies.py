@@ -115,8 +115,10 @@ def _recompute_removed_videos(
     videos = catalogue.find(dataset, root, faults=faults).videos
     names_in_folder = {*faults, *(video.name for video in videos)}
     surplus = Difference(Kind.MORE_FRAMES, list_removed_videos(store, names_in_folder))
-    others = [difference for difference in differences if difference.kind is not Kind.MORE_FRAMES]
-    return [*others, surplus]
+    other_differences = [
+        difference for difference in differences if difference.kind is not Kind.MORE_FRAMES
+    ]
+    return [*other_differences, surplus]
 
 
 def require_store(choice: StoreChoice, source: Source, split: Split) -> Store:

@@ -21,9 +21,7 @@ from vsodpipe import record_files
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.importing.annotations import annotation_masks
 from vsodpipe.errors import DataError
-from vsodpipe.io.files import (
-    read_bytes,
-)
+from vsodpipe.io.files import read_bytes
 
 CONVERTED_FOLDER = Path(record_files.SOURCES_FOLDER, ".labels", annotation_masks.FOLDER)
 """Where converted masks are kept, relative to the data root."""

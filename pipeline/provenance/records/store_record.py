@@ -89,10 +89,10 @@ class DecodeSettings(PackSettings):
         """Cap a proposed number of `frames` per shard at `MAX_SHARD_FRAMES`."""
         return min(MAX_SHARD_FRAMES, frames)
 
-    def describe_flow(self, form: str) -> dict[str, Any] | None:
+    def describe_flow(self, format_name: str) -> dict[str, Any] | None:
         """Return the flow's metadata as `vsodpipe flow` would record it; None without flow.
 
-        `form` is a file format of flow, a key of `FLOW_FORMATS`.
+        `format_name` is a file format of flow, a key of `FLOW_FORMATS`.
         """
         if self.engine is None:
             return None
@@ -103,7 +103,7 @@ class DecodeSettings(PackSettings):
             "gap": 1,  # flow leads to the next frame
             "tail": "backward",  # the last frame has no next one, and uses the previous frame
         }
-        return _complete_flow_metadata(settings, form)
+        return _complete_flow_metadata(settings, format_name)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -122,12 +122,12 @@ class MemorySettings(DecodeSettings):
         """Return the settings as JSON values for `packed_from.settings`."""
         return super().as_record() | {"has_given_flow": self.has_given_flow}
 
-    def describe_flow(self, form: str) -> dict[str, Any] | None:
+    def describe_flow(self, format_name: str) -> dict[str, Any] | None:
         """Return the flow's metadata. Flow that the user has passed gets the engine `unknown`."""
         if not self.has_given_flow:
-            return super().describe_flow(form)
+            return super().describe_flow(format_name)
         settings = {"engine": {"engine": "unknown"}, "direction": "forward", "gap": 1}
-        return _complete_flow_metadata(settings, form)
+        return _complete_flow_metadata(settings, format_name)
 
 
 def _complete_flow_metadata(settings: Mapping[str, Any], format_name: str) -> dict[str, Any]:
@@ -213,9 +213,8 @@ def read_attributes(url: str) -> dict[str, Any] | None:
     try:
         if url.endswith(hdf5_format.SUFFIXES):
             return reader.Store(url).attributes
-        zarr_metadata = (
-            OutputFolder(url).read(METADATA_FILE) or b""
-        )  # a missing file fails as invalid JSON
+        # A missing file fails below, as invalid JSON.
+        zarr_metadata = OutputFolder(url).read(METADATA_FILE) or b""
         attributes = json.loads(zarr_metadata)["attributes"]
         return dict(attributes) if attributes["schema"]["name"] == schema.SCHEMA else None
     except (DataError, ValueError, KeyError, TypeError, NotADirectoryError):
