@@ -56,9 +56,7 @@ class StoreChoice(NamedTuple):
     accepted: list[Difference]
     """The differences of the chosen store, all of which the caller accepts."""
     refused: list[Candidate]
-    """If no store fits: the stores that the user has packed, with their unacceptable
-    differences.
-    """
+    """If no store fits: the stores packed by the user, with their unacceptable differences."""
 
 
 def open_dataset(
