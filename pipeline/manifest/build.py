@@ -16,7 +16,7 @@ from vsodpipe.datasets import catalogue, lookup_errors, user_maps
 from vsodpipe.datasets.catalogue import get_group_and_split
 from vsodpipe.datasets.discovery.nearby_masks import NearbyMasks
 from vsodpipe.errors import DataError, UsageError, shell
-from vsodpipe.flows.foreign import adoption as flow_others
+from vsodpipe.flows.foreign import adoption
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.cuts import read_cuts
 from vsodpipe.flows.records.remedy import format_flow_remedy
@@ -26,12 +26,8 @@ from vsodpipe.manifest.dataset_entry import (
     build_split,
     collect_files,
 )
-from vsodpipe.manifest.published_flow import (
-    report_repeated_flow,
-)
-from vsodpipe.manifest.saving import (
-    make_root_relative,
-)
+from vsodpipe.manifest.published_flow import report_repeated_flow
+from vsodpipe.manifest.saving import make_root_relative
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -171,7 +167,7 @@ def build_folder_split(
     for video in dataset.videos:
         if video.file or absolute_root not in Path(os.path.abspath(dataset.root)).parents:
             raise _make_outside_root_error(video.file or dataset.root, root)
-    flow = flow_others.find_existing_flow(dataset, reporter)
+    flow = adoption.find_existing_flow(dataset, reporter)
     flow_metadata = flow_record.get_common_metadata(dataset.name, flow.records, root)
     if flow_metadata and flow.repeating_video_count:
         flow_metadata = {**flow_metadata, "tail": "repeat"}

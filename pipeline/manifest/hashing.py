@@ -136,8 +136,9 @@ def _hash_without_reading(video: Video, kind: str) -> str:
 
 
 def _list_name_rows(dataset: catalogue.Dataset) -> Iterator[str]:
-    """Yield a line of file names per frame, as `bear/00000 00000.jpg 00000.png ...` (-: no
-    file).
+    """Yield a line of file names per frame, as `bear/00000 00000.jpg 00000.png ...`.
+
+    A hyphen stands for a missing file.
     """
     for video in dataset.videos:
         for frame in video.frames:

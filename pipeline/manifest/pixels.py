@@ -35,9 +35,7 @@ def find_faults(source: Source, split: Split) -> Iterator[Fault]:
 
 
 def _make_checked_video(split: Split, root: str, video_index: int) -> sampled_video.CheckedVideo:
-    """Return the image and mask paths of the video at `video_index`, as `pixel_check` takes
-    them.
-    """
+    """Return the image and mask paths of a video in the form that `pixel_check` takes."""
     video = split.videos[video_index]
     frames = list(video.frames)
     return sampled_video.CheckedVideo(

@@ -11,8 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.errors import DataError
-from vsodpipe.flows.foreign import adoption as flow_others
-from vsodpipe.flows.foreign import alignment, conversion
+from vsodpipe.flows.foreign import adoption, alignment, conversion
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.manifest.dataset_entry import DatasetFiles
 from vsodpipe.runtime.progress import Reporter
@@ -41,7 +40,7 @@ def attach_published_flow(
     filled_count = 0
     for video, files in dataset.videos.items():
         flow = adapted_flows.get(video, files.get("flow", {}))
-        filled_flow = flow_others.fill_end_frame([*files["img"]], flow)
+        filled_flow = adoption.fill_end_frame([*files["img"]], flow)
         missing = [path for frame, path in files["img"].items() if frame not in filled_flow]
         if missing and not dataset.listed:
             raise DataError(
@@ -99,6 +98,7 @@ def _adapt_foreign_flow(
 
 
 def report_repeated_flow(dataset: str, video_count: int, reporter: Reporter) -> None:
+    """Tell the user that `video_count` videos lack the flow of one end frame."""
     reporter.say(
         f"note: {dataset}: {video_count} videos have N - 1 flows for N frames; one frame reuses "
         "the nearest flow"

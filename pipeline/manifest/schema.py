@@ -414,9 +414,7 @@ class Source:
         return full_path(self.root, relative)
 
     def format_path(self, relative: str) -> str:
-        """Return the path of a file for messages: like `path`, but without a store's internal
-        URL.
-        """
+        """Return a file's path for messages: like `path`, but without a store's internal URL."""
         return full_path(self.location, relative)
 
     def sha256(self) -> str:

@@ -10,18 +10,16 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.datasets import card
-from vsodpipe.datasets.catalogue import VideoFiles
+from vsodpipe.datasets.catalogue import VideoFiles, get_group_and_split
 from vsodpipe.datasets.lists.flow_locations import attach_computed_flow
 from vsodpipe.datasets.lists.videos import FrameList, VideoRows, read_list
 from vsodpipe.errors import DataError, use_slashes
 from vsodpipe.flows.compute.video_plan import hash_all_sources
-from vsodpipe.flows.foreign import adoption as flow_others
-from vsodpipe.flows.foreign import vector_files
+from vsodpipe.flows.foreign import adoption, vector_files
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.cuts import read_cuts
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest import inheritance
-from vsodpipe.manifest.build import get_group_and_split
 from vsodpipe.manifest.dataset_entry import DatasetFiles, Files, build_split
 from vsodpipe.manifest.published_flow import attach_published_flow
 from vsodpipe.manifest.schema import Manifest, valid
@@ -88,7 +86,7 @@ def _add_flow(
     """
     # A list may leave out frames, whereas flow belongs to the whole videos.
     whole_dataset = attach_computed_flow(frame_list.make_whole_dataset())
-    existing_flow = flow_others.find_existing_flow(whole_dataset, reporter)
+    existing_flow = adoption.find_existing_flow(whole_dataset, reporter)
     flow_metadata = flow_record.get_common_metadata(frame_list.name, existing_flow.records, file)
     if flow_metadata is None:
         return frame_list, None, {}
@@ -125,9 +123,8 @@ def _add_flow(
     reporter.say(
         f"note: {file}: using the flow of its frames, as in {whole_dataset.videos[0].flow_folder}"
     )
-    if (
-        existing_flow.repeating_video_count
-    ):  # N - 1 flows for N frames: one frame reuses its neighbour's flow
+    if existing_flow.repeating_video_count:
+        # There are N - 1 flows for N frames, so one frame reuses the flow of its neighbour.
         flow_metadata = flow_metadata | {"tail": "repeat"}
     return FrameList(frame_list.name, root, videos), flow_metadata, cuts
 

@@ -9,9 +9,7 @@ import re
 from collections import Counter
 from typing import Any
 
-from pydantic import (
-    AfterValidator,
-)
+from pydantic import AfterValidator
 
 from vsodpipe.errors import has_drive
 from vsodpipe.io.text import shown
