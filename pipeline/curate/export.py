@@ -64,10 +64,8 @@ def run(
         raise UsageError(f"{out} is inside the data root. Choose another folder.")
     plan = plan_export(names, layout, root, reporter)
     existing = _list_reusable_files(out, plan)
-    for (
-        path,
-        text,
-    ) in plan.folder_records.items():  # first, so that no frame is ever without its record
+    # The records are written first, so that no frame is ever without its record.
+    for path, text in plan.folder_records.items():
         if text:
             write_bytes(out / path, text.encode())
         else:

@@ -53,7 +53,7 @@ class ExportPlan:
     notes: list[str] = field(default_factory=list)
     """Messages on how the export differs from the datasets."""
     datasets: dict[str, ExportedFiles] = field(default_factory=dict)
-    """By dataset."""
+    """The folder and the counts of each exported dataset, by its name."""
     folder_records: dict[str, str] = field(default_factory=dict)
     """Path -> JSON of a folder's cuts and selections. An empty text deletes the file."""
 

@@ -193,9 +193,9 @@ def _collect_sources(
 
 def _path_to_dataset_name(name: str, root: Path) -> str:
     """Turn a path in the data root, as `datasets/cars.zarr`, into `cars`; keep other names."""
-    if catalogue.is_plain_name(name) or os.path.realpath(Path(name).parent) != os.path.realpath(
-        root
-    ):
+    if catalogue.is_plain_name(name):
+        return name
+    if os.path.realpath(Path(name).parent) != os.path.realpath(root):
         return name
     by_file = {path.name: dataset for dataset, path in locate_datasets(root).items()}
     return by_file.get(Path(name).name, name)

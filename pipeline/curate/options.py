@@ -45,7 +45,7 @@ class ManifestOptions:
     check: bool = False
     """Check the manifests `names` (default: all in `out`) instead of writing any."""
     quick: bool = False
-    """Only read the headers of some images in a check."""
+    """Whether a check reads only the headers of the files, and decodes no pixels."""
 
     @property
     def selects_subset(self) -> bool:
