@@ -50,7 +50,7 @@ class _BoundedTarInfo(tarfile.TarInfo):
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class ArchiveMember:
     """A file in an archive: its path, with forward slashes, and its declared size in bytes."""
 
     name: str
@@ -87,7 +87,7 @@ def strip_suffixes(path: Path) -> str:
     return name
 
 
-def list_members(path: Path) -> list[Member]:
+def list_members(path: Path) -> list[ArchiveMember]:
     """Return the files in an archive, after checking their headers.
 
     Raises DataError for paths outside the archive, links, devices, duplicates, encrypted files and
@@ -171,9 +171,9 @@ def _open_archive(path: Path) -> Iterator[_Archive]:
         ) from error
 
 
-def _check_members(path: Path, archive: _Archive) -> list[Member]:
+def _check_members(path: Path, archive: _Archive) -> list[ArchiveMember]:
     """Return the files in an archive; see `list_members`."""
-    files: dict[str, Member] = {}
+    files: dict[str, ArchiveMember] = {}
     total = 0
     limit = min(MAX_BYTES, MAX_RATIO * path.stat().st_size + 2**20)
     # check while reading, to stop at a zip bomb early
@@ -202,7 +202,7 @@ def _check_members(path: Path, archive: _Archive) -> list[Member]:
         total += size
         if total > limit or number >= MAX_FILES:
             raise _make_refusal_error(path, name, "exceeds the size limit of an archive")
-        files[name] = Member(name, size, entry)
+        files[name] = ArchiveMember(name, size, entry)
     return list(files.values())
 
 

@@ -80,8 +80,12 @@ def _make_thumbnails(
                 f"contact sheet: expected a cell for each of the {len(titles)} titles, "
                 f"got {len(cells)} (row {label!r})."
             )
-        places = [f"row {label!r}, column {title!r}" for title in titles]
-        grid.append([_make_thumbnail(c, height, p) for c, p in zip(cells, places, strict=True)])
+        grid.append(
+            [
+                _make_thumbnail(cell, height, f"row {label!r}, column {title!r}")
+                for cell, title in zip(cells, titles, strict=True)
+            ]
+        )
     return grid
 
 

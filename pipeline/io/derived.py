@@ -57,14 +57,14 @@ def read_record(file: Path | str) -> Record | None:
     return parse_record(read_json(file, f"Delete {folder}."), str(file), f"Delete {folder}.")
 
 
-def parse_record(content: Any, place: str, remedy: str) -> Record:
-    """Return the record in parsed JSON from `place`. Raises DataError if it is not one."""
+def parse_record(content: Any, location: str, remedy: str) -> Record:
+    """Return the record in parsed JSON from `location`. Raises DataError if it is not one."""
     try:
         record = Record(**content)
         if not all(isinstance(x, dict) for x in (record.settings, record.inputs, record.made)):
             raise TypeError
     except TypeError as error:
-        raise DataError(f"{place}: not a record of results. {remedy}") from error
+        raise DataError(f"{location}: not a record of results. {remedy}") from error
     return record
 
 

@@ -238,9 +238,9 @@ def link_or_copy(source: Path, target: Path, *, relative: bool = False) -> None:
     """
     real = os.path.realpath(source)
     name = name_in_project(real, target.parent) if relative else real
-    for make_link, place in ((os.symlink, name), (os.link, real)):
+    for make_link, linked_path in ((os.symlink, name), (os.link, real)):
         try:
-            make_link(place, target)
+            make_link(linked_path, target)
             return
         except FileExistsError:  # by another command; copying would write through its link
             raise

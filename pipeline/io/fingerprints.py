@@ -81,23 +81,23 @@ def compute_digests(files: Iterable[Path | str]) -> list[str]:
 
 def _iter_digests(files: Iterable[Path | str]) -> Iterator[str]:
     remaining = iter(files)
-    known = 0
+    cached_count = 0
     # a folder is loaded and saved whole, so small batches of a large one would take quadratic time
-    while batch := list(islice(remaining, max(FILES_PER_BATCH, known))):
-        digests, known = _digest_batch(batch)
+    while batch := list(islice(remaining, max(FILES_PER_BATCH, cached_count))):
+        digests, cached_count = _digest_batch(batch)
         yield from digests
 
 
 def _digest_batch(files: Sequence[Path | str]) -> tuple[list[str], int]:
     """Return the digests of `files`, and about how many the cache has of their folders."""
-    places = [os.path.split(os.path.abspath(file)) for file in files]
-    cached = _load_cache({folder for folder, _ in places})
+    folders_and_names = [os.path.split(os.path.abspath(file)) for file in files]
+    cached = _load_cache({folder for folder, _ in folders_and_names})
     stamps = [_read_stamp(file) for file in files]
-    contents: list[str] = []
+    digests: list[str] = []
     missing = []
-    for number, ((folder, name), stamp) in enumerate(zip(places, stamps, strict=True)):
+    for number, ((folder, name), stamp) in enumerate(zip(folders_and_names, stamps, strict=True)):
         cached_stamp, digest = cached[folder].get(name, (None, ""))
-        contents.append(digest)
+        digests.append(digest)
         if cached_stamp != stamp:
             missing.append(number)
     if missing:
@@ -106,13 +106,13 @@ def _digest_batch(files: Sequence[Path | str]) -> tuple[list[str], int]:
         size = sum(stamps[number][0] for number in missing)
         computed = _hash_files([files[number] for number in missing], size)
         for number, digest in zip(missing, computed, strict=True):
-            contents[number] = digest
+            digests[number] = digest
             if max(stamps[number][2:]) < settled_before:
-                folder, name = places[number]
+                folder, name = folders_and_names[number]
                 new.setdefault(folder, {})[name] = (stamps[number], digest)
         if new:
             _update_cache(new)
-    return contents, sum(map(len, cached.values())) + len(missing)
+    return digests, sum(map(len, cached.values())) + len(missing)
 
 
 def _hash_files(files: Sequence[Path | str], size: int) -> list[str]:

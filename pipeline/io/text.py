@@ -65,8 +65,8 @@ def parse_toml(text: str, name: object) -> dict[str, Any]:
 
 def _find_unusual_space(text: str, error: Exception) -> str | None:
     """Return a space that is not ASCII, as web pages have them, in the line of a TOML `error`."""
-    place = re.search(r"at line (\d+)", str(error))
-    line = text.split("\n")[int(place[1]) - 1 if place else -1]
+    line_match = re.search(r"at line (\d+)", str(error))
+    line = text.split("\n")[int(line_match[1]) - 1 if line_match else -1]
     return next((c for c in line if not c.isascii() and unicodedata.category(c) == "Zs"), None)
 
 

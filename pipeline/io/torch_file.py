@@ -114,12 +114,12 @@ def align_keys(state: Mapping[str, Tensor], network: nn.Module) -> dict[str, Ten
     """
     expected = network.state_dict(keep_vars=True)
     for prefix in _list_common_prefixes(state):
-        for own_prefix in _list_common_prefixes(map(strip_wrapper_prefixes, expected)):
-            own_keys = {
-                strip_wrapper_prefixes(key).removeprefix(own_prefix): key for key in expected
+        for network_prefix in _list_common_prefixes(map(strip_wrapper_prefixes, expected)):
+            network_keys = {
+                strip_wrapper_prefixes(key).removeprefix(network_prefix): key for key in expected
             }
-            if all(key.removeprefix(prefix) in own_keys for key in state):
-                aligned = {own_keys[key.removeprefix(prefix)]: state[key] for key in state}
+            if all(key.removeprefix(prefix) in network_keys for key in state):
+                aligned = {network_keys[key.removeprefix(prefix)]: state[key] for key in state}
                 by_tensor = {id(expected[key]): value for key, value in aligned.items()}
                 tied = {k: by_tensor[id(v)] for k, v in expected.items() if id(v) in by_tensor}
                 return {**tied, **aligned}

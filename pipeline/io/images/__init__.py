@@ -348,16 +348,19 @@ def check_pixels(path: str | Path, height: int, width: int) -> None:
 
 
 def check_size(
-    place: object, actual: tuple[int, ...], size: tuple[int, ...], like: str, remedy: str
+    location: object, actual: tuple[int, ...], size: tuple[int, ...], like: str, remedy: str
 ) -> None:
-    """Raise DataError unless the `actual` (height, width) of the image at `place` is `size`.
+    """Raise DataError unless the `actual` (height, width) of the image at `location` is `size`.
 
     `like` says where `size` comes from, such as "like its frame". The message ends with `remedy`.
     """
     if actual != size:
-        h, w = actual
+        actual_height, actual_width = actual
         height, width = size
-        raise DataError(f"{place}: expected {width}x{height} {like}, got {w}x{h}. {remedy}")
+        raise DataError(
+            f"{location}: expected {width}x{height} {like}, "
+            f"got {actual_width}x{actual_height}. {remedy}"
+        )
 
 
 def _make_damage_error(path: str | Path, error: Exception) -> DataError:
