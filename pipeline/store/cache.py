@@ -166,9 +166,8 @@ class ShardCache:
                 cached.append((status.st_mtime, status.st_size, file))
                 age = abs(time.time() - status.st_mtime)  # abs: the clock may have been set back
                 if file.suffix == ".partial" and age > STALE_SECONDS:
-                    with locks.hold_lock_or_raise(
-                        file, BlockingIOError
-                    ):  # left by a killed process
+                    # If nobody holds its lock, the file was left by a killed process.
+                    with locks.hold_lock_or_raise(file, BlockingIOError):
                         file.unlink()
                         cached.pop()
         total = sum(bytes_ for _, bytes_, _ in cached)

@@ -186,7 +186,7 @@ def _get_dataset(file: Any, name: str, where: str) -> Any:
 
 def _index_pixels(
     file: Any, array: str, about: schema.Attributes, group: schema.SizeGroup, files: Files
-) -> schema.Pixels:
+) -> schema.PixelArray:
     """Check the layout of a pixel array, and return where each of its frames lies in the file."""
     role = get_array(array).role
     codec = schema.codec(array, about.compression, "hdf5")
@@ -206,7 +206,7 @@ def _index_pixels(
         index[chunk.chunk_offset[0]] = chunk.byte_offset, chunk.size
 
     dataset.id.chunk_iter(record_chunk)
-    return schema.Pixels(codec, role.dtype, shape, group.frames, [""], [0], {0: index})
+    return schema.PixelArray(codec, role.dtype, shape, group.frames, [""], [0], {0: index})
 
 
 if __name__ == "__main__":

@@ -46,7 +46,7 @@ class _Chunk(NamedTuple):
     """Where one frame of an array is stored, and where it goes in the batch."""
 
     key: str
-    pixels: schema.Pixels
+    pixels: schema.PixelArray
     """The array that serves `key`."""
     slot: int
     """Position in the batch."""
@@ -437,7 +437,7 @@ class Store(StoreTables):
                 files = self._get_array(key, group).files
                 self._files.prefetch([files[shard if len(files) > 1 else 0]])
 
-    def _get_array(self, key: str, group: int) -> schema.Pixels:
+    def _get_array(self, key: str, group: int) -> schema.PixelArray:
         key = self.name_source(key)
         if key not in self.arrays:
             if find_array(key) is None:

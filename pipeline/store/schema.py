@@ -200,7 +200,7 @@ Tables = dict[str, NDArray[Any]]
 
 
 @dataclass
-class Pixels:
+class PixelArray:
     """A pixel array of a group: its codec, files, and the positions of its frames."""
 
     codec: Codec
@@ -228,7 +228,7 @@ class Parts:
 
     about: Attributes
     tables: Tables
-    pixels: dict[tuple[str, str], Pixels]
+    pixels: dict[tuple[str, str], PixelArray]
     """By path of the group and name of the array."""
 
 

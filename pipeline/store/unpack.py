@@ -53,19 +53,19 @@ def unpack(
         if folder is None:
             reporter.say(f"{target}: already exists, from the same store")
             return target
-        owner = find_card(store.dataset, catalogue.cards_root(str(out)))
-        stills = owner is not None and owner[0].kind == "image"
+        card_match = find_card(store.dataset, catalogue.cards_root(str(out)))
+        stills = card_match is not None and card_match[0].kind == "image"
         rendered = ["flow_picture"] if store.name_source("flow_picture") == "flow" else []
         with_cuts = set(at_cuts.videos)
         with reporter.task(f"unpack {store.dataset}", len(store), "frame") as counter:
             for video, name in enumerate(store.videos):
-                own_cuts = FlowAtCuts(at_cuts.stops_at_cuts, (name,) if name in with_cuts else ())
+                video_cuts = FlowAtCuts(at_cuts.stops_at_cuts, (name,) if name in with_cuts else ())
                 for key in sort_names({*store.arrays, *rendered} - {SOFT_MASKS}):
-                    inner = get_array(key).folder
-                    place = folder / name / inner
+                    subfolder = get_array(key).folder
+                    array_folder = folder / name / subfolder
                     if stills:  # all images in one folder, but a flow folder for each
-                        place = folder / inner / (name if _is_flow(key) else "")
-                    _write_frames(store, video, key, place, own_cuts)
+                        array_folder = folder / subfolder / (name if _is_flow(key) else "")
+                    _write_frames(store, video, key, array_folder, video_cuts)
                 counter.advance(len(store.frames(video)))
         _write_records(store, folder, stills)
     return target

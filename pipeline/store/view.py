@@ -42,13 +42,13 @@ def locate_frames(store: Store, split: Split) -> NDArray[np.int64]:
     row = 0
     for video in split.videos:
         try:
-            own = _locate_in_video(store, video_numbers[video.name], video)
+            video_indices = _locate_in_video(store, video_numbers[video.name], video)
         except KeyError as error:
             raise DataError(
                 f"{store.url}: lacks frames of {split.dataset}/{video.name}. {REWRITE}"
             ) from error
-        indices[row : row + len(own)] = own
-        row += len(own)
+        indices[row : row + len(video_indices)] = video_indices
+        row += len(video_indices)
     return indices
 
 
@@ -104,12 +104,14 @@ class StoreView(Store):
 
     def read_chunks(self, wanted: Mapping[str, Indices]) -> dict[tuple[str, int], bytes]:
         """Return encoded frames; see `Store.read_chunks`."""
-        in_whole = {key: self._indices[np.asarray(own, np.int64)] for key, own in wanted.items()}
+        in_whole = {
+            key: self._indices[np.asarray(indices, np.int64)] for key, indices in wanted.items()
+        }
         chunks = self.whole.read_chunks(in_whole)
         return {
             (key, int(index)): chunk
-            for key, own in wanted.items()
-            for index in own
+            for key, indices in wanted.items()
+            for index in indices
             if (chunk := chunks.get((key, self._indices[index]))) is not None
         }
 

@@ -179,13 +179,17 @@ def check_shard_sizes(files: Files, parts: schema.Parts) -> None:
                 raise shards.corruption_error(files.path(name), reason)
 
 
-def _index_pixels(array: str, about: schema.Attributes, group: schema.SizeGroup) -> schema.Pixels:
+def _index_pixels(
+    array: str, about: schema.Attributes, group: schema.SizeGroup
+) -> schema.PixelArray:
     """Return the shards of a pixel array."""
     role = get_array(array).role
     sizes = group.bytes[array]
     names = [name_shard_file(group.named(array), number) for number in range(group.shards)]
     codec = schema.codec(array, about.compression, "zarr")
-    return schema.Pixels(codec, role.dtype, role.shape(group.size), group.shard, names, sizes, {})
+    return schema.PixelArray(
+        codec, role.dtype, role.shape(group.size), group.shard, names, sizes, {}
+    )
 
 
 def _read_tables(files: Files, about: schema.Attributes) -> schema.Tables:
