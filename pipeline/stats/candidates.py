@@ -34,7 +34,7 @@ _CHUNK_FRAMES = 4096
 """Frames that are handled at once, to bound the memory and to stay in the processor's cache."""
 
 
-class Candidate(NamedTuple):
+class CandidatePair(NamedTuple):
     """A frame of a video, and a similar one of an earlier video; all are positions."""
 
     video: int
@@ -56,7 +56,7 @@ class _FrameIndex:
     """Distance that compression can cause."""
 
 
-def find_candidates(videos: Sequence[Thumbnails], groups: Sequence[int]) -> list[Candidate]:
+def find_candidates(videos: Sequence[Thumbnails], groups: Sequence[int]) -> list[CandidatePair]:
     """Return the places at which videos of different `groups` are worth comparing."""
     rng = np.random.default_rng(0)
     index = _build_index(videos, rng)
@@ -130,7 +130,7 @@ def _vote(
 
 def _elect_candidates(
     index: _FrameIndex, later: NDArray[Any], earlier: NDArray[Any], weights: NDArray[Any]
-) -> Iterator[Candidate]:
+) -> Iterator[CandidatePair]:
     """Yield the best pair of frames of the pairs of blocks with the most votes."""
     starts_block = np.diff(index.videos, prepend=-1) != 0
     starts_block |= np.diff(index.frames // BLOCK_FRAMES, prepend=-1) != 0
@@ -145,5 +145,5 @@ def _elect_candidates(
     ranking = np.lexsort((-totals, blocks))
     ranks = np.arange(len(ranking)) - np.searchsorted(blocks[ranking], blocks[ranking])
     for vote in best_votes[ranking[ranks < CANDIDATES_PER_BLOCK]]:
-        places = ((index.videos[row], index.frames[row]) for row in (later[vote], earlier[vote]))
-        yield Candidate(*(int(number) for place in places for number in place))
+        positions = ((index.videos[row], index.frames[row]) for row in (later[vote], earlier[vote]))
+        yield CandidatePair(*(int(number) for position in positions for number in position))

@@ -13,7 +13,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.stats.candidates import BLOCK_FRAMES, Candidate, find_candidates
+from vsodpipe.stats.candidates import BLOCK_FRAMES, CandidatePair, find_candidates
 from vsodpipe.stats.thumbnails import MAX_DISTANCE, NOISE, NormalisedFrames, Thumbnails, normalise
 
 CELL_NOISE = 5.0
@@ -94,11 +94,6 @@ def find_overlaps(
     ]
 
 
-def group_videos(count: int, overlaps: Iterable[Overlap]) -> list[int]:
-    """Return for each of `count` videos the first one that overlaps link it to, or itself."""
-    return connect_items(count, ((overlap.video, overlap.earlier_video) for overlap in overlaps))
-
-
 def connect_items(count: int, links: Iterable[tuple[int, int]]) -> list[int]:
     """Return for each of `count` items the first one that `links` connect it to, or itself."""
     parents = list(range(count))
@@ -151,7 +146,7 @@ def _is_still(thumbnails: Thumbnails) -> bool:
 
 
 def _match_videos(
-    later: Thumbnails, earlier: Thumbnails, candidate: Candidate, is_still: tuple[bool, bool]
+    later: Thumbnails, earlier: Thumbnails, candidate: CandidatePair, is_still: tuple[bool, bool]
 ) -> tuple[FrameNumbers, FrameNumbers] | None:
     """Return the frames of each video that the other has, judging by those around `candidate`."""
     start = max(0, candidate.frame - BLOCK_FRAMES)

@@ -125,9 +125,8 @@ def find_named_leaks(training: Sequence[Split], evaluated: Sequence[Split]) -> I
             name = recordings.name_recording(split.original_name, video.name)
             for other_split, other in by_recording.get(name, ()):
                 is_copy = False
-                if (
-                    other.name != video.name
-                ):  # a name that all videos have, as my_scene_1, says little
+                if other.name != video.name:
+                    # A recording name that all videos share, as in my_scene_1, is no evidence.
                     is_leak = (
                         _name_family(split) == _name_family(other_split) and len(by_recording) > 1
                     )

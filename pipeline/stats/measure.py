@@ -221,7 +221,8 @@ def _measure_motion(
     # flow also differs from the camera's where it is wrong, as along edges
     camera_errors = cv2.absdiff(grey, warping.warp_image(following, by_camera))
     camera_error, flow_error = (
-        cv2.boxFilter(own, cv2.CV_32F, (WINDOW, WINDOW)) for own in (camera_errors, errors)
+        cv2.boxFilter(error_map, cv2.CV_32F, (WINDOW, WINDOW))
+        for error_map in (camera_errors, errors)
     )
     is_reliable = has_texture & (camera_error > MIN_ERROR_RATIO * flow_error + MIN_ERROR_GAIN)
     is_inner = warping.is_inside(by_camera, BORDER) & warping.is_inside(grid, BORDER)

@@ -42,11 +42,14 @@ def are_numbered_as_one(first: Video, second: Video) -> bool:
     numbers = frame_names.parse_frame_numbers(names)
     if len(numbers) < len(names):
         return False
-    own, other = (sorted(numbers[n] for n in video.list_names()) for video in (first, second))
-    if not set(own).isdisjoint(other):  # each counts its own frames, under other names
-        return False
-    step = min([*np.diff(own), *np.diff(other)], default=1)
-    return bool(max(own[0], other[0]) - min(own[-1], other[-1]) <= step)
+    first_numbers, second_numbers = (
+        sorted(numbers[n] for n in video.list_names()) for video in (first, second)
+    )
+    if not set(first_numbers).isdisjoint(second_numbers):
+        return False  # each video numbers its own frames
+    step = min([*np.diff(first_numbers), *np.diff(second_numbers)], default=1)
+    gap = max(first_numbers[0], second_numbers[0]) - min(first_numbers[-1], second_numbers[-1])
+    return bool(gap <= step)
 
 
 def find_continuations(videos: Sequence[Thumbnails]) -> Iterator[tuple[int, int]]:

@@ -146,8 +146,8 @@ class VideoResults:
         settings = {"version": measure.VERSION, "opencv": cv2.__version__}
         parts = {"thumbnails": frame_inputs, **({} if self._frames_only else {"measures": inputs})}
         return {
-            part: derived.Record("vsodpipe stats", {"part": part, **settings}, own)
-            for part, own in parts.items()
+            part: derived.Record("vsodpipe stats", {"part": part, **settings}, part_inputs)
+            for part, part_inputs in parts.items()
         }
 
     def _load(self, number: int) -> Arrays | None:
@@ -172,9 +172,11 @@ class VideoResults:
         try:
             for part, record in self._make_records(number).items():
                 is_thumbnails = part == "thumbnails"
-                own = {k: v for k, v in arrays.items() if (k == "thumbnails") == is_thumbnails}
+                part_arrays = {
+                    k: v for k, v in arrays.items() if (k == "thumbnails") == is_thumbnails
+                }
                 metadata = {"provenance": record.dump().decode()}
-                write_bytes(_locate_file(record), safetensors.numpy.save(own, metadata))
+                write_bytes(_locate_file(record), safetensors.numpy.save(part_arrays, metadata))
         except VsodpipeError as error:
             reporter.warn(f"the statistics are not kept; XDG_CACHE_HOME sets the folder. {error}")
             return False
@@ -189,11 +191,13 @@ def keep_part(
     Warns and returns False if they cannot be written.
     """
     part = video.keep_frames(positions)
-    whole, own = (VideoResults([reader.select([v])], frames_only=True) for v in (video, part))
-    if whole.missing or not own.missing:
+    whole_results, part_results = (
+        VideoResults([reader.select([v])], frames_only=True) for v in (video, part)
+    )
+    if whole_results.missing or not part_results.missing:
         return True
-    (arrays,) = whole.complete(reporter)
-    return own.save(0, {"thumbnails": arrays["thumbnails"][positions]}, reporter)
+    (arrays,) = whole_results.complete(reporter)
+    return part_results.save(0, {"thumbnails": arrays["thumbnails"][positions]}, reporter)
 
 
 def locate_results() -> Path:

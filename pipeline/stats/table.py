@@ -148,17 +148,18 @@ def assemble_table(results: VideoResults, arrays: Sequence[Arrays]) -> FrameTabl
     """Return the table of the videos of `results`, given the `arrays` of each."""
     offsets = np.cumsum([0, *(len(video.frames) for _, video in results.videos)])
     columns = {
-        name: np.concatenate([own[name] for own in arrays]) for name in (*MEASURES, *EVIDENCE)
+        name: np.concatenate([video_arrays[name] for video_arrays in arrays])
+        for name in (*MEASURES, *EVIDENCE)
     }
     columns["cut"] = np.zeros(offsets[-1], bool)
-    for start, (_, video), own in zip(offsets, results.videos, arrays, strict=False):
-        cuts = _detect_cuts(own["thumbnails"]) if video.cuts is None else video.cuts
+    for start, (_, video), video_arrays in zip(offsets, results.videos, arrays, strict=False):
+        cuts = _detect_cuts(video_arrays["thumbnails"]) if video.cuts is None else video.cuts
         columns["cut"][start + np.array(cuts, np.int64)] = True
     _end_shots(columns, offsets)
     if not results.has_thumbnails:
         originals = np.broadcast_to(-1, offsets[-1])
         return FrameTable(results.videos, offsets, columns, originals, (), len(results.missing))
-    overlaps = duplicates.find_overlaps([own["thumbnails"] for own in arrays])
+    overlaps = duplicates.find_overlaps([video_arrays["thumbnails"] for video_arrays in arrays])
     originals = _find_originals(overlaps, offsets)
     columns["duplicate"] = originals >= 0
     return FrameTable(results.videos, offsets, columns, originals, overlaps, len(results.missing))

@@ -123,9 +123,9 @@ def parse_expression(text: str) -> Expression:
             tree = ast.parse(source, mode="eval").body
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
         offset = getattr(error, "offset", None)
-        place = f" at character {offset}" if offset else ""
+        position = f" at character {offset}" if offset else ""
         raise UsageError(
-            f"--where {text!r}: cannot be read{place}. It takes < <= > >= == !=, and, or, not, "
+            f"--where {text!r}: cannot be read{position}. It takes < <= > >= == !=, and, or, not, "
             f"brackets, and names in quotes: --where '{EXAMPLE}'"
         ) from error
     translator = _Translator(text)

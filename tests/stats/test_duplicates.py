@@ -91,5 +91,6 @@ def test_a_long_copy_is_followed_through_times_without_motion():
 
 def test_groups_and_chains_of_copies():
     videos = [pan(1)[:12], pan(1)[6:18], pan(2), pan(1)[13:]]
-    assert duplicates.group_videos(4, duplicates.find_overlaps(videos)) == [0, 0, 2, 0]
+    links = [(overlap.video, overlap.earlier_video) for overlap in duplicates.find_overlaps(videos)]
+    assert duplicates.connect_items(4, links) == [0, 0, 2, 0]
     assert find(*videos, groups=[0, 0, 1, 1]) == [(3, 0, 4, 1, 7, 11)]
