@@ -162,11 +162,9 @@ def _fill_outputs(
     # the flow of a stateful engine depends on earlier pairs, so a run cannot resume
     has_checkpoints = not getattr(unwrap_engine(engine), "stateful", False)
     first_pair = min(folder.start.pairs for folder in open_outputs)
-    motions: dict[int, float] = {}  # frame index -> its largest motion in pixels
+    writer = _EntryWriter(video, options, open_outputs, counted_way)
     damage: list[str] = []
     changes: list[Change] = []
-    limiter = MotionLimiter(video.name)
-    has_16_bits = any(folder.output.format_name in SIXTEEN_BIT_FORMATS for folder in open_outputs)
     frame_count = 0
     pixel_count = 0
 
@@ -174,25 +172,6 @@ def _fill_outputs(
         nonlocal frame_count
         frame_count = count
         check_length(video, count, options)
-
-    def write_entry(result: flow_pairs.FrameFlow) -> None:
-        """Pass the flow of one frame to each folder that needs it. Runs in a writing thread."""
-        frame = result.frame
-        name = _get_frame_name(video, frame)
-        motion = measure_largest_motion(result.flow)
-        if result.way == counted_way:
-            motions[frame] = motion
-        number = frame
-        if result.way == "backward" and options.tail == "none":
-            number -= options.gap  # the first frames have no entry
-        error_context = f"video {video.name}, frame {name}"
-        entry = Entry(number, name, result.flow, motion, error_context, result.reverse)
-        limited_entry = replace(entry, flow=limiter.limit(entry.flow)) if has_16_bits else entry
-        for folder in open_outputs:
-            if folder.needs(result):
-                folder.writer.put(
-                    limited_entry if folder.output.format_name in SIXTEEN_BIT_FORMATS else entry
-                )
 
     if first_pair:
         say(f"video {video.name}: continuing after {first_pair} frames of an interrupted run")
@@ -221,28 +200,74 @@ def _fill_outputs(
             pixel_count = math.prod(first_result.flow.shape[:2])
             with _start_writers(pixel_count) as submit:
                 for result in chain([first_result], section):  # noqa: B031
-                    submit(partial(write_entry, result))
+                    submit(partial(writer.write, result))
                     if result.way == counted_way:
                         advance()
     entry_count = count_entries(frame_count, options)
     _finish_outputs(open_outputs, entry_count, "".join(damage), pixel_count)
-    limiter.warn("save it with --format flo")
-    resumed_count = entry_count - len(motions)
-    if options.tail == "zero":  # not a measured motion
-        first, last = flow_pairs.get_frame_range(frame_count, counted_way, options.gap, tail="none")
-        motions = {frame: motion for frame, motion in motions.items() if first <= frame < last}
-    still_count = sum(motion < MIN_MOTION for motion in motions.values())
-    largest = max(motions.values(), default=0.0)
+    writer.limiter.warn("save it with --format flo")
+    motions = writer.list_measured_motions(frame_count)
     cuts = [_get_frame_name(video, frame) for frame in shots.find_cuts(changes)]
     return WrittenFlow(
         entry_count,
-        largest,
-        still_count,
-        "".join(damage),
-        resumed_count=resumed_count,
+        largest_motion=max(motions, default=0.0),
+        still_count=sum(motion < MIN_MOTION for motion in motions),
+        damage="".join(damage),
+        resumed_count=entry_count - len(writer.motions),
         cuts={video.name: cuts} if cuts else {},
         iterations=_take_iterations(engine),
     )
+
+
+class _EntryWriter:
+    """Passes the flow of each frame to the folders that need it, and measures its motion."""
+
+    def __init__(
+        self,
+        video: VideoFiles,
+        options: FlowOptions,
+        open_outputs: Sequence[OpenOutput],
+        counted_way: flow_pairs.Way,
+    ) -> None:
+        self._video = video
+        self._options = options
+        self._open_outputs = open_outputs
+        self._counted_way = counted_way
+        self._has_16_bits = any(
+            folder.output.format_name in SIXTEEN_BIT_FORMATS for folder in open_outputs
+        )
+        self.limiter = MotionLimiter(video.name)
+        self.motions: dict[int, float] = {}
+        """Frame index -> its largest motion in pixels, in the direction `counted_way`."""
+
+    def write(self, result: flow_pairs.FrameFlow) -> None:
+        """Write the flow of one frame. Several threads may call this at once."""
+        frame = result.frame
+        name = _get_frame_name(self._video, frame)
+        motion = measure_largest_motion(result.flow)
+        if result.way == self._counted_way:
+            self.motions[frame] = motion
+        number = frame
+        if result.way == "backward" and self._options.tail == "none":
+            number -= self._options.gap  # the first frames have no entry
+        error_context = f"video {self._video.name}, frame {name}"
+        entry = Entry(number, name, result.flow, motion, error_context, result.reverse)
+        limited_entry = entry
+        if self._has_16_bits:
+            limited_entry = replace(entry, flow=self.limiter.limit(entry.flow))
+        for folder in self._open_outputs:
+            if folder.needs(result):
+                is_16_bit = folder.output.format_name in SIXTEEN_BIT_FORMATS
+                folder.writer.put(limited_entry if is_16_bit else entry)
+
+    def list_measured_motions(self, frame_count: int) -> list[float]:
+        """Return the values of `motions`, without those that the tail rule `zero` has filled in."""
+        if self._options.tail != "zero":
+            return list(self.motions.values())
+        first, last = flow_pairs.get_frame_range(
+            frame_count, self._counted_way, self._options.gap, tail="none"
+        )
+        return [motion for frame, motion in self.motions.items() if first <= frame < last]
 
 
 def _get_frame_name(video: VideoFiles, frame: int) -> str:

@@ -255,18 +255,7 @@ def _make_records(
     if unfinished:
         provenance["unfinished"] = unfinished
         reporter.warn(f"{saved.file}: unfinished training: {unfinished}.")
-    seen = trained.find_seen_videos(saved, source, split)
-    if seen:
-        reporter.warn(
-            f"{split.dataset}: the network was trained on {len(seen)} of these {len(split.videos)} "
-            f"videos ({few(seen)}), so their scores mean little."
-        )
-    selecting = trained.find_selection_videos(saved, source, split)
-    if selecting:
-        reporter.warn(
-            f"{split.dataset}: this checkpoint was chosen on {len(selecting)} of these "
-            f"{len(split.videos)} videos, so their scores are optimistic."
-        )
+    seen, selecting = _find_leaked_videos(saved, source, split, reporter)
     records = {}
     for video in split.videos:
         other_inputs = {f"{key} pictures": value for key, value in contents[video.name].items()}
@@ -291,6 +280,25 @@ def _make_records(
             "vsodpipe test", settings, frames[video.name] | other_inputs | vectors, dict(origin)
         )
     return records
+
+
+def _find_leaked_videos(
+    saved: checkpoint.Checkpoint, source: Source, split: Split, reporter: Reporter
+) -> tuple[list[str], list[str]]:
+    """Return the videos that a checkpoint was trained on, and those that selected it; and warn."""
+    seen = trained.find_seen_videos(saved, source, split)
+    if seen:
+        reporter.warn(
+            f"{split.dataset}: the network was trained on {len(seen)} of these {len(split.videos)} "
+            f"videos ({few(seen)}), so their scores mean little."
+        )
+    selecting = trained.find_selection_videos(saved, source, split)
+    if selecting:
+        reporter.warn(
+            f"{split.dataset}: this checkpoint was chosen on {len(selecting)} of these "
+            f"{len(split.videos)} videos, so their scores are optimistic."
+        )
+    return seen, selecting
 
 
 def _find_missing(
