@@ -42,7 +42,7 @@ SPEED_UPS = ("httptools", "uvloop")
 
 
 @dataclass(frozen=True)
-class Finding:
+class DoctorCheck:
     """One line of the report. Its fields are the keys of `doctor --json`."""
 
     group: Literal["versions", "devices", "extras"]
@@ -52,12 +52,12 @@ class Finding:
     remedy: str = ""
 
 
-def check_environment() -> list[Finding]:
+def check_environment() -> list[DoctorCheck]:
     """Return all findings, ordered by group."""
     return [*_check_versions(), _check_cpu(), _check_cuda(), *_check_extras()]
 
 
-def tabulate_findings(findings: list[Finding]) -> Table:
+def tabulate_findings(findings: list[DoctorCheck]) -> Table:
     """Return `findings`, which are ordered by group, as a table with a heading for each group."""
     table = Table(box=None, show_header=False, padding=(0, 2, 0, 0))
     for group, members in groupby(findings, key=lambda finding: finding.group):
@@ -71,21 +71,21 @@ def tabulate_findings(findings: list[Finding]) -> Table:
     return table
 
 
-def _check_versions() -> Iterator[Finding]:
+def _check_versions() -> Iterator[DoctorCheck]:
     system = f"{platform.system()} {platform.release()}, {platform.machine()}"
-    yield Finding("versions", "python", f"{platform.python_version()} ({system})")
+    yield DoctorCheck("versions", "python", f"{platform.python_version()} ({system})")
     for package in ("vsodpipe", *PACKAGES):
         if IMPORT_NAMES.get(package) == "cv2" and (fault := _find_opencv_fault()):
-            yield Finding("versions", package, fault, fine=False)
+            yield DoctorCheck("versions", package, fault, fine=False)
             continue
         try:
-            yield Finding("versions", package, metadata.version(package))
+            yield DoctorCheck("versions", package, metadata.version(package))
         except metadata.PackageNotFoundError:
             if find_spec(IMPORT_NAMES.get(package, package)) is not None:
-                yield Finding("versions", package, "provided by another package")
+                yield DoctorCheck("versions", package, "provided by another package")
             else:
                 remedy = f"pip install {package}"
-                yield Finding("versions", package, "missing", fine=False, remedy=remedy)
+                yield DoctorCheck("versions", package, "missing", fine=False, remedy=remedy)
 
 
 def _find_opencv_fault() -> str:
@@ -95,15 +95,15 @@ def _find_opencv_fault() -> str:
         return f"cv2 cannot be imported: {error}"
 
 
-def _check_cpu() -> Finding:
+def _check_cpu() -> DoctorCheck:
     description = f"{count_cores()} cores"
     if sys.platform != "win32":
         memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
         description += f", {memory_bytes / 2**30:.0f} GiB memory"
-    return Finding("devices", "CPU", description)
+    return DoctorCheck("devices", "CPU", description)
 
 
-def _check_cuda() -> Finding:
+def _check_cuda() -> DoctorCheck:
     devices = []
     try:
         with redirect_stderr(StringIO()):  # torch prints warnings on import
@@ -117,24 +117,24 @@ def _check_cuda() -> Finding:
             for fault in filter(None, [cuda.describe_cpu_build(), *map(cuda.find_fault, indices)]):
                 cause, _, remedy = fault.rpartition(". ")
                 remedy += ", or use --device cpu."
-                return Finding("devices", "CUDA", cause, fine=False, remedy=remedy)
+                return DoctorCheck("devices", "CUDA", cause, fine=False, remedy=remedy)
             for index in indices:
                 gpu = torch.cuda.get_device_properties(index)
                 devices.append(f"cuda:{index} {gpu.name}, {gpu.total_memory / 2**30:.0f} GiB")
     except Exception as error:
         cause = " ".join(str(error).split()) or type(error).__name__
         remedy = "Install a torch build that matches the driver."
-        return Finding("devices", "CUDA", cause, fine=False, remedy=remedy)
-    return Finding("devices", "CUDA", "; ".join(devices) or f"none: --device auto is {auto}")
+        return DoctorCheck("devices", "CUDA", cause, fine=False, remedy=remedy)
+    return DoctorCheck("devices", "CUDA", "; ".join(devices) or f"none: --device auto is {auto}")
 
 
-def _check_extras() -> Iterator[Finding]:
+def _check_extras() -> Iterator[DoctorCheck]:
     for extra, (modules, features) in EXTRAS.items():
         needed = (module for module in modules if module not in SPEED_UPS)
         missing = [module for module in needed if find_spec(module) is None]
         if missing:
             state = f"{', '.join(missing)} missing, needed for: {features}"
             remedy = f"pip install 'vsodpipe[{extra}]'"
-            yield Finding("extras", extra, state, fine=False, remedy=remedy)
+            yield DoctorCheck("extras", extra, state, fine=False, remedy=remedy)
         else:
-            yield Finding("extras", extra, f"installed, for: {features}")
+            yield DoctorCheck("extras", extra, f"installed, for: {features}")

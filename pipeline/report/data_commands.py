@@ -22,14 +22,14 @@ from vsodpipe.resolve import stores
 from vsodpipe.store.settings import FLOW_WORDS, format_size
 
 
-class Command(NamedTuple):
+class ShellCommand(NamedTuple):
     """A shell command, and what it produces, such as "flow of DAVIS_train"."""
 
     product: str
     words: list[object]
 
 
-def build_data_commands(source: Source) -> Iterator[Command]:
+def build_data_commands(source: Source) -> Iterator[ShellCommand]:
     """Yield the import and the flow of each dataset, or the command that packs its store."""
     split_by_name = {split.original_name: split for split in source.manifest.datasets}
     splits_in_files = {
@@ -45,19 +45,19 @@ def build_data_commands(source: Source) -> Iterator[Command]:
             engine = _list_flow_options(split, flow_hints.ENGINE_OPTIONS) if has_engine else []
             masks = ["--masks", "MASKS"] if split.masks else []
             settings = _list_store_options(source, split)
-            yield Command(
+            yield ShellCommand(
                 f"store of {name}",
                 ["vsodpipe", "pack", "VIDEOS", *masks, *engine, *settings, "--out", store],
             )
         elif has_engine:
             options = _list_flow_options(split, [*flow_hints.OPTIONS, "format"])
-            yield Command(
+            yield ShellCommand(
                 f"flow of {name}",
                 ["vsodpipe", "flow", name, *options, *_build_data_option(source)],
             )
 
 
-def build_manifest_commands(source: Source) -> Iterator[Command]:
+def build_manifest_commands(source: Source) -> Iterator[ShellCommand]:
     """Yield the commands that write a manifest, if it is a local JSON file."""
     file = locate_manifest(source)
     if not isinstance(file, Path) or file.suffix != ".json":
@@ -65,10 +65,10 @@ def build_manifest_commands(source: Source) -> Iterator[Command]:
     recorded_commands = manifest_commands.split_commands(source.manifest.made_by)
     for words in recorded_commands or [["vsodpipe", "manifest", source.manifest.name]]:
         data_option = [] if "--data" in words else _build_data_option(source)
-        yield Command(f"manifest {file}", [*words, "--out", str(file.parent), *data_option])
+        yield ShellCommand(f"manifest {file}", [*words, "--out", str(file.parent), *data_option])
 
 
-def _build_import_commands(source: Source, splits: Mapping[str, Split]) -> Iterator[Command]:
+def _build_import_commands(source: Source, splits: Mapping[str, Split]) -> Iterator[ShellCommand]:
     """Yield the imports of each dataset: of a download, or of the user's own videos."""
     datasets_by_arguments: dict[tuple[object, ...], list[str]] = {}
     for dataset, split in splits.items():
@@ -81,7 +81,7 @@ def _build_import_commands(source: Source, splits: Mapping[str, Split]) -> Itera
             datasets_by_arguments.setdefault((*target, *arguments), []).append(dataset)
     for words, datasets in datasets_by_arguments.items():
         command = ["vsodpipe", "import", *words, *_build_data_option(source)]
-        yield Command(f"import of {few(datasets)}", command)
+        yield ShellCommand(f"import of {few(datasets)}", command)
 
 
 def _list_store_options(source: Source, split: Split) -> list[str]:

@@ -17,7 +17,7 @@ from vsodpipe.errors import VsodpipeError, shell
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source
 from vsodpipe.report.data_commands import (
-    Command,
+    ShellCommand,
     build_data_commands,
     build_manifest_commands,
 )
@@ -55,7 +55,7 @@ def list_commands(
             all_runs.append(run)
     runs = list(dict.fromkeys(all_runs))
 
-    commands: list[Command] = []
+    commands: list[ShellCommand] = []
     for source in _open_all_manifests(folders, sources, runs):
         commands += build_data_commands(source)
         commands += build_manifest_commands(source)
@@ -83,7 +83,7 @@ def _open_all_manifests(
 
 def _build_test_and_eval_commands(
     folders: Sequence[Folder], sources: Sequence[Source], scoring: Sequence[str]
-) -> Iterator[Command]:
+) -> Iterator[ShellCommand]:
     """Yield the `test` commands of each method, then one `eval` of all methods."""
     map_dirs = []
     for method_dir in dict.fromkeys(folder.root for folder in folders):
@@ -100,7 +100,7 @@ def _build_test_and_eval_commands(
         words: list[object] = ["vsodpipe", "eval", *map_dirs]
         for source in sources:
             words += ["--manifest", locate_manifest(source)]
-        yield Command("scores", [*words, *scoring])
+        yield ShellCommand("scores", [*words, *scoring])
 
 
 def _locate_rerun_folder(folder: Path) -> Path:
@@ -136,7 +136,7 @@ def _find_test_manifest(folder: Folder) -> Path | str:
     return _read_recorded_path(folder, "manifest") or locate_manifest(folder.source)
 
 
-def _build_train_command(run: Path) -> Command:
+def _build_train_command(run: Path) -> ShellCommand:
     """Return the command that trains a run again."""
     initial_weights = read_run_record(run).get("initial_weights")
     words: list[object] = [
@@ -151,7 +151,7 @@ def _build_train_command(run: Path) -> Command:
     for weights in entries:
         if isinstance(weights, dict) and "file" in weights:
             words += ["--init", weights["file"]]
-    return Command(f"training of {run}", words)
+    return ShellCommand(f"training of {run}", words)
 
 
 def _read_network_argument(run: Path) -> Path | str | None:
@@ -162,7 +162,7 @@ def _read_network_argument(run: Path) -> Path | str | None:
     return shorten_path(Path(file)) if file else record.get("model")
 
 
-def _build_test_commands(folders: Sequence[Folder]) -> Iterator[Command]:
+def _build_test_commands(folders: Sequence[Folder]) -> Iterator[ShellCommand]:
     """Yield the `test` commands of one method; nothing if vsodpipe did not make all its maps."""
     # Datasets with the same network, checkpoint and manifest share one command.
     dataset_options_by_command: dict[tuple[object, ...], list[str]] = {}
@@ -176,7 +176,7 @@ def _build_test_commands(folders: Sequence[Folder]) -> Iterator[Command]:
     method_dir = shorten_path(folders[0].root)
     product = f"maps of {find_run_folder(method_dir) or method_dir}"
     for command, dataset_options in dataset_options_by_command.items():
-        yield Command(product, [*command, *dataset_options])
+        yield ShellCommand(product, [*command, *dataset_options])
 
 
 def _recover_test_arguments(folder: Folder) -> list[object] | None:

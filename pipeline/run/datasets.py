@@ -20,7 +20,7 @@ HELD_OUT = 0.2
 
 
 @dataclass(frozen=True)
-class Member:
+class BenchmarkSplit:
     """A dataset as the user has it, before any hold-out."""
 
     dataset: Dataset
@@ -44,7 +44,7 @@ class Splits:
     """Training splits of other datasets."""
     test: tuple[Dataset, ...]
     """The splits of the benchmark that are evaluated."""
-    members: tuple[Member, ...]
+    members: tuple[BenchmarkSplit, ...]
     """Where all of these come from."""
     held_out_of: str | None = None
     """The dataset that was split into `own`, as it had no test data."""
@@ -114,7 +114,7 @@ def find_splits(options: RunOptions, root: Path) -> Splits:
     return Splits(group, tuple(m.dataset for m in own), extra_datasets, test_datasets, members)
 
 
-def _find_own(name: str, root: Path) -> tuple[str, list[Member]]:
+def _find_own(name: str, root: Path) -> tuple[str, list[BenchmarkSplit]]:
     """Return the common name and the splits of the benchmark, training data first."""
     group = names.abbreviate(name)
     if catalogue.is_plain_name(name):
@@ -128,17 +128,17 @@ def _find_own(name: str, root: Path) -> tuple[str, list[Member]]:
             raise _explain_missing(name, root, "run")
     source = names.open_source(name, data=root)
     splits = source.manifest.datasets
-    return group, [Member(_list_videos(source, s), s.split, name, source) for s in splits]
+    return group, [BenchmarkSplit(_list_videos(source, s), s.split, name, source) for s in splits]
 
 
-def _open_member(name: str, root: Path) -> Member:
+def _open_member(name: str, root: Path) -> BenchmarkSplit:
     """Return a dataset of the data root."""
     if catalogue.is_dataset(root / name):
         split = get_group_and_split(catalogue.load_cards(root), name)[1]
-        return Member(catalogue.find(name, root), split, name)
+        return BenchmarkSplit(catalogue.find(name, root), split, name)
     source = names.open_source(names.locate_datasets(root)[name], data=root)
     (stored,) = source.manifest.datasets
-    return Member(_list_videos(source, stored), stored.split, name, source)
+    return BenchmarkSplit(_list_videos(source, stored), stored.split, name, source)
 
 
 def _list_videos(source: Source, split: Split) -> Dataset:
@@ -153,7 +153,7 @@ def _list_videos(source: Source, split: Split) -> Dataset:
     return Dataset(split.dataset, Path(source.of(split).location), tuple(videos))
 
 
-def _check_flow(members: Sequence[Member], options: RunOptions) -> None:
+def _check_flow(members: Sequence[BenchmarkSplit], options: RunOptions) -> None:
     """Raise an error if flow is missing or to be computed where `run` cannot write any."""
     for member in members:
         if member.source is None or not has_videos(member.dataset):

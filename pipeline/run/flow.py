@@ -18,7 +18,7 @@ CPU_ENGINE = "dis"
 
 
 @dataclass(frozen=True)
-class FlowChoice:
+class PlannedFlow:
     """The flow to compute."""
 
     jobs: tuple[flow_job.JobOptions, ...]
@@ -27,7 +27,7 @@ class FlowChoice:
     """Why this engine is used, if the user has not named it."""
 
 
-def choose_flow(options: RunOptions, splits: Splits, root: Path) -> FlowChoice:
+def choose_flow(options: RunOptions, splits: Splits, root: Path) -> PlannedFlow:
     """Return the flow jobs for `splits` in the data root `root`.
 
     Without options of the engine, flow that is there stays, and the rest gets its settings.
@@ -60,7 +60,7 @@ def choose_flow(options: RunOptions, splits: Splits, root: Path) -> FlowChoice:
         )
         for dataset in datasets
     )
-    return FlowChoice(tuple(jobs), reason)
+    return PlannedFlow(tuple(jobs), reason)
 
 
 def _count_videos_with_flow(dataset: Dataset) -> int:

@@ -60,7 +60,7 @@ def run(options: RunOptions, reporter: Reporter) -> Outcome:
     splits = splits.follow(source)
 
     evaluations: list[Evaluation] = []
-    rows: list[table.Row] = []
+    rows: list[table.ResultRow] = []
     failed: dict[str, str] = {}
     fault_type: type[VsodpipeError] = DataError
     for network in networks:
@@ -135,7 +135,7 @@ def _run_baselines(
 
 def _write_report(
     evaluations: Sequence[Evaluation],
-    rows: Sequence[table.Row],
+    rows: Sequence[table.ResultRow],
     source: Source,
     options: RunOptions,
     reporter: Reporter,

@@ -14,7 +14,7 @@ from vsodpipe.manifest.schema import Source, read_outline
 from vsodpipe.resolve.compact import load_manifest
 from vsodpipe.resolve.names import is_in_data_root
 from vsodpipe.run import training
-from vsodpipe.run.datasets import HELD_OUT, Member, Splits
+from vsodpipe.run.datasets import HELD_OUT, BenchmarkSplit, Splits
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime.progress import Reporter
 
@@ -106,7 +106,7 @@ def _is_current(source: Source, splits: Splits, root: Path) -> bool:
     )
 
 
-def _is_complete(source: Source, member: Member, splits: Splits, root: Path) -> bool:
+def _is_complete(source: Source, member: BenchmarkSplit, splits: Splits, root: Path) -> bool:
     """Return whether `source` has all videos of `member` and their flow, without a weight."""
     dataset = member.dataset
     names = [d.name for d in splits.own] if dataset.name == splits.held_out_of else [dataset.name]

@@ -29,7 +29,7 @@ State = Literal["done", "begun", "to do"]
 
 
 @dataclass(frozen=True)
-class Step:
+class PlanStep:
     """One line of the plan."""
 
     name: str
@@ -39,7 +39,7 @@ class Step:
     """Estimate of the time that is left, from a measurement; None if there is none."""
 
 
-def make_plan(options: RunOptions, reporter: Reporter) -> list[Step]:
+def make_plan(options: RunOptions, reporter: Reporter) -> list[PlanStep]:
     """Return the steps of a comparison. A dry run also times the networks, which takes a while.
 
     Raises UsageError and DataError for wrong options, missing data, and results that do not fit.
@@ -54,14 +54,17 @@ def make_plan(options: RunOptions, reporter: Reporter) -> list[Step]:
         return _plan_with_import(options, options.source, reporter)
     detail = ", ".join(member.dataset.name for member in splits.members)
     steps = _plan_after_import(options, splits, options.root, reporter)
-    return [Step("import", "done", detail), *steps]
+    return [PlanStep("import", "done", detail), *steps]
 
 
-def _plan_with_import(options: RunOptions, download: str, reporter: Reporter) -> list[Step]:
+def _plan_with_import(options: RunOptions, download: str, reporter: Reporter) -> list[PlanStep]:
     """Return the plan for data that is not imported yet, from a trial import that is removed."""
     if Path(download).is_file():  # a trial would unpack all of it
         later = "flow, manifest, train, test, eval, report"
-        return [Step("import", "to do", download), Step(later, "to do", "planned after the import")]
+        return [
+            PlanStep("import", "to do", download),
+            PlanStep(later, "to do", "planned after the import"),
+        ]
     with tempfile.TemporaryDirectory(prefix="vsodpipe-plan-") as folder:
         root = Path(folder)
         _link_other_datasets(options, root)
@@ -75,7 +78,7 @@ def _plan_with_import(options: RunOptions, download: str, reporter: Reporter) ->
             raise type(error)(str(error).replace(folder, str(options.root))) from None
         detail = f"{', '.join(dataset.name for dataset in splits.own)} from {download}"
         steps = _plan_after_import(options, splits, root, reporter)
-        return [Step("import", "to do", detail, seconds), *steps]
+        return [PlanStep("import", "to do", detail, seconds), *steps]
 
 
 def _link_other_datasets(options: RunOptions, root: Path) -> None:
@@ -88,7 +91,7 @@ def _link_other_datasets(options: RunOptions, root: Path) -> None:
 
 def _plan_after_import(
     options: RunOptions, splits: Splits, root: Path, reporter: Reporter
-) -> list[Step]:
+) -> list[PlanStep]:
     networks = training.choose_networks(options, splits)
     training.warn_of_full_recipes(networks, options, reporter)
     steps = list(_plan_flow(options, splits, root))
@@ -102,10 +105,10 @@ def _plan_after_import(
             _check_datasets_of_run(network, splits)
     if source is not None:
         splits = splits.follow(source)
-        steps.append(Step("manifest", "done", str(source.file)))
+        steps.append(PlanStep("manifest", "done", str(source.file)))
     else:
         manifests.check_replaceable(options, splits)
-        steps.append(Step("manifest", "to do", str(manifests.name_manifest(options, splits))))
+        steps.append(PlanStep("manifest", "to do", str(manifests.name_manifest(options, splits))))
     if splits.held_out_of:
         (val,) = splits.test
         total = sum(len(dataset.videos) for dataset in splits.own)
@@ -133,27 +136,27 @@ def _plan_after_import(
         for method, folder in maps.items()
         if missing.get(method) or not _is_evaluated(method, folder, splits, source, options)
     ]
-    steps.append(Step("eval", "to do" if pending else "done", ", ".join(pending or maps)))
-    return [*steps, Step("report", "to do", str(options.folder / "report.html"))]
+    steps.append(PlanStep("eval", "to do" if pending else "done", ", ".join(pending or maps)))
+    return [*steps, PlanStep("report", "to do", str(options.folder / "report.html"))]
 
 
-def _plan_flow(options: RunOptions, splits: Splits, root: Path) -> Iterator[Step]:
+def _plan_flow(options: RunOptions, splits: Splits, root: Path) -> Iterator[PlanStep]:
     choice = choose_flow(options, splits, root)
     jobs = {job.names[0]: job for job in choice.jobs}
     reason = choice.reason
     for dataset in filter(has_videos, (member.dataset for member in splits.members)):
         name = f"flow {dataset.name}"
         if dataset.name not in jobs:
-            yield Step(name, "done", "the flow that is there")
+            yield PlanStep(name, "done", "the flow that is there")
             continue
         job = replace(jobs[dataset.name], dry_run=True, cluster=None)
         estimate = flow_job.run(job, Reporter(quiet=True)).value
         if not estimate["computed"]:
-            yield Step(name, "done", str(job.engine))
+            yield PlanStep(name, "done", str(job.engine))
             continue
         parts = (counted(estimate["computed"], "frame"), str(job.engine), reason)
         state: State = "begun" if estimate["kept"] else "to do"
-        yield Step(name, state, ", ".join(filter(None, parts)), estimate["seconds"])
+        yield PlanStep(name, state, ", ".join(filter(None, parts)), estimate["seconds"])
         reason = ""  # once is enough
 
 
@@ -169,7 +172,7 @@ def _check_datasets_of_run(network: Network, splits: Splits) -> None:
             raise training.explain_other_data(network)
 
 
-def _plan_training(network: Network, timing: trial.Timing) -> Step:
+def _plan_training(network: Network, timing: trial.Timing) -> PlanStep:
     name = f"train {network.name}"
     spent = training.sum_training_seconds(network)
     detail = f"task {network.task}"
@@ -177,7 +180,9 @@ def _plan_training(network: Network, timing: trial.Timing) -> Step:
         noun = "stage" if len(network.stages) == 1 else "stages"
         detail = f"{noun} {', '.join(stage.name for stage in network.stages)}"
     if training.is_trained(network):
-        return Step(name, "done", detail + (f", took {format_duration(spent)}" if spent else ""))
+        return PlanStep(
+            name, "done", detail + (f", took {format_duration(spent)}" if spent else "")
+        )
     if spent is not None:
         detail += f", {format_duration(spent)} so far"
     if any(stage.data.features for stage in network.stages):
@@ -186,19 +191,19 @@ def _plan_training(network: Network, timing: trial.Timing) -> Step:
         detail += "; plus, once, packing stores"
     seconds = timing.training_seconds
     if spent is None:
-        return Step(name, "to do", detail, seconds)
-    return Step(name, "begun", detail, seconds - spent if seconds and seconds > spent else None)
+        return PlanStep(name, "to do", detail, seconds)
+    return PlanStep(name, "begun", detail, seconds - spent if seconds and seconds > spent else None)
 
 
-def _plan_test(network: Network, splits: Splits, missing: int, timing: trial.Timing) -> Step:
+def _plan_test(network: Network, splits: Splits, missing: int, timing: trial.Timing) -> PlanStep:
     """Return the step that writes the `missing` saliency maps."""
     name = f"test {network.name}"
     if not missing:
-        return Step(name, "done", str(network.maps))
+        return PlanStep(name, "done", str(network.maps))
     detail = f"{counted(missing, 'frame')} of {', '.join(splits.test_names)}"
     total = sum(len(video.frames) for dataset in splits.test for video in dataset.videos)
     seconds = timing.seconds_per_frame and timing.seconds_per_frame * missing
-    return Step(name, "begun" if missing < total else "to do", detail, seconds)
+    return PlanStep(name, "begun" if missing < total else "to do", detail, seconds)
 
 
 def _is_evaluated(
@@ -212,7 +217,7 @@ def _is_evaluated(
     return False
 
 
-def format_plan(steps: Sequence[Step], *, is_timed: bool) -> list[str]:
+def format_plan(steps: Sequence[PlanStep], *, is_timed: bool) -> list[str]:
     """Return the plan as aligned lines of text; `is_timed` if the networks had their trial."""
     rows = [("step", "state", "time", "")]
     rows += [(step.name, step.state, _format_time(step), step.detail) for step in steps]
@@ -224,7 +229,7 @@ def format_plan(steps: Sequence[Step], *, is_timed: bool) -> list[str]:
     return lines
 
 
-def _format_time(step: Step) -> str:
+def _format_time(step: PlanStep) -> str:
     if step.state == "done":
         return ""
     return "?" if step.seconds is None else f"about {format_duration(max(step.seconds, 1))}"

@@ -26,7 +26,7 @@ NUMBER_COLUMNS = (*(METRICS[key].heading for key in METRIC_COLUMNS), *COST_COLUM
 
 
 @dataclass(frozen=True, kw_only=True)
-class Row:
+class ResultRow:
     """The result of one method on one dataset. None stands for unknown, or not applicable."""
 
     method: str
@@ -54,13 +54,13 @@ class Row:
         return f"{self.method} ({self.variant})" if self.variant else self.method
 
 
-def describe_baseline(evaluation: Evaluation) -> Row:
+def describe_baseline(evaluation: Evaluation) -> ResultRow:
     """Return the row of a method that has only scores."""
     scores = dict(evaluation.scores["total"])
     protocol = evaluation.scores["protocol"]["name"]
     if protocol == "a2s":  # whose "mean F" is the F at the adaptive threshold
         scores.setdefault("adaptive_f", scores["mean_f"])
-    return Row(
+    return ResultRow(
         method=evaluation.method,
         dataset=evaluation.folder.split.dataset,
         protocol=protocol,
@@ -70,7 +70,7 @@ def describe_baseline(evaluation: Evaluation) -> Row:
     )
 
 
-def describe_network(network: Network, evaluation: Evaluation) -> Row:
+def describe_network(network: Network, evaluation: Evaluation) -> ResultRow:
     """Return the row of a network, from its checkpoint and what its run and maps have recorded."""
     weights = checkpoint.read(training.locate_weights(network), None)
     module = checkpoint.build(weights)
@@ -95,7 +95,7 @@ def _name_backbone(module: object, options: object) -> str | None:
     return next((name for name in names if isinstance(name, str)), None)
 
 
-def format_terminal(rows: Sequence[Row]) -> list[Table | str]:
+def format_terminal(rows: Sequence[ResultRow]) -> list[Table | str]:
     """Return a table for each dataset, each followed by its footnotes."""
     parts: list[Table | str] = []
     for group in _group_by_dataset(rows):
@@ -106,7 +106,7 @@ def format_terminal(rows: Sequence[Row]) -> list[Table | str]:
     return parts
 
 
-def format_markdown(rows: Sequence[Row]) -> str:
+def format_markdown(rows: Sequence[ResultRow]) -> str:
     """Return the tables of `format_terminal` as Markdown."""
     lines = []
     for group in _group_by_dataset(rows):
@@ -118,18 +118,18 @@ def format_markdown(rows: Sequence[Row]) -> str:
     return "\n".join(lines)
 
 
-def _group_by_dataset(rows: Sequence[Row]) -> list[list[Row]]:
+def _group_by_dataset(rows: Sequence[ResultRow]) -> list[list[ResultRow]]:
     datasets = dict.fromkeys(row.dataset for row in rows)
     return [[row for row in rows if row.dataset == dataset] for dataset in datasets]
 
 
-def _format_title(rows: Sequence[Row]) -> str:
+def _format_title(rows: Sequence[ResultRow]) -> str:
     first = rows[0]
     frames = counted(first.scores["frames"], "frame")
     return f"{tables.escape_name(first.dataset)}, {frames}, protocol {first.protocol}"
 
 
-def _format_cells(row: Row) -> list[str]:
+def _format_cells(row: ResultRow) -> list[str]:
     paper = "-"
     if row.paper is not None:
         key, value = next(iter(row.paper.scores.items()))
@@ -155,7 +155,7 @@ def _format_count(count: int | None) -> str:
     return f"{count / 10**3:.0f} k" if count >= 10**4 else str(count)
 
 
-def _list_footnotes(rows: Sequence[Row]) -> list[str]:
+def _list_footnotes(rows: Sequence[ResultRow]) -> list[str]:
     notes = []
     if devices := list(dict.fromkeys(row.device for row in rows if row.device)):
         notes.append(

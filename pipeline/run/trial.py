@@ -24,7 +24,7 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Stage
 from vsodpipe.predict import default
 from vsodpipe.run import inference, manifests, training
-from vsodpipe.run.datasets import Member, Splits, find_splits, has_videos
+from vsodpipe.run.datasets import BenchmarkSplit, Splits, find_splits, has_videos
 from vsodpipe.run.failures import describe_failure
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime.progress import Counter, Reporter
@@ -110,7 +110,7 @@ def _is_measurable(network: Network) -> bool:
     return bool(network.stages) or training.is_trained(network)
 
 
-def _link_frames(dataset: Dataset, member: Member, count: int, target: Path) -> None:
+def _link_frames(dataset: Dataset, member: BenchmarkSplit, count: int, target: Path) -> None:
     """Link about `count` frames of the first videos of `dataset` into the folder `target`.
 
     `dataset` is `member`, or a part of it. The frames of a store or manifest are copied.

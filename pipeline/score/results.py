@@ -157,7 +157,7 @@ class RunComparison(TypedDict):
     first: str
     other: str
     rows: list[dict[str, str]]
-    """Each has the fields of a `run_differences.Difference`."""
+    """Each has the fields of a `run_differences.RunDifference`."""
 
 
 class EvalResult(TypedDict):

@@ -17,7 +17,7 @@ KINDS = ("data", "flow", "code", "weights", "recipe")
 """The kinds of differences, in the order of a table."""
 
 
-class Difference(NamedTuple):
+class RunDifference(NamedTuple):
     """A fact with its values in two runs; a dash if one of them lacks it."""
 
     kind: str
@@ -31,7 +31,7 @@ class Difference(NamedTuple):
         return self.kind == "recipe" and self.name.rpartition(": ")[2] == "seed"
 
 
-def list_differences(first: Experiment, other: Experiment) -> list[Difference]:
+def list_differences(first: Experiment, other: Experiment) -> list[RunDifference]:
     """Return all that differs between two runs. Stages are paired from the last one backwards."""
     differences = _compare_facts(first, other)
     count = max(len(first.stages), len(other.stages))
@@ -45,7 +45,7 @@ def list_differences(first: Experiment, other: Experiment) -> list[Difference]:
     is_explained = any(difference.kind in ("data", "flow") for difference in differences)
     if first.manifest_hash != other.manifest_hash and not is_explained:
         name = "training sets of the manifest"
-        differences.append(Difference("data", name, first.manifest_hash, other.manifest_hash))
+        differences.append(RunDifference("data", name, first.manifest_hash, other.manifest_hash))
     return sorted(differences, key=lambda difference: KINDS.index(difference.kind))
 
 
@@ -55,11 +55,11 @@ def _get_stage(experiment: Experiment, position: int) -> tuple[str, Experiment]:
     return stages[position] if -position <= len(stages) else ("", Experiment())
 
 
-def _compare_facts(first: Experiment, other: Experiment) -> list[Difference]:
+def _compare_facts(first: Experiment, other: Experiment) -> list[RunDifference]:
     keys = [*(first.facts | other.facts), *(key for key in first.details if key in other.details)]
     values = first.facts | first.details
     other_values = other.facts | other.details
-    facts = [Difference(*key, values.get(key, "-"), other_values.get(key, "-")) for key in keys]
+    facts = [RunDifference(*key, values.get(key, "-"), other_values.get(key, "-")) for key in keys]
     return [fact for fact in facts if fact.first != fact.other]
 
 

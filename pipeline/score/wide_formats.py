@@ -15,7 +15,7 @@ from vsodpipe.runtime.tables import make_table
 from vsodpipe.score import tables
 from vsodpipe.score.protocols import Metric
 from vsodpipe.score.tables import escape_latex, escape_markdown, escape_name
-from vsodpipe.score.wide_table import Cell, WideRow, WideTable
+from vsodpipe.score.wide_table import MetricCell, WideRow, WideTable
 
 Columns = Sequence[tuple[str, Metric]]
 
@@ -138,11 +138,11 @@ def _list_labels(table: WideTable, row: WideRow, escape_text: Callable[[str], st
     return [name, str(len(row.methods))] if table.has_seeds else [name]
 
 
-def _list_cells(row: WideRow, columns: Columns) -> list[Cell]:
+def _list_cells(row: WideRow, columns: Columns) -> list[MetricCell]:
     return [row.cells[dataset][metric.key] for dataset, metric in columns]
 
 
-def _format_cell(cell: Cell, bold: str, deviation: str = " ± {}") -> str:
+def _format_cell(cell: MetricCell, bold: str, deviation: str = " ± {}") -> str:
     """Return a cell as text; `bold` and `deviation` are templates for a best mean and the std."""
     mean = tables.format_metric(cell.mean)
     text = bold.format(mean) if cell.is_best else mean

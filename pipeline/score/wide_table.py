@@ -16,7 +16,7 @@ from vsodpipe.score.results import EvalResult, MetricRow, ResultsByMethod
 
 
 @dataclass
-class Cell:
+class MetricCell:
     """One metric of one row on one dataset."""
 
     mean: float | None
@@ -34,7 +34,7 @@ class WideRow:
 
     name: str
     methods: list[str]
-    cells: dict[str, dict[str, Cell]]
+    cells: dict[str, dict[str, MetricCell]]
     """By dataset, and by the key of the metric."""
     notes: list[str]
     """What a reader has to know about these results, such as that maps were missing."""
@@ -117,13 +117,13 @@ def _build_row(
     return row
 
 
-def _average_runs(totals: Sequence[MetricRow], key: str) -> Cell:
+def _average_runs(totals: Sequence[MetricRow], key: str) -> MetricCell:
     values = [total[key] for total in totals if total.get(key) is not None]
     mean = statistics.fmean(values) if values else None
-    return Cell(mean, statistics.stdev(values) if len(values) > 1 else None, len(values))
+    return MetricCell(mean, statistics.stdev(values) if len(values) > 1 else None, len(values))
 
 
-def _mark_best(cells: Sequence[Cell], metric: Metric) -> None:
+def _mark_best(cells: Sequence[MetricCell], metric: Metric) -> None:
     """Mark the best cell of a column, and those that show the same digits."""
     means = [cell.mean for cell in cells if cell.mean is not None]
     if means:

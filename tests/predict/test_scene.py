@@ -70,7 +70,9 @@ def find_bars(frames):
 
 
 def run_lengths(frames):
-    return [run.length for run in repeats.find_runs((video_source.Frame(0, f) for f in frames), 2)]
+    return [
+        run.length for run in repeats.find_runs((video_source.TimedFrame(0, f) for f in frames), 2)
+    ]
 
 
 @pytest.mark.parametrize(

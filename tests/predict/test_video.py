@@ -251,8 +251,10 @@ def test_checkpoints_side_by_side(
     """Flow is computed once for all networks, and existing maps are reused."""
     runs = [write_run(tmp_path / m, m, {"A_train": record()}) for m in ("plainnet", "dpa")]
     pairs = []
-    real = live.VideoFlow.stream
-    monkeypatch.setattr(live.VideoFlow, "stream", lambda *given: pairs.append(1) or real(*given))
+    real = live.VideoFlowStream.stream
+    monkeypatch.setattr(
+        live.VideoFlowStream, "stream", lambda *given: pairs.append(1) or real(*given)
+    )
     call = ["predict", clip, "--checkpoint", runs[0], "--checkpoint", f"refs={runs[1]}"]
     code, out, err = vsodpipe(*call, "--json")
     assert code == 0 and len(pairs) == 1, err
@@ -409,7 +411,7 @@ def test_pictures_are_those_of_the_flow_command(
         folder = dataset.videos[0].flow_folder
         expected = [io_images.read_image(f) for f in sorted(folder.glob(f"*.{look.formats[0]}"))]
         for is_stored in (True, False):
-            pictures = live.VideoFlow(clip_source, live.LiveFlow(engine, look), quiet)
+            pictures = live.VideoFlowStream(clip_source, live.LiveFlow(engine, look), quiet)
             assert (pictures._folder is not None) == is_stored
             found = list(pictures.stream(frame.img for frame in clip_source.frames()))
             np.testing.assert_array_equal([one["flow"] for one in found], np.stack(expected))
@@ -427,7 +429,7 @@ def test_kept_flow_is_that_of_the_flow_command(
     assert vsodpipe(*call, "--out", "o")[0] == 0
     assert not list(tmp_path.rglob("*FLOW*"))
     monkeypatch.setattr(
-        live.VideoFlow, "_compute_vectors", None
+        live.VideoFlowStream, "_compute_vectors", None
     )  # saved flow is read, not computed again
     code, _, err = vsodpipe(*call, "--keep-flow")
     assert code == 0, err

@@ -91,7 +91,7 @@ class LiveFlow:
         return replace(self, options=replace(self.options, gap=max(self.options.gap, gap)))
 
 
-class VideoFlow:
+class VideoFlowStream:
     """The flow of one video: flow images as uint8 (H, W, 3), or vectors, (h, w, 2), in pixels.
 
     Vectors are smaller than the frames if the engine shrinks these.

@@ -9,12 +9,17 @@ from itertools import chain, islice, tee
 
 from vsodpipe.flows import Flow
 from vsodpipe.io.image_arrays import Image
-from vsodpipe.predict.flow.live import PREFETCH_FRAMES, LiveFlow, VideoFlow, choose_probe_frames
+from vsodpipe.predict.flow.live import (
+    PREFETCH_FRAMES,
+    LiveFlow,
+    VideoFlowStream,
+    choose_probe_frames,
+)
 from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency
 from vsodpipe.predict.inference.frame_window import FrameWindow, FrameWithFlow, WindowReader
 from vsodpipe.predict.inference.tracking_state import StateRelay
 from vsodpipe.predict.inputs.scene_check import SceneLog
-from vsodpipe.predict.inputs.video_source import Frame, VideoSource
+from vsodpipe.predict.inputs.video_source import TimedFrame, VideoSource
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.devices import is_thread_safe
 from vsodpipe.runtime.progress import Reporter
@@ -68,7 +73,7 @@ def list_flows(tasks: Iterable[NetworkTask], overlay_flow: LiveFlow | None) -> l
 
 def predict_frames(
     source: VideoSource,
-    frames: Iterator[Frame],
+    frames: Iterator[TimedFrame],
     tasks: Sequence[NetworkTask],
     reporter: Reporter,
     overlay_flow: LiveFlow | None,
@@ -82,7 +87,7 @@ def predict_frames(
         tasks = [replace(task, flow=adapted[task.flow]) if task.flow else task for task in tasks]
         overlay_flow = adapted[overlay_flow] if overlay_flow else None
         flows = list_flows(tasks, overlay_flow)
-    video_flows = {flow: VideoFlow(source, flow, reporter) for flow in flows}
+    video_flows = {flow: VideoFlowStream(source, flow, reporter) for flow in flows}
     references = _read_references(source, tasks, video_flows)
     start = _find_resume_frame(finished, source.length, tasks, flows)
     # flow is computed by whichever thread reads the window
@@ -135,8 +140,8 @@ def _find_resume_frame(
 
 
 def _read_probe_frames(
-    source: VideoSource, frames: Iterator[Frame]
-) -> tuple[dict[int, Image], int, Iterator[Frame]]:
+    source: VideoSource, frames: Iterator[TimedFrame]
+) -> tuple[dict[int, Image], int, Iterator[TimedFrame]]:
     """Return the arguments of `LiveFlow.adapt_gap`, and all `frames` again."""
     first = next(frames)
     if not source.is_stream and PROBED_FRAMES * first.img.nbytes > MAX_PROBED_BYTES:
@@ -146,7 +151,7 @@ def _read_probe_frames(
     length = len(head)
     probes = {number: head[number].img for number in choose_probe_frames(length) if number < length}
 
-    def replay() -> Iterator[Frame]:
+    def replay() -> Iterator[TimedFrame]:
         while head:
             yield head.popleft()
         yield from frames
@@ -155,7 +160,9 @@ def _read_probe_frames(
 
 
 def _read_references(
-    source: VideoSource, tasks: Sequence[NetworkTask], video_flows: Mapping[LiveFlow, VideoFlow]
+    source: VideoSource,
+    tasks: Sequence[NetworkTask],
+    video_flows: Mapping[LiveFlow, VideoFlowStream],
 ) -> dict[int, FrameWithFlow]:
     """Return the reference frames of all networks, which are spread over the video."""
     references: dict[int, FrameWithFlow] = {}
@@ -174,7 +181,7 @@ def _read_references(
 
 
 def _attach_flow(
-    frames: Iterable[Frame], video_flows: Mapping[LiveFlow, VideoFlow], start: int
+    frames: Iterable[TimedFrame], video_flows: Mapping[LiveFlow, VideoFlowStream], start: int
 ) -> Generator[FrameWithFlow]:
     """Yield the `frames` from number `start` on, with their flow of all kinds."""
     first = max(0, start - max((flow.lead_in for flow in video_flows.values()), default=0))

@@ -26,7 +26,7 @@ from vsodpipe.predict.inference.frame_pass import (
 from vsodpipe.predict.inputs import scene
 from vsodpipe.predict.inputs.repeats import DeduplicatedSource
 from vsodpipe.predict.inputs.scene_check import SceneCheck
-from vsodpipe.predict.inputs.video_source import Frame, VideoSource
+from vsodpipe.predict.inputs.video_source import TimedFrame, VideoSource
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -138,11 +138,11 @@ def _run_pass(
 
 def _drop_repeats(
     source: VideoSource,
-    frames: Iterator[Frame],
+    frames: Iterator[TimedFrame],
     flows: Sequence[LiveFlow],
     finished: int,
     run_lengths: list[int],
-) -> tuple[VideoSource, Iterator[Frame], int]:
+) -> tuple[VideoSource, Iterator[TimedFrame], int]:
     """Return the source of the distinct `frames`, these frames, and how many are `finished`.
 
     As they are read, `run_lengths` gets how often the video shows each.
@@ -153,7 +153,7 @@ def _drop_repeats(
         distinct = distinct.with_exact_length()
         finished = bisect.bisect_right(list(accumulate(distinct.run_lengths)), finished)
 
-    def read_distinct() -> Iterator[Frame]:
+    def read_distinct() -> Iterator[TimedFrame]:
         for run in distinct.split_into_runs(frames):
             run_lengths.append(run.length)
             yield run.frame
@@ -201,7 +201,7 @@ def _restore_frames(
         flow = bars.pad(flow, no_motion, flow.shape[1] / frame.img.shape[1])
     for number in run:
         if bars is None and number == run.start:
-            original = Frame(frame.time, frame.img)
+            original = TimedFrame(frame.time, frame.img)
         else:
             original = originals.read_frame(number, frame.img)
         # callers in Python own their saliency maps, and may change them

@@ -16,7 +16,7 @@ import cv2
 
 from vsodpipe.io import video as video_files
 from vsodpipe.io.image_arrays import Image
-from vsodpipe.predict.inputs.video_source import Frame, VideoSource
+from vsodpipe.predict.inputs.video_source import TimedFrame, VideoSource
 
 THUMBNAIL_SIDE = 216
 """Longer side at which frames are compared."""
@@ -39,12 +39,12 @@ MAX_STREAM_RUN = 12
 class Run(NamedTuple):
     """A frame, and how many times in a row the video shows it."""
 
-    frame: Frame
+    frame: TimedFrame
     length: int
 
 
 def find_runs(
-    frames: Iterable[Frame], min_frames: int, max_length: int | None = None
+    frames: Iterable[TimedFrame], min_frames: int, max_length: int | None = None
 ) -> Iterator[Run]:
     """Yield the distinct frames of a video. With fewer than `min_frames` of them, it keeps all."""
     runs = _detect_runs(frames, max_length)
@@ -58,7 +58,7 @@ def find_runs(
     yield from runs
 
 
-def _detect_runs(frames: Iterable[Frame], max_length: int | None) -> Iterator[Run]:
+def _detect_runs(frames: Iterable[TimedFrame], max_length: int | None) -> Iterator[Run]:
     pairs = ((frame, _make_thumbnail(frame.img)) for frame in frames)
     head = list(islice(pairs, LOOKAHEAD_FRAMES))
     if not head:
@@ -108,11 +108,11 @@ class DeduplicatedSource(VideoSource):
     run_lengths: tuple[int, ...] = ()
     """How often the video shows each frame; empty before `with_exact_length`."""
 
-    def split_into_runs(self, frames: Iterable[Frame]) -> Iterator[Run]:
+    def split_into_runs(self, frames: Iterable[TimedFrame]) -> Iterator[Run]:
         """Yield the runs in all `frames` of the video."""
         return find_runs(frames, self.min_frames, MAX_STREAM_RUN if self.is_stream else None)
 
-    def frames(self, warn: video_files.Warn = video_files.ignore) -> Iterator[Frame]:
+    def frames(self, warn: video_files.Warn = video_files.ignore) -> Iterator[TimedFrame]:
         """Yield the distinct frames."""
         return (run.frame for run in self.split_into_runs(super().frames(warn)))
 

@@ -9,14 +9,14 @@ from vsodpipe.io import derived
 from vsodpipe.io.image_arrays import Image
 from vsodpipe.io.video import bars
 from vsodpipe.predict.inputs import repeats
-from vsodpipe.predict.inputs.video_source import Frame, VideoSource
+from vsodpipe.predict.inputs.video_source import TimedFrame, VideoSource
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.map_records import get_details
 
 OUTDATED = "because an earlier version was misled by the video's bars or repeated frames"
 
 
-def crop_bars(source: VideoSource, reporter: Reporter) -> tuple[VideoSource, Iterator[Frame]]:
+def crop_bars(source: VideoSource, reporter: Reporter) -> tuple[VideoSource, Iterator[TimedFrame]]:
     """Return the `source` without the bars that all its frames have, and these frames.
 
     It is only read twice if its first frame may have bars. A stream is never cropped.
@@ -35,7 +35,7 @@ def crop_bars(source: VideoSource, reporter: Reporter) -> tuple[VideoSource, Ite
                     counter.advance()
 
             source = replace(source, bars=bars.find_bars(images(), colour))
-    return source, (Frame(time, source.crop(img)) for time, img in chain([first], frames))
+    return source, (TimedFrame(time, source.crop(img)) for time, img in chain([first], frames))
 
 
 def has_bars_or_repeats(read_images: Callable[[], Iterable[Image]]) -> bool:
@@ -43,7 +43,7 @@ def has_bars_or_repeats(read_images: Callable[[], Iterable[Image]]) -> bool:
     colour = bars.find_bar_colour(next(iter(read_images())))
     if colour is not None and bars.find_bars(read_images(), colour):
         return True
-    runs = repeats.find_runs((Frame(0.0, image) for image in read_images()), 2)
+    runs = repeats.find_runs((TimedFrame(0.0, image) for image in read_images()), 2)
     return any(run.length > 1 for run in runs)
 
 
@@ -60,8 +60,8 @@ class OriginalFrames:
         self._source = source
         self._frames = enumerate(source.frames())
 
-    def read_frame(self, number: int, fallback: Image) -> Frame:
+    def read_frame(self, number: int, fallback: Image) -> TimedFrame:
         """Return a frame; a stream cannot be read again, so its repeats get `fallback`."""
         if self._source.is_stream:
-            return Frame(number / self._source.fps, fallback)
+            return TimedFrame(number / self._source.fps, fallback)
         return next(frame for at, frame in self._frames if at == number)

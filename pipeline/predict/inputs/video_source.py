@@ -19,7 +19,7 @@ DEFAULT_FPS = 24.0
 """Default frames per second, for images and for files without a frame rate."""
 
 
-class Frame(NamedTuple):
+class TimedFrame(NamedTuple):
     """A frame and its time in seconds."""
 
     time: float
@@ -51,7 +51,7 @@ class VideoSource:
         """Return the name of a frame: its file name, or its number."""
         return self.video.frames[frame].name if self.video.frames else f"{frame:05d}"
 
-    def frames(self, warn: video_files.Warn = video_files.ignore) -> Iterator[Frame]:
+    def frames(self, warn: video_files.Warn = video_files.ignore) -> Iterator[TimedFrame]:
         """Yield the frames as uint8 RGB (H, W, 3); `warn` is called for damaged ones.
 
         Raises DataError for frames that cannot be decoded or differ in size.
@@ -66,7 +66,7 @@ class VideoSource:
         for number, (time, image) in enumerate(timed):
             size = size or image.shape
             self._check_size(number, image, size)
-            yield Frame(time, self.crop(image))
+            yield TimedFrame(time, self.crop(image))
         if not size:
             raise DataError("video: expected at least one frame, got none.")
 

@@ -29,7 +29,7 @@ from vsodpipe.store.reader import Store
 
 
 @dataclass(frozen=True)
-class Removal:
+class UploadRemoval:
     """What belongs to an uploaded video."""
 
     dataset: str
@@ -50,7 +50,7 @@ class Removal:
         return f"{self.dataset}.zarr"
 
 
-def plan_removal(dataset: str, upload: str, settings: Settings) -> Removal:
+def plan_removal(dataset: str, upload: str, settings: Settings) -> UploadRemoval:
     """Return what belongs to an upload. Raises DataError and UsageError if it cannot be removed."""
     folder = settings.sources / dataset
     path = settings.data / f"{dataset}.zarr"
@@ -61,14 +61,16 @@ def plan_removal(dataset: str, upload: str, settings: Settings) -> Removal:
         video = find_origin(store, lambda url: PurePath(url).parts[-4:] == place)
     masks = _list_masks(folder, upload, video.masks if video else ())
     if store is None or video is None:
-        return Removal(dataset, upload, masks)
+        return UploadRemoval(dataset, upload, masks)
     is_removed = overwrite_check.Removal([video.name]).is_removed
     if others := [name for name in store.videos if name != video.name and is_removed(name)]:
         raise UsageError(
             f"{upload}: the * in its name would also remove {few(others)}. Leave it out with a "
             f"selection instead: video != {video.name!r}"
         )
-    return Removal(dataset, upload, masks, video.name, store.fingerprint, len(store.videos) == 1)
+    return UploadRemoval(
+        dataset, upload, masks, video.name, store.fingerprint, len(store.videos) == 1
+    )
 
 
 def _list_masks(folder: Path, upload: str, packed: Sequence[str]) -> list[str]:
@@ -82,7 +84,7 @@ def _list_masks(folder: Path, upload: str, packed: Sequence[str]) -> list[str]:
     return sorted(str(file.relative_to(root)) for file in existing if file.is_relative_to(root))
 
 
-def describe_removal(removal: Removal, settings: Settings) -> dict[str, Any]:
+def describe_removal(removal: UploadRemoval, settings: Settings) -> dict[str, Any]:
     """Return what a removal would do, with the manifests that have the video."""
     manifests = []
     for file, outline, splits in _find_manifests(removal, settings):
@@ -98,7 +100,7 @@ def describe_removal(removal: Removal, settings: Settings) -> dict[str, Any]:
     }
 
 
-def remove_without_job(removal: Removal, settings: Settings) -> None:
+def remove_without_job(removal: UploadRemoval, settings: Settings) -> None:
     """Remove a video that is not packed, or the last one with its store."""
     if removal.is_last:
         path = settings.data / removal.store_name
@@ -110,7 +112,7 @@ def remove_without_job(removal: Removal, settings: Settings) -> None:
     _delete_upload(removal, settings)
 
 
-def finish_removal(removal: Removal, settings: Settings) -> bool:
+def finish_removal(removal: UploadRemoval, settings: Settings) -> bool:
     """Do what follows the job, if the video has left the store; return whether it has.
 
     After an interruption, it can be called again.
@@ -127,7 +129,7 @@ def finish_removal(removal: Removal, settings: Settings) -> bool:
 
 
 def _find_manifests(
-    removal: Removal, settings: Settings
+    removal: UploadRemoval, settings: Settings
 ) -> Iterator[tuple[Path, Outline, list[Split | CompactSplit]]]:
     """Yield the manifests of the store as it was before the removal, and their datasets in it."""
     path = os.path.realpath(settings.data / removal.store_name)
@@ -150,7 +152,7 @@ def _find_manifests(
             yield file, outline, splits
 
 
-def _update_manifests(removal: Removal, store: Store | None, settings: Settings) -> None:
+def _update_manifests(removal: UploadRemoval, store: Store | None, settings: Settings) -> None:
     """Take the video out of the manifests, and let them refer to the `store` as it is now."""
     contents = {} if store is None else {v.name: v.contents for v in describe_videos(store)}
     fingerprint = removal.fingerprint if store is None else store.fingerprint
@@ -179,7 +181,7 @@ def _update_manifests(removal: Removal, store: Store | None, settings: Settings)
             remove(file)
 
 
-def _delete_upload(removal: Removal, settings: Settings) -> None:
+def _delete_upload(removal: UploadRemoval, settings: Settings) -> None:
     folder = settings.sources / removal.dataset
     for mask in removal.masks:
         remove(folder / MASKS / mask)

@@ -82,7 +82,7 @@ def _find_upload(request: Request, kind: str, settings: Settings) -> Path:
     raise HTTPException(404, "no such upload.")
 
 
-async def _plan_removal(request: Request, settings: Settings) -> removals.Removal:
+async def _plan_removal(request: Request, settings: Settings) -> removals.UploadRemoval:
     """Return the requested removal. It is refused while a job needs what it would change."""
     dataset = request.path_params["dataset"]
     upload = await asyncio.to_thread(_find_upload, request, VIDEOS, settings)

@@ -43,7 +43,7 @@ class Rule(Enum):
 
 
 @dataclass(frozen=True)
-class Kind:
+class JobKind:
     """A command that can run as a job."""
 
     rules: Mapping[str, Rule]
@@ -60,12 +60,12 @@ class Kind:
     """Whether it prints readable results without --json; other commands always run with --json."""
 
 
-def _read_kinds() -> dict[str, Kind]:
+def _read_kinds() -> dict[str, JobKind]:
     """Return the commands in kinds.toml."""
     kinds = {}
     for name, table in read_toml(Path(__file__).with_suffix(".toml")).items():
         rules = {option: rule for rule in Rule for option in table.pop(rule.name.lower(), ())}
-        kinds[name] = Kind(rules, **table)
+        kinds[name] = JobKind(rules, **table)
     return kinds
 
 

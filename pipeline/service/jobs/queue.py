@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.errors import VsodpipeError
-from vsodpipe.service.data.removal import Removal
+from vsodpipe.service.data.removal import UploadRemoval
 from vsodpipe.service.jobs.requests import Request
 
 OPEN = ("queued", "waiting", "running")
@@ -83,10 +83,10 @@ class Queue:
                 self._db.execute("INSERT INTO removals VALUES (?, ?)", (job, removal))
         return self.get(job), bool(new)
 
-    def get_removal(self, job: int) -> Removal | None:
+    def get_removal(self, job: int) -> UploadRemoval | None:
         """Return the removal that a job is a part of, if any."""
         row = self._db.execute("SELECT removal FROM removals WHERE job = ?", (job,)).fetchone()
-        return None if row is None else Removal(**json.loads(row["removal"]))
+        return None if row is None else UploadRemoval(**json.loads(row["removal"]))
 
     def list_followers(self, job: int) -> list[int]:
         """Return the open jobs that were submitted to run after `job`."""

@@ -23,7 +23,7 @@ from vsodpipe.cli.help_page import list_choices
 from vsodpipe.cli.parameters import REQUIRED, Parameter, format_command_line, list_parameters
 from vsodpipe.errors import UsageError, shell, unknown, use_slashes
 from vsodpipe.service.data.inventory import read_dataset_names
-from vsodpipe.service.data.removal import Removal
+from vsodpipe.service.data.removal import UploadRemoval
 from vsodpipe.service.data.runs import RUN_RECORDS
 from vsodpipe.service.jobs.kinds import KINDS, Rule, confine_value, list_available_options
 from vsodpipe.service.server.settings import Settings
@@ -49,7 +49,7 @@ class Request:
     """The datasets and devices it uses -> whether exclusively."""
     after: int | None = None
     """The job that has to succeed first."""
-    removal: Removal | None = None
+    removal: UploadRemoval | None = None
     """What the server finishes after the command."""
 
     @property

@@ -12,7 +12,7 @@ from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.errors import UsageError, VsodpipeError
-from vsodpipe.service.data.removal import Removal, finish_removal
+from vsodpipe.service.data.removal import UploadRemoval, finish_removal
 from vsodpipe.service.jobs import processes, requests
 from vsodpipe.service.jobs.hub import Hub
 from vsodpipe.service.jobs.queue import OPEN, Queue
@@ -60,7 +60,7 @@ class Runner:
         """Return the job for a request, possibly an existing one. Raises UsageError."""
         return self.submit_or_reuse(kind, arguments)[0]
 
-    def submit_removal(self, removal: Removal) -> dict[str, Any]:
+    def submit_removal(self, removal: UploadRemoval) -> dict[str, Any]:
         """Return a job that takes a video out of its store, and then finishes the `removal`."""
         arguments = {"name": f"./{removal.store_name}", "remove": [removal.video]}
         return self.submit_or_reuse("pack", arguments, removal=removal)[0]
@@ -70,7 +70,7 @@ class Runner:
         kind: str,
         arguments: dict[str, Any],
         after: int | None = None,
-        removal: Removal | None = None,
+        removal: UploadRemoval | None = None,
     ) -> tuple[dict[str, Any], bool]:
         """Return the job for a request, and whether it is new.
 
