@@ -246,14 +246,14 @@ def code(name: str) -> dict[str, str]:
 
 def describe_code_change(name: str, recorded: object) -> str | None:
     """Return which code of the user's network `name` differs from a `recorded` result of `code`."""
-    own = code(name)
-    if not own or not isinstance(recorded, Mapping):
+    current_code = code(name)
+    if not current_code or not isinstance(recorded, Mapping):
         return None
-    if recorded.get("sha256") != own["sha256"]:
-        return own["file"]
-    modules = own.get("modules_sha256")
+    if recorded.get("sha256") != current_code["sha256"]:
+        return current_code["file"]
+    modules = current_code.get("modules_sha256")
     if recorded.get("modules_sha256", modules) != modules:  # earlier versions recorded none
-        return f"a module that {own['file']} imports"
+        return f"a module that {current_code['file']} imports"
     return None
 
 

@@ -174,9 +174,9 @@ def read(path: Path, model: str | None, others: Sequence[str] = ()) -> Checkpoin
             f"--network, such as {shell('--network', _find_network_file(content))}"
         )
     state = None if is_native else plain_state(content)
-    own = None if state is None else _read_own_state_dict(file, state, model, others)
-    if own is not None:
-        return own
+    plain_checkpoint = None if state is None else _read_own_state_dict(file, state, model, others)
+    if plain_checkpoint is not None:
+        return plain_checkpoint
     if model is None or others:
         report = examine_published(state) if state else None
         owner = str(trained) if is_native else report.model if report else ""

@@ -206,10 +206,14 @@ def _compute_weighted_bce(logits: Tensor, mask: Tensor, weights: Tensor) -> Tens
 def _list_further_arguments(function: Callable[..., Any], usual: int) -> tuple[str, ...]:
     """Return the arguments without a default that follow the first `usual` ones."""
     try:
-        own = list(inspect.signature(getattr(function, "forward", function)).parameters.values())
+        loss_parameters = list(
+            inspect.signature(getattr(function, "forward", function)).parameters.values()
+        )
     except ValueError:  # a built-in function
         return ()
-    named = (p for p in own[usual:] if p.kind in (p.POSITIONAL_OR_KEYWORD, p.KEYWORD_ONLY))
+    named = (
+        p for p in loss_parameters[usual:] if p.kind in (p.POSITIONAL_OR_KEYWORD, p.KEYWORD_ONLY)
+    )
     return tuple(p.name for p in named if p.default is p.empty)
 
 
@@ -246,8 +250,8 @@ def wrap_class(
     """
     if module is None and network.__module__ != "__main__":
         module = sys.modules.get(network.__module__)
-    own = getattr(module, "loss", None)
-    loss = loss or (own if callable(own) else None)
+    module_loss = getattr(module, "loss", None)
+    loss = loss or (module_loss if callable(module_loss) else None)
     model = ModuleModel(network, loss, getattr(module, "__file__", None))
     for name, function in (_find_hooks(module) if module else {}).items():
         if name == "objective":
@@ -305,17 +309,19 @@ def find_networks(
         for key, value in vars(module).items()
         if isinstance(value, type) and issubclass(value, nn.Module)
     }
-    own = {k: v for k, v in networks.items() if v.__module__ == module.__name__ and k[0] != "_"}
+    defined_here = {
+        k: v for k, v in networks.items() if v.__module__ == module.__name__ and k[0] != "_"
+    }
     if name:
         if name not in networks:
-            raise unknown(f"network of {source}:", name, own)
+            raise unknown(f"network of {source}:", name, defined_here)
         return {name: networks[name]}
-    if not own:
+    if not defined_here:
         raise UsageError(
             f"{source}: defines no network. Add a subclass of torch.nn.Module, or name an imported "
             f"one: {source}:CLASS."
         )
-    return own
+    return defined_here
 
 
 def require_single(source: object, names: Sequence[str]) -> str:
@@ -330,8 +336,10 @@ def require_single(source: object, names: Sequence[str]) -> str:
 
 def _find_inputs(network: type[nn.Module]) -> tuple[str, ...]:
     """Return the sample keys that `forward` takes, in the order of its arguments."""
-    own = list(inspect.signature(network.forward).parameters.values())[1:]
-    named = [p for p in own if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]
+    forward_parameters = list(inspect.signature(network.forward).parameters.values())[1:]
+    named = [
+        p for p in forward_parameters if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)
+    ]
     needed = [p.name for p in named if p.default is p.empty]
     inputs = tuple(p.name for p in named if p.name in INPUT_KEYS)
     if len(needed) == 1 and not inputs:

@@ -10,11 +10,11 @@ def register_networks(spec: str) -> tuple[str, ...]:
 
     Raises UsageError for an unknown name, and for a file that is missing, fails or has no network.
     """
-    own = own_code.parse_file_spec(spec)
-    if own is None:
+    file_spec = own_code.parse_file_spec(spec)
+    if file_spec is None:
         models.load(spec)
         return (spec,)
-    file, name = own
+    file, name = file_spec
     module = own_code.import_file(file)
     if hasattr(module, "build"):
         networks = {file.stem: contract.complete_module(module)}

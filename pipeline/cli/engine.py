@@ -27,8 +27,8 @@ def add_engine_flags(batch_flag: str = "--batch") -> Callable[[Function], Functi
     def extend_signature(function: Function) -> Function:
         signature = inspect.signature(function, eval_str=True)
         parameters = list(signature.parameters.values())
-        place = list(signature.parameters).index("engine") + 1
-        parameters[place:place] = _list_flags(batch_flag)
+        position = list(signature.parameters).index("engine") + 1
+        parameters[position:position] = _list_flags(batch_flag)
         function.__signature__ = signature.replace(parameters=parameters)  # type: ignore[attr-defined]
         function.__annotations__ |= {p.name: p.annotation for p in parameters}
         return function

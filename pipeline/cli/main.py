@@ -99,8 +99,8 @@ def _describe_unexpected_error(error: Exception) -> str:
         return TORCHVISION_MISMATCH
     reason = f"{type(error).__name__}: {error}{format_notes(error)}"
     reason += " (VSODPIPE_DEBUG=1 shows the traceback)."
-    place = own_code.locate_error(error)
-    return f"{place}: {reason}" if place else f"unexpected {reason} Please report it."
+    location = own_code.locate_error(error)
+    return f"{location}: {reason}" if location else f"unexpected {reason} Please report it."
 
 
 def _exit(code: int, message: str) -> NoReturn:

@@ -314,17 +314,17 @@ def _find_missing(
     missing: dict[str, Record] = {}
     messages: list[str] = []
     for video in split.videos:
-        place = folder / video.name
+        video_dir = folder / video.name
         names = {frame.name for frame in video.frames}
 
-        def is_whole(_: Record, place: Path = place, names: set[str] = names) -> bool:
-            return {file.stem for file in place.glob("*.png")} == names
+        def is_whole(_: Record, video_dir: Path = video_dir, names: set[str] = names) -> bool:
+            return {file.stem for file in video_dir.glob("*.png")} == names
 
         record = records[video.name]
-        metadata_file = place / record_files.MAPS
+        metadata_file = video_dir / record_files.MAPS
         has_new_code = _has_only_new_code(derived.read_record(metadata_file), record)
         if has_new_code:
-            messages.append(f"{place}: recreating it, because the network's code has changed.")
+            messages.append(f"{video_dir}: recreating it, because the network's code has changed.")
         is_reusable = derived.can_reuse_result(
             metadata_file,
             record,

@@ -75,10 +75,10 @@ def write_manifest(options: RunOptions, splits: Splits, reporter: Reporter) -> S
     check_replaceable(options, splits)
     file = name_manifest(options, splits)
     extra = sorted(dataset.name for dataset in splits.extra)
-    own = dict.fromkeys(m.place for m in splits.members if m.dataset.name not in extra)
-    is_in_root = all(is_in_data_root(place, options.root) for place in own)
+    locations = dict.fromkeys(m.place for m in splits.members if m.dataset.name not in extra)
+    is_in_root = all(is_in_data_root(location, options.root) for location in locations)
     job = manifest_job.ManifestOptions(
-        names=[*own, *extra],
+        names=[*locations, *extra],
         name=file.stem if extra or splits.held_out_of or not is_in_root else None,
         hold_out=HELD_OUT if splits.held_out_of else None,
         hold_out_of=splits.held_out_of,

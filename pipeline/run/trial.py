@@ -149,15 +149,15 @@ def _prepare_sample(options: RunOptions) -> Source:
 def _time_network(
     network: Network, splits: Splits, sample: Source, options: RunOptions, folder: Path
 ) -> Timing:
-    place = folder / "runs" / network.name
-    trial = replace(network, maps=place / "maps")
+    run_dir = folder / "runs" / network.name
+    trial = replace(network, maps=run_dir / "maps")
     training_seconds = None
     if not training.is_trained(network):
-        trial = replace(trial, run=place, stages=tuple(map(_shorten_stage, network.stages)))
+        trial = replace(trial, run=run_dir, stages=tuple(map(_shorten_stage, network.stages)))
         training.pack_stores(trial, sample, options, _Stopwatch())
         training.train(trial, sample, options, _Stopwatch())
-        step_seconds = training.read_step_seconds(place)
-        trained_on = training.read_metadata(place)["trained_on"]
+        step_seconds = training.read_step_seconds(run_dir)
+        trained_on = training.read_metadata(run_dir)["trained_on"]
         training_seconds = sum(
             statistics.median(step_seconds[stage.name][1:])
             * _count_steps(stage, [d for d in splits.datasets if d.name in trained_on[stage.name]])

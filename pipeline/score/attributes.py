@@ -28,7 +28,9 @@ def read_attributes(path: Path) -> dict[str, tuple[str, ...]]:
     """
     file = path
     if path.is_dir():
-        file = next((path / place for place in LIST_PATHS if (path / place).is_file()), path)
+        file = next(
+            (path / list_path for list_path in LIST_PATHS if (path / list_path).is_file()), path
+        )
         if file == path:
             raise DataError(
                 f"{path}: contains no {' or '.join(LIST_PATHS[:2])}. Give the file itself."

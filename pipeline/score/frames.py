@@ -206,7 +206,9 @@ def evaluate_objects(proposals: NDArray[Any], truth: objects.Objects, rules: Rul
     if not scores.objects and rules.skip_empty:
         return FrameTotals(empty=1)
     is_copied = scores.objects == scores.proposals
-    is_copied = is_copied and all(scores.j.get((own, own)) == 1 for own in scores.objects)
+    is_copied = is_copied and all(
+        scores.j.get((object_id, object_id)) == 1 for object_id in scores.objects
+    )
     return FrameTotals(
         scored=1,
         empty=int(not scores.objects),

@@ -92,7 +92,7 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
         attributes.read_attributes(options.attributes) if options.attributes else None
     )
     sources = [
-        open_source(place, reporter, masks_as=options.masks_as) for place in options.manifest
+        open_source(manifest, reporter, masks_as=options.masks_as) for manifest in options.manifest
     ]
     folders = match_maps.find_folders(options.folders, sources, reporter)
     if options.compare and len({folder.split.dataset for folder in folders}) == len(folders):
@@ -125,7 +125,7 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
     if options.wide:
         table = wide_table.build_table(result, runs, metrics, reporter)
         result["wide"] = asdict(table)
-    manifests = [word for place in options.manifest for word in ("--manifest", place)]
+    manifests = [word for manifest in options.manifest for word in ("--manifest", manifest)]
     places = [find_run_folder(folder) or folder for folder in options.folders]
     report = shell("vsodpipe", "report", *places, *manifests, *options.words)
     return Outcome(

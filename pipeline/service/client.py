@@ -268,8 +268,8 @@ def _follow_job(server: Server, job: int, reporter: Reporter, lines: bool) -> di
 
     def show_events() -> dict[str, Any]:
         nonlocal after
-        for event, data, place in server.stream_events(job, after):
-            after = place or after
+        for event, data, event_id in server.stream_events(job, after):
+            after = event_id or after
             view.show(event, data)
             if event == "job" and data["ended"] is not None:
                 return data

@@ -177,8 +177,8 @@ def choose_engine(
     if name is not None or not trained:
         return name or DEFAULT_ENGINE, dict(chosen)
     recorded = flow_hints.read_engine(trained)
-    own = dict(recorded.options)
-    name = str(own.pop("engine", DEFAULT_ENGINE))
+    engine_options = dict(recorded.options)
+    name = str(engine_options.pop("engine", DEFAULT_ENGINE))
     if "engine" in recorded.missing:  # never run code because of a checkpoint
         raise UsageError(
             f"{saved.file}: was trained with flow from your own engine {name}. Add its file: "
@@ -186,12 +186,13 @@ def choose_engine(
         )
     if "weights" in recorded.missing and "weights" not in chosen:
         raise UsageError(
-            f"{saved.file}: was trained with flow from {name} with the weights {own['weights']}. "
-            "Add that file with --weights, or choose another --engine."
+            f"{saved.file}: was trained with flow from {name} with the weights "
+            f"{engine_options['weights']}. Add that file with --weights, or choose another "
+            "--engine."
         )
-    if own.get("precision") == "tf32":
-        own["precision"] = "fp32"  # which every device supports
-    return name, {**own, **chosen}
+    if engine_options.get("precision") == "tf32":
+        engine_options["precision"] = "fp32"  # which every device supports
+    return name, {**engine_options, **chosen}
 
 
 def prepare_engine(

@@ -110,9 +110,9 @@ class VideoSource:
 
     def _check_size(self, number: int, image: Image, expected: tuple[int, ...]) -> None:
         files = self.video.frames
-        place = self.video.file or (files[0].img.parent if files else "video")
+        location = self.video.file or (files[0].img.parent if files else "video")
         remedy = "Resize the frames to one size."
-        where = f"{place}, frame {self.frame_name(number)}"
+        where = f"{location}, frame {self.frame_name(number)}"
         io_images.check_size(where, image.shape[:2], expected[:2], "like the first frame", remedy)
 
 

@@ -132,8 +132,8 @@ class Canvas:
         strip = PILImage.fromarray(canvas[: self.grid.bar, :width])
         draw = ImageDraw.Draw(strip)
         if draw.textlength(note, self._font) <= self._note_right - self._note_left:
-            place = (self._note_right, self.grid.bar // 2)
-            draw.text(place, note, _NOTE_COLOUR, self._font, "rm")
+            position = (self._note_right, self.grid.bar // 2)
+            draw.text(position, note, _NOTE_COLOUR, self._font, "rm")
             canvas[: self.grid.bar, :width] = np.array(strip)
         return canvas
 

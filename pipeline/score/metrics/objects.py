@@ -31,13 +31,13 @@ class ObjectScores:
     filling: tuple[int, int] = (0, 0)
     """The object and the proposal that fill the whole frame, and so have no boundary; or 0."""
 
-    def get_metrics(self, own: int, proposal: int) -> tuple[float, float]:
-        """Return J and F of a `proposal` against the object `own`."""
-        is_empty = own not in self.objects, proposal not in self.proposals
-        has_no_boundary = is_empty[0] or own == self.filling[0]
+    def get_metrics(self, object_id: int, proposal: int) -> tuple[float, float]:
+        """Return J and F of a `proposal` against the object `object_id`."""
+        is_empty = object_id not in self.objects, proposal not in self.proposals
+        has_no_boundary = is_empty[0] or object_id == self.filling[0]
         has_no_boundary &= is_empty[1] or proposal == self.filling[1]
-        j = self.j.get((own, proposal), float(all(is_empty)))
-        return j, self.f.get((own, proposal), float(has_no_boundary))
+        j = self.j.get((object_id, proposal), float(all(is_empty)))
+        return j, self.f.get((object_id, proposal), float(has_no_boundary))
 
 
 def measure_objects(
@@ -47,22 +47,22 @@ def measure_objects(
     overlaps = _count_overlaps(objects.ravel(), proposals.ravel())
     true_areas: Counter[int] = Counter()
     areas: Counter[int] = Counter()
-    for (own, proposal), pixels in overlaps.items():
-        true_areas[own] += pixels
+    for (object_id, proposal), pixels in overlaps.items():
+        true_areas[object_id] += pixels
         areas[proposal] += pixels
     j = {
-        (own, proposal): pixels / (true_areas[own] + areas[proposal] - pixels)
-        for (own, proposal), pixels in overlaps.items()
-        if own and proposal
+        (object_id, proposal): pixels / (true_areas[object_id] + areas[proposal] - pixels)
+        for (object_id, proposal), pixels in overlaps.items()
+        if object_id and proposal
     }
     predicted = _list_boundaries(proposals)
     f = {}
-    for own, true in _list_boundaries(objects).items():
-        candidates = {n: predicted[n] for n in predicted if n == own or not only_equal_ids}
+    for object_id, true in _list_boundaries(objects).items():
+        candidates = {n: predicted[n] for n in predicted if n == object_id or not only_equal_ids}
         for proposal, value in _match_boundaries(candidates, true, objects.shape).items():
-            f[own, proposal] = value
+            f[object_id, proposal] = value
     whole_object, whole_proposal = (
-        next(iter(own)) if len(own) == 1 else 0 for own in (true_areas, areas)
+        next(iter(by_id)) if len(by_id) == 1 else 0 for by_id in (true_areas, areas)
     )
     ids = frozenset(true_areas) - {0}, frozenset(areas) - {0}
     return ObjectScores(*ids, j, f, (whole_object, whole_proposal))
@@ -90,7 +90,9 @@ def _list_boundaries(ids: NDArray[Any]) -> dict[int, Points]:
     around = np.stack([ids[y, x] for y in (rows, below) for x in (columns, right)])
     points = np.stack([rows, columns])
     present = np.flatnonzero(np.bincount(around.ravel())).tolist()
-    return {own: points[:, (around == own).any(0)] for own in present if own}
+    return {
+        object_id: points[:, (around == object_id).any(0)] for object_id in present if object_id
+    }
 
 
 def _make_proximity_test(points: Points, shape: tuple[int, ...]) -> Callable[[Points], Points]:

@@ -199,16 +199,16 @@ class Inventory:
             return counts or _count_flat_dataset(frame_folder)  # which says what is wrong
         videos = list_video_folders(folder)
         row = dict.fromkeys(("frames", "masks", "bytes"), 0)
-        row["videos"] = sum(bool(place.name) for place in videos)
+        row["videos"] = sum(bool(video_folders.name) for video_folders in videos)
         flows = Counter[tuple[str, ...]]()
-        for place in videos:
-            for key, where in (("frames", place.img), ("masks", place.gt)):
+        for video_folders in videos:
+            for key, where in (("frames", video_folders.img), ("masks", video_folders.gt)):
                 count, size = self.count_images(where)
                 row[key] += count
                 row["bytes"] += size
-            for form in self.read_cached(place.flow.parent, _list_subfolders) or ():
-                if f"{form}_".startswith(f"{place.flow.name}_"):
-                    where = place.flow.with_name(form) / place.inner
+            for form in self.read_cached(video_folders.flow.parent, _list_subfolders) or ():
+                if f"{form}_".startswith(f"{video_folders.flow.name}_"):
+                    where = video_folders.flow.with_name(form) / video_folders.inner
                     if identity := self.read_cached(where, _identify_flow):
                         flows[form, *identity] += 1
                         row["bytes"] += self.read_cached(where, _sum_file_sizes) or 0

@@ -14,8 +14,12 @@ from vsodpipe.service.data.stores import open_store
 def describe_manifests(inventory: Inventory, folder: Path, dataset: str) -> list[dict[str, Any]]:
     """Return the readable manifests in `folder` that have videos of `dataset`, newest first."""
     files = [path for path in folders.list_entries(folder) if path.suffix == ".json"]
-    own = [f for f in files if dataset in (inventory.read_cached(f, read_dataset_names) or ())]
-    manifests = filter(None, (inventory.read_cached(file, _describe_manifest) for file in own))
+    dataset_manifests = [
+        f for f in files if dataset in (inventory.read_cached(f, read_dataset_names) or ())
+    ]
+    manifests = filter(
+        None, (inventory.read_cached(file, _describe_manifest) for file in dataset_manifests)
+    )
     rows = [{**about, "is_outdated": any(map(_has_changed, stores))} for about, stores in manifests]
     return sorted(rows, key=lambda manifest: -manifest["modified"])
 

@@ -68,8 +68,10 @@ class _Dataset:
         self.stamp = stamp
         self.statistics: _Statistics | None = None
         self._readers = readers
-        own = [reader for reader in readers if reader.split.dataset == name]
-        self._videos = {v.name: (reader, v) for reader in own for v in reader.split.videos}
+        dataset_readers = [reader for reader in readers if reader.split.dataset == name]
+        self._videos = {
+            v.name: (reader, v) for reader in dataset_readers for v in reader.split.videos
+        }
         self._loading = threading.Lock()
 
     def find_video(self, video: str) -> tuple[DatasetReader, Video]:
@@ -172,8 +174,8 @@ class _OpenDatasets:
         if path is None:
             raise HTTPException(404, f"{name}: no such dataset.")
         with self._opening:
-            own = locate_metadata(path) if names.is_store(path) else path
-            stamp = _stamp_files(own, self._settings.data / card.PRIVATE_FOLDER)
+            metadata_file = locate_metadata(path) if names.is_store(path) else path
+            stamp = _stamp_files(metadata_file, self._settings.data / card.PRIVATE_FOLDER)
             dataset = self._datasets.get(name)
             if dataset is None or stamp is None or dataset.stamp != stamp:
                 readers = open_readers(names.open_source(name, data=self._settings.data))

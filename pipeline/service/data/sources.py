@@ -166,11 +166,11 @@ def _describe_sources(folder: Path) -> dict[str, Any]:
         path.name: len(_list_files(path)) if path.is_dir() else 1
         for path in sorted(folders.list_entries(folder / MASKS))
     }
-    place = f"{record_files.SOURCES_FOLDER}/{folder.name}"
-    arguments = {"name": f"{place}/{VIDEOS}", "out": f"{folder.name}.zarr"}
+    source_dir = f"{record_files.SOURCES_FOLDER}/{folder.name}"
+    arguments = {"name": f"{source_dir}/{VIDEOS}", "out": f"{folder.name}.zarr"}
     return {
         "name": folder.name,
         "videos": [{"name": v.name, "stem": v.stem, "bytes": v.stat().st_size} for v in videos],
         "masks": masks,
-        "pack_arguments": arguments | ({"masks": f"{place}/{MASKS}"} if masks else {}),
+        "pack_arguments": arguments | ({"masks": f"{source_dir}/{MASKS}"} if masks else {}),
     }

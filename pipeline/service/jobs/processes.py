@@ -24,8 +24,8 @@ GRACE_SECONDS = 30.0
 def build_environment(settings: Settings) -> dict[str, str]:
     """Return the environment for a job: that of the server without token and address."""
     outer = {k: v for k, v in os.environ.items() if k not in ("VSODPIPE_SERVER", "VSODPIPE_TOKEN")}
-    own = {"VSODPIPE_DATA": str(settings.data), "VSODPIPE_PROGRESS": "json"}
-    return outer | own | {OWNER_VARIABLE: str(settings.state), "PYTHONUNBUFFERED": "1"}
+    variables = {"VSODPIPE_DATA": str(settings.data), "VSODPIPE_PROGRESS": "json"}
+    return outer | variables | {OWNER_VARIABLE: str(settings.state), "PYTHONUNBUFFERED": "1"}
 
 
 def _prepare_working_folder(settings: Settings) -> Path:

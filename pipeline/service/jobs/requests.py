@@ -104,10 +104,11 @@ def _format_command(kind: str, values: dict[str, Any], settings: Settings) -> st
         root = shell(settings.data.relative_to(home))
 
     def format_word(word: str) -> str:
-        place = re.fullmatch(rf"(.*=)?{re.escape(str(settings.data))}([/\\].*)?", word)
-        if place is None or str(settings.state) in word:  # an upload keeps the name of its file
+        path_match = re.fullmatch(rf"(.*=)?{re.escape(str(settings.data))}([/\\].*)?", word)
+        # An upload keeps the name of its file.
+        if path_match is None or str(settings.state) in word:
             return shell(settings.hide_paths(word))
-        option, rest = (shell(use_slashes(part)) if part else "" for part in place.groups())
+        option, rest = (shell(use_slashes(part)) if part else "" for part in path_match.groups())
         return f"{option}{root}{rest}"
 
     words = (word for word in format_command_line(kind, values) if word != "--")

@@ -184,8 +184,10 @@ async def stream_events(request: Request) -> Response:
     else:
         request.path_params["job"] = number
         _get_requested_job(request)
-        place = request.headers.get("last-event-id", "0")
-        stream = events.stream_job(runner, number, int(place) if _NUMBER.fullmatch(place) else 0)
+        last_event_id = request.headers.get("last-event-id", "0")
+        stream = events.stream_job(
+            runner, number, int(last_event_id) if _NUMBER.fullmatch(last_event_id) else 0
+        )
     headers = {"cache-control": "no-store", "x-accel-buffering": "no"}
     return StreamingResponse(stream, media_type="text/event-stream", headers=headers)
 

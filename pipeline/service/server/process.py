@@ -131,5 +131,5 @@ def _open_listener(settings: Settings) -> socket.socket:
     try:
         return socket.create_server((settings.host, settings.port), family=family, backlog=1024)
     except OSError as error:
-        place = f"{settings.host}:{settings.port}"
-        raise UsageError(f"{place}: {error.strerror or error}. Choose another --port.") from None
+        address = f"{settings.host}:{settings.port}"
+        raise UsageError(f"{address}: {error.strerror or error}. Choose another --port.") from None
