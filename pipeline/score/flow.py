@@ -6,7 +6,6 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.io import images
@@ -16,6 +15,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import flow_folders
 from vsodpipe.score.flow_folders import FlowField, FlowFolder
 from vsodpipe.score.metrics.flow_error import FlowError, measure_flow_error
+from vsodpipe.score.results import FlowEvalResult, FlowMethodResult, MetricRow
 
 THREAD_BYTES = 2**27
 """Memory of a thread that compares two flow fields of 1080p."""
@@ -46,14 +46,14 @@ def evaluate_flow(
     *,
     partial: bool = False,
     threads: int | None = None,
-) -> dict[str, Any]:
+) -> FlowEvalResult:
     """Return the errors of each folder of flow against the ground truth, per video and in total.
 
     Raises DataError for flow images, flow of another size, and, unless `partial`, missing flow.
     """
     truth_videos = flow_folders.find_videos(truth, reporter)
     matched = [_match_flow(folder, truth, truth_videos, reporter, partial) for folder in folders]
-    methods = {}
+    methods: dict[str, FlowMethodResult] = {}
     threads = threads or choose_threads(THREAD_BYTES)
     for name, folder, flow in zip(_name_methods(folders), folders, matched, strict=True):
         errors: dict[str, list[FlowError]] = {}
@@ -79,7 +79,7 @@ def evaluate_flow(
     return {"truth": str(truth), "methods": methods}
 
 
-def summarise_errors(errors: Sequence[FlowError]) -> dict[str, Any]:
+def summarise_errors(errors: Sequence[FlowError]) -> MetricRow:
     """Return EPE as the mean over frames, and outliers as a percentage of all their pixels."""
     pixels = sum(error.pixels for error in errors)
     return {

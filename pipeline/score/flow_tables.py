@@ -13,6 +13,7 @@ from rich.table import Table
 from vsodpipe.errors import counted, unknown
 from vsodpipe.score import tables
 from vsodpipe.score.protocols import Metric
+from vsodpipe.score.results import FlowEvalResult
 
 METRICS = (
     Metric("epe", "EPE", less=True),
@@ -41,7 +42,7 @@ def choose_metrics(names: Sequence[str]) -> Sequence[Metric]:
     return [by_key[name.lower()] for name in names] or METRICS
 
 
-def make_terminal_tables(result: tables.Row, metrics: Sequence[Metric]) -> list[Table]:
+def make_terminal_tables(result: FlowEvalResult, metrics: Sequence[Metric]) -> list[Table]:
     """Return the tables for the terminal."""
     return [
         tables.make_metric_table(
@@ -51,7 +52,7 @@ def make_terminal_tables(result: tables.Row, metrics: Sequence[Metric]) -> list[
     ]
 
 
-def as_markdown(result: tables.Row, metrics: Sequence[Metric]) -> str:
+def as_markdown(result: FlowEvalResult, metrics: Sequence[Metric]) -> str:
     """Return the tables in Markdown."""
     return "\n".join(
         tables.format_markdown_table(t.title, t.rows, metrics, t.first, t.total)
@@ -59,7 +60,7 @@ def as_markdown(result: tables.Row, metrics: Sequence[Metric]) -> str:
     )
 
 
-def as_latex(result: tables.Row, metrics: Sequence[Metric]) -> str:
+def as_latex(result: FlowEvalResult, metrics: Sequence[Metric]) -> str:
     """Return the tables for `booktabs`."""
     return "\n".join(
         tables.format_latex_table(t.title, t.rows, metrics, t.first, t.total)
@@ -67,7 +68,7 @@ def as_latex(result: tables.Row, metrics: Sequence[Metric]) -> str:
     )
 
 
-def as_csv(result: tables.Row, metrics: Sequence[Metric]) -> str:
+def as_csv(result: FlowEvalResult, metrics: Sequence[Metric]) -> str:
     """Return a row per method and video; the last row of a method is its total."""
     out = io.StringIO()
     writer = csv.writer(out, lineterminator="\n")
@@ -82,7 +83,7 @@ def as_csv(result: tables.Row, metrics: Sequence[Metric]) -> str:
     return out.getvalue()
 
 
-def _list_tables(result: tables.Row) -> Iterator[FlowTable]:
+def _list_tables(result: FlowEvalResult) -> Iterator[FlowTable]:
     totals = []
     for method, scored in result["methods"].items():
         total = scored["total"]

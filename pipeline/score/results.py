@@ -171,3 +171,21 @@ class EvalResult(TypedDict):
     """With --compare: the first run against each other one."""
     wide: NotRequired[dict[str, Any]]
     """With --wide: the fields of a `wide_table.WideTable`."""
+
+
+class FlowMethodResult(TypedDict):
+    """The errors of the optical flow in one folder."""
+
+    folder: str
+    videos: dict[str, MetricRow]
+    """Video -> `epe`, `outlier_percent`, and the numbers of `frames` and `pixels`."""
+    total: MetricRow
+    """The same over all frames, with the numbers of `videos` and `missing_frames`."""
+
+
+class FlowEvalResult(TypedDict):
+    """The result of `vsodpipe eval --truth`, which evaluates optical flow."""
+
+    truth: str
+    """The folder of the ground-truth flow."""
+    methods: dict[str, FlowMethodResult]

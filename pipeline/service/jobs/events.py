@@ -5,11 +5,12 @@ in the log as id, and continue after the Last-Event-ID.
 """
 
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import aclosing
 from pathlib import Path
 from typing import Any
 
+from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.jobs.queue import ENDED
 from vsodpipe.service.jobs.runner import Runner
 
@@ -70,7 +71,7 @@ async def stream_job(runner: Runner, job: int, offset: int) -> AsyncIterator[byt
                 return
 
 
-def _find_job(runner: Runner, job: int) -> dict[str, Any] | None:
+def _find_job(runner: Runner, job: int) -> JobRecord | None:
     """Return a job, None if it was deleted."""
     try:
         return runner.get(job)
@@ -78,9 +79,9 @@ def _find_job(runner: Runner, job: int) -> dict[str, Any] | None:
         return None
 
 
-def format_event(kind: str, data: dict[str, Any], place: int | None = None) -> bytes:
+def format_event(kind: str, data: Mapping[str, Any], event_id: int | None = None) -> bytes:
     """Return an event in the server-sent events format."""
-    number = "" if place is None else f"id: {place}\n"
+    number = "" if event_id is None else f"id: {event_id}\n"
     return f"{number}event: {kind}\ndata: {json.dumps(data)}\n\n".encode()
 
 

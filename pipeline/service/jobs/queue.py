@@ -10,10 +10,11 @@ import time
 import weakref
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.service.data.removal import UploadRemoval
+from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.jobs.requests import Request
 
 OPEN = ("queued", "waiting", "running")
@@ -62,7 +63,7 @@ class Queue:
         """Close the file."""
         self._db.close()
 
-    def submit(self, request: Request) -> tuple[dict[str, Any], bool]:
+    def submit(self, request: Request) -> tuple[JobRecord, bool]:
         """Return the job for a request, and whether it is new; open jobs are reused."""
         arguments = json.dumps(request.arguments)
         locks = json.dumps(request.locks)
@@ -97,7 +98,7 @@ class Queue:
         )
         return [row["id"] for row in rows]
 
-    def get(self, job: int) -> dict[str, Any]:
+    def get(self, job: int) -> JobRecord:
         """Return a job. Raises KeyError."""
         row = self._db.execute(
             f"SELECT {_PUBLIC_COLUMNS} FROM jobs WHERE id = ?", (job,)
@@ -106,14 +107,14 @@ class Queue:
             raise KeyError(job)
         return _decode_job(row)
 
-    def list_jobs(self, state: str | None, limit: int, before: int | None) -> list[dict[str, Any]]:
+    def list_jobs(self, state: str | None, limit: int, before: int | None) -> list[JobRecord]:
         """Return up to `limit` jobs older than job `before`, newest first."""
         where = "id < ?" if state is None else "id < ? AND state = ?"
         values = [before or 2**62, *([] if state is None else [state]), limit]
         call = f"SELECT {_PUBLIC_COLUMNS} FROM jobs WHERE {where} ORDER BY id DESC LIMIT ?"
         return [_decode_job(row) for row in self._db.execute(call, values)]
 
-    def find_conflict(self, locks: dict[str, bool]) -> dict[str, Any] | None:
+    def find_conflict(self, locks: dict[str, bool]) -> JobRecord | None:
         """Return the first open job that work with these `locks` would have to wait for."""
         rows = self._db.execute(f"SELECT id, locks FROM jobs WHERE state IN {OPEN} ORDER BY id")
         for row in rows.fetchall():
@@ -226,10 +227,10 @@ def _encode_json(value: Any) -> str | None:
     return None if value is None else json.dumps(value)
 
 
-def _decode_job(row: sqlite3.Row) -> dict[str, Any]:
+def _decode_job(row: sqlite3.Row) -> JobRecord:
     job = dict(row)
     for key in _JSON_COLUMNS:
         job[key] = None if job[key] is None else json.loads(job[key])
     locks = job.pop("locks")
     job["data_set"] = next((name for name in locks if not name.startswith("device ")), None)
-    return job
+    return cast(JobRecord, job)

@@ -25,6 +25,7 @@ from vsodpipe.errors import UsageError, shell, unknown, use_slashes
 from vsodpipe.service.data.inventory import read_dataset_names
 from vsodpipe.service.data.removal import UploadRemoval
 from vsodpipe.service.data.runs import RUN_RECORDS
+from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.jobs.kinds import KINDS, Rule, confine_value, list_available_options
 from vsodpipe.service.server.settings import Settings
 
@@ -176,13 +177,13 @@ def build_arguments_model(kind: str) -> type[BaseModel]:
     return arguments
 
 
-def build_command_line(job: dict[str, Any], settings: Settings) -> list[str]:
+def build_command_line(job: JobRecord, settings: Settings) -> list[str]:
     """Return the command line of a `job` after `vsodpipe`, with the options set by the server.
 
     Raises UsageError if the server no longer allows its arguments.
     """
     kind = job["kind"]
-    names = job["arguments"].get("names")
+    names = job["arguments"].get("names", [])
     values = validate_request(kind, job["arguments"], settings).values
     if settings.cluster is not None and "cluster" in list_parameters(kind):
         values["cluster"] = settings.cluster
@@ -214,7 +215,7 @@ def build_command_line(job: dict[str, Any], settings: Settings) -> list[str]:
     return format_command_line(kind, values)
 
 
-def get_default_folder(job: dict[str, Any], settings: Settings) -> Path:
+def get_default_folder(job: JobRecord, settings: Settings) -> Path:
     """Return the folder for the results of a job that names none; the same at every start."""
     when = time.strftime("%Y%m%d-%H%M%S", time.localtime(job["created"]))
     return settings.runs / f"{job['arguments'].get('model', job['kind'])}-{when}-{job['id']}"

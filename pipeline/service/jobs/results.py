@@ -11,6 +11,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.io.files import read_json, remove
 from vsodpipe.service.data.inventory import build_url
 from vsodpipe.service.jobs import requests
+from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.server.settings import Settings
 
 FORMS = {
@@ -26,7 +27,7 @@ FORMS = {
 """Word of `predict --write` -> pattern of its file name, and its label; the first match counts."""
 
 
-def list_videos(job: dict[str, Any], settings: Settings) -> list[dict[str, Any]]:
+def list_videos(job: JobRecord, settings: Settings) -> list[dict[str, Any]]:
     """Return the videos of a prediction, each with name, URL, form and label of its files."""
     videos = []
     for row in _get_video_rows(job):
@@ -35,7 +36,7 @@ def list_videos(job: dict[str, Any], settings: Settings) -> list[dict[str, Any]]
     return videos
 
 
-def delete_files(job: dict[str, Any], settings: Settings) -> None:
+def delete_files(job: JobRecord, settings: Settings) -> None:
     """Delete what a prediction has written below the folder of runs, and its upload.
 
     In a folder that the user chose with `out`, other files stay. Raises OSError.
@@ -59,7 +60,7 @@ def _read_upload_job(folder: Path) -> Any:
         return None
 
 
-def _get_video_rows(job: dict[str, Any]) -> list[dict[str, Any]]:
+def _get_video_rows(job: JobRecord) -> list[dict[str, Any]]:
     return job["summary"]["videos"] if job["kind"] == "predict" and job["summary"] else []
 
 

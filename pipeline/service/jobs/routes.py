@@ -14,6 +14,7 @@ from starlette.routing import BaseRoute, Route
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.service.jobs import events, requests
 from vsodpipe.service.jobs import results as job_results
+from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.jobs.kinds import KINDS
 from vsodpipe.service.jobs.queue import OPEN, STATES
 from vsodpipe.service.jobs.runner import Runner
@@ -115,7 +116,7 @@ async def list_jobs(request: Request) -> Response:
     return JSONResponse({"jobs": [runner.attach_progress(row) for row in jobs], "next": following})
 
 
-def _get_requested_job(request: Request) -> dict[str, Any]:
+def _get_requested_job(request: Request) -> JobRecord:
     number = str(request.path_params["job"])
     try:
         if _NUMBER.fullmatch(number):

@@ -15,6 +15,7 @@ from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.service.data.removal import UploadRemoval, finish_removal
 from vsodpipe.service.jobs import processes, requests
 from vsodpipe.service.jobs.hub import Hub
+from vsodpipe.service.jobs.job_record import JobRecord
 from vsodpipe.service.jobs.queue import OPEN, Queue
 from vsodpipe.service.server.settings import Settings
 
@@ -56,11 +57,11 @@ class Runner:
 
     # requests
 
-    def submit(self, kind: str, arguments: dict[str, Any]) -> dict[str, Any]:
+    def submit(self, kind: str, arguments: dict[str, Any]) -> JobRecord:
         """Return the job for a request, possibly an existing one. Raises UsageError."""
         return self.submit_or_reuse(kind, arguments)[0]
 
-    def submit_removal(self, removal: UploadRemoval) -> dict[str, Any]:
+    def submit_removal(self, removal: UploadRemoval) -> JobRecord:
         """Return a job that takes a video out of its store, and then finishes the `removal`."""
         arguments = {"name": f"./{removal.store_name}", "remove": [removal.video]}
         return self.submit_or_reuse("pack", arguments, removal=removal)[0]
@@ -71,7 +72,7 @@ class Runner:
         arguments: dict[str, Any],
         after: int | None = None,
         removal: UploadRemoval | None = None,
-    ) -> tuple[dict[str, Any], bool]:
+    ) -> tuple[JobRecord, bool]:
         """Return the job for a request, and whether it is new.
 
         It starts when the job `after` is done, and is cancelled if that fails.
@@ -97,16 +98,16 @@ class Runner:
                     follower, "cancelled", 130, f"not started, as job {job} did not finish"
                 )
 
-    def attach_progress(self, job: dict[str, Any]) -> dict[str, Any]:
+    def attach_progress(self, job: JobRecord) -> JobRecord:
         """Return a job with its latest progress."""
         progress = self.progress.get(job["id"])
         return job | ({"progress": progress} if progress else {})
 
-    def get(self, job: int) -> dict[str, Any]:
+    def get(self, job: int) -> JobRecord:
         """Return a job with its latest progress. Raises KeyError."""
         return self.attach_progress(self.queue.get(job))
 
-    def cancel(self, job: int) -> dict[str, Any]:
+    def cancel(self, job: int) -> JobRecord:
         """Cancel a job; if it is running, interrupt it. Raises UsageError if it has ended."""
         state = self.queue.get(job)["state"]
         if state not in OPEN:
