@@ -149,7 +149,7 @@ def read_video_list(file: Path, videos: Collection[str]) -> list[str]:
     for _, row in split_rows(read_text(file)):
         # The separator is unknown, so try the whole row, and its first cell under each separator.
         first_cells = [row, *(split_cells(row, separator)[0] for separator in "\t;, ")]
-        paths = [word.replace("\\", "/").strip("/").split("/") for word in first_cells]
+        paths = [cell.replace("\\", "/").strip("/").split("/") for cell in first_cells]
         # In the path of a frame, the parent folder names the video.
         keys = [make_name_key(path[-2] if len(path) > 1 else path[0]) for path in paths]
         keys += [key.casefold() for key in keys]

@@ -13,26 +13,12 @@ from vsodpipe import environment
 from vsodpipe.datasets import file_model, scanning, video_layouts
 from vsodpipe.datasets.card import PRIVATE_FOLDER, Card, find_card_among, load_cards
 from vsodpipe.datasets.file_model import Dataset, VideoFiles
-from vsodpipe.datasets.lookup_errors import (
-    check_not_store,
-    make_not_found_error,
-)
+from vsodpipe.datasets.lookup_errors import check_not_store, make_not_found_error
 from vsodpipe.datasets.naming import flat, folders
 from vsodpipe.datasets.naming.folders import is_folder, list_entries
-from vsodpipe.datasets.scanning import (
-    has_still_images,
-    scan_dataset,
-)
-from vsodpipe.datasets.video_layouts import (
-    detect_layout,
-)
-from vsodpipe.errors import (
-    KEEP_DATA_ROOT_LOCAL,
-    DataError,
-    UsageError,
-    check_local,
-    use_slashes,
-)
+from vsodpipe.datasets.scanning import has_still_images, scan_dataset
+from vsodpipe.datasets.video_layouts import detect_layout
+from vsodpipe.errors import KEEP_DATA_ROOT_LOCAL, DataError, UsageError, check_local, use_slashes
 from vsodpipe.io import images as io_images
 from vsodpipe.io.text import make_name_key
 

@@ -108,7 +108,7 @@ def _count_strided_frames(card: Card, split: CardSplit, stride: int) -> int | No
 def _describe_missing_videos(
     videos: Sequence[file_model.VideoFiles], split: CardSplit
 ) -> str | None:
-    """Describe videos that are broken links, or that the card lists in vain; else return None."""
+    """Describe broken links to videos, or else the card's missing videos; None if neither."""
     if broken := [video.name for video in videos if not video.frames[0].img.exists()]:
         return f"{len(broken)} videos are broken links (first: {broken[0]})"
     if missing := split.videos.keys() - {video.name for video in videos}:

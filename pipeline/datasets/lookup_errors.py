@@ -5,11 +5,7 @@ from pathlib import Path
 
 from vsodpipe.datasets.card import load_cards
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import (
-    UsageError,
-    shell,
-    similar,
-)
+from vsodpipe.errors import UsageError, shell, similar
 
 DEMO_HINT = "To try all steps without data, run vsodpipe demo."
 

@@ -25,10 +25,7 @@ from vsodpipe.datasets.video_layouts import (
     detect_layout,
     list_video_names,
 )
-from vsodpipe.errors import (
-    DataError,
-    shell,
-)
+from vsodpipe.errors import DataError, shell
 from vsodpipe.io import images as io_images
 
 

@@ -9,10 +9,7 @@ from pathlib import Path
 
 from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.naming.folders import NAMES, is_folder, list_entries, list_images
-from vsodpipe.errors import (
-    DataError,
-    few,
-)
+from vsodpipe.errors import DataError, few
 from vsodpipe.io import images as io_images
 
 RESOLUTIONS = ("JPEGImages/480p", "JPEGImages/Full-Resolution", "JPEGImages/1080p")

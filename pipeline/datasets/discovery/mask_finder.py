@@ -109,9 +109,9 @@ class MaskFinder:
         return videos_of
 
     def _open_source(self, source: str, footage: Footage, is_beside: bool = False) -> MaskSource:
-        """Open a source, with a cache.
+        """Return the masks at the path `source`, which is opened only once.
 
-        `is_beside` means that it also holds the frames or videos.
+        `is_beside` means that `source` also holds the frames or videos.
         """
         if (source, is_beside) not in self._open_sources:
             self._open_sources[source, is_beside] = MaskSource(

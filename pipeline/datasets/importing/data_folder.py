@@ -15,13 +15,8 @@ from pathlib import Path
 from vsodpipe import arrays, record_files
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets.importing import mask_rules
-from vsodpipe.datasets.importing.import_types import (
-    ImportFrame,
-)
-from vsodpipe.datasets.importing.mask_writer import (
-    import_masks,
-    is_file_or_link_to,
-)
+from vsodpipe.datasets.importing.import_types import ImportFrame
+from vsodpipe.datasets.importing.mask_writer import import_masks, is_file_or_link_to
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import counted
 from vsodpipe.io.files import (

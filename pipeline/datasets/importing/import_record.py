@@ -18,12 +18,7 @@ from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.errors import DataError
-from vsodpipe.io.files import (
-    name_in_project,
-    read_json,
-    shorten_path,
-    write_bytes,
-)
+from vsodpipe.io.files import name_in_project, read_json, shorten_path, write_bytes
 
 
 def is_imported(folder: Path) -> bool:

@@ -20,10 +20,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.datasets.importing.fbms import (
-    read_foreground_regions,
-    read_regions,
-)
+from vsodpipe.datasets.importing.fbms import read_foreground_regions, read_regions
 from vsodpipe.datasets.masks import cut_outs, mask_decoding
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import read_bytes

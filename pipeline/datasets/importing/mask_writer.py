@@ -20,11 +20,7 @@ from vsodpipe.datasets.importing.import_types import ImportFrame
 from vsodpipe.datasets.masks import cut_outs, objects
 from vsodpipe.datasets.naming import folders
 from vsodpipe.io import derived, images
-from vsodpipe.io.files import (
-    link_or_copy,
-    remove_atomically,
-    replace_atomically,
-)
+from vsodpipe.io.files import link_or_copy, remove_atomically, replace_atomically
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads

@@ -21,11 +21,7 @@ from vsodpipe.datasets.importing.import_types import (
     ImportSettings,
 )
 from vsodpipe.datasets.importing.locate import SplitFiles
-from vsodpipe.datasets.importing.official_frames import (
-    STILLS_KEY,
-    FramesByVideo,
-    collect_split,
-)
+from vsodpipe.datasets.importing.official_frames import STILLS_KEY, FramesByVideo, collect_split
 from vsodpipe.datasets.masks import mask_survey, objects, survey_report
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.datasets.naming import file_tree

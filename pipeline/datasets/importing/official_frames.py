@@ -13,9 +13,7 @@ from vsodpipe.datasets.card import Card, CardSplit
 from vsodpipe.datasets.discovery import matching
 from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.importing import copies, fbms
-from vsodpipe.datasets.importing.import_types import (
-    ImportFrame,
-)
+from vsodpipe.datasets.importing.import_types import ImportFrame
 from vsodpipe.datasets.importing.locate import Files, SplitFiles
 from vsodpipe.datasets.naming import frame_names, frame_pairing
 from vsodpipe.errors import DataError, few

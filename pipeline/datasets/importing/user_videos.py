@@ -29,9 +29,7 @@ from vsodpipe.datasets.importing.import_types import (
     ImportedDataset,
     ImportSettings,
 )
-from vsodpipe.datasets.importing.video_importer import (
-    VideoImporter,
-)
+from vsodpipe.datasets.importing.video_importer import VideoImporter
 from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import UsageError, few, shell

@@ -18,10 +18,7 @@ from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.importing import data_folder, import_record, mask_writer
 from vsodpipe.datasets.importing.frame_labels import FrameLabeller
-from vsodpipe.datasets.importing.import_types import (
-    ImportFrame,
-    ImportSettings,
-)
+from vsodpipe.datasets.importing.import_types import ImportFrame, ImportSettings
 from vsodpipe.datasets.masks import mask_survey, objects, survey_report
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.datasets.naming import folders

@@ -9,11 +9,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from vsodpipe.datasets.masks.mask_values import (
-    VOID,
-    Histogram,
-    merge_histograms,
-)
+from vsodpipe.datasets.masks.mask_values import VOID, Histogram, merge_histograms
 from vsodpipe.errors import DataError
 
 DARK_BACKGROUND = "dark background"

@@ -17,10 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.datasets.masks import mask_decoding
-from vsodpipe.datasets.masks.background_value import (
-    DARK_BACKGROUND,
-    find_background,
-)
+from vsodpipe.datasets.masks.background_value import DARK_BACKGROUND, find_background
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.datasets.masks.mask_values import (
     NOISE_LEVELS,
@@ -242,14 +239,13 @@ def _detect_colour_encoding(
     object_colours -= {void}
     nearest = min(
         object_colours,
-        key=lambda c: int(mask_decoding.compute_colour_distance(np.array(c), background)),
+        key=lambda code: int(mask_decoding.compute_colour_distance(np.array(code), background)),
         default=None,
     )
     if is_noisy:
         return MaskEncoding("colour", background, nearest, void), len(object_colours)
-    return MaskEncoding("colour", background, None, void, _do_palettes_vary(stats)), len(
-        object_colours
-    )
+    encoding = MaskEncoding("colour", background, None, void, _do_palettes_vary(stats))
+    return encoding, len(object_colours)
 
 
 def _choose_void_colour(stats: Sequence[MaskStats]) -> int:

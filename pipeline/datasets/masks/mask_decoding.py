@@ -1,7 +1,7 @@
 """Read mask files in any common encoding.
 
-    encoding = mask_survey.survey_masks(files).encoding     detected once, from several frames
-    mask = mask_decoding.read_mask(file, encoding)         bool (H, W), True on the object
+    encoding = mask_survey.survey_masks(files).encoding  # detected once, from several frames
+    mask = mask_decoding.read_mask(file, encoding)  # bool (H, W), True on the object
 
 Masks are stored as black and white, as 0 and 1, as numbers or colours of objects, or in the alpha
 channel. A single file does not show which (255 may be an object or void), so the encoding is

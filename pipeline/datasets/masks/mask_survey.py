@@ -13,20 +13,10 @@ from pathlib import Path
 import numpy as np
 
 from vsodpipe.datasets.masks import cut_outs, mask_decoding, mask_values
-from vsodpipe.datasets.masks.background_value import (
-    DARK_BACKGROUND,
-    UnclearMasksError,
-)
-from vsodpipe.datasets.masks.encoding_detection import (
-    detect_encoding,
-)
+from vsodpipe.datasets.masks.background_value import DARK_BACKGROUND, UnclearMasksError
+from vsodpipe.datasets.masks.encoding_detection import detect_encoding
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
-from vsodpipe.datasets.masks.mask_values import (
-    VOID,
-    MaskStats,
-    compute_stats,
-    merge_histograms,
-)
+from vsodpipe.datasets.masks.mask_values import VOID, MaskStats, compute_stats, merge_histograms
 from vsodpipe.errors import UsageError
 from vsodpipe.io import images
 
@@ -56,8 +46,8 @@ class Survey:
     """Grey levels that count as objects beside white, but may mean that a pixel has no label."""
 
 
-def describe_encoding(encoding: MaskEncoding, objects: int = 0) -> str:
-    """Describe `encoding`; `objects` is the number of different ones, 0 if unknown."""
+def describe_encoding(encoding: MaskEncoding, object_count: int = 0) -> str:
+    """Describe `encoding`; `object_count` is the number of different objects, 0 if unknown."""
     if cut_outs.is_lossy(encoding):
         return "the objects themselves, cut out of the frames"
     if encoding.by == "alpha":
@@ -69,11 +59,12 @@ def describe_encoding(encoding: MaskEncoding, objects: int = 0) -> str:
             return "white on black"
         if encoding.background > encoding.foreground:
             return "black on white"
-        if objects > 1:
-            return f"{objects} objects by grey level"
+        if object_count > 1:
+            return f"{object_count} objects by grey level"
         return f"level {encoding.foreground} on {encoding.background}"
-    count = f"{objects} object{'s' if objects > 1 else ''}" if objects else "objects"
-    return f"{count} by {'colour' if encoding.by == 'colour' else 'number'}"
+    noun = "object" if object_count == 1 else "objects"
+    objects = f"{object_count} {noun}" if object_count else noun
+    return f"{objects} by {'colour' if encoding.by == 'colour' else 'number'}"
 
 
 def survey_masks(
@@ -158,8 +149,8 @@ def measure_masks(
     stats = [compute_stats(file) for file in images.sample_evenly(files, SAMPLE_SIZE)]
     codes = merge_histograms([file.get_histogram(encoding.by) for file in stats]).codes
     is_foreground = mask_decoding.values_to_levels(codes, encoding) > mask_decoding.THRESHOLD
-    objects = int(is_foreground.sum()) if encoding.foreground is None else 0
-    return _summarise_survey(encoding, stats, len(files), objects, is_settled)
+    object_count = int(is_foreground.sum()) if encoding.foreground is None else 0
+    return _summarise_survey(encoding, stats, len(files), object_count, is_settled)
 
 
 def _summarise_survey(

@@ -9,9 +9,7 @@ from collections.abc import Sequence
 import numpy as np
 
 from vsodpipe.datasets.masks import mask_decoding
-from vsodpipe.datasets.masks.background_value import (
-    MIN_USUAL_FOREGROUND,
-)
+from vsodpipe.datasets.masks.background_value import MIN_USUAL_FOREGROUND
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.datasets.masks.mask_survey import Survey, describe_encoding
 from vsodpipe.errors import few

@@ -12,14 +12,8 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 
 from vsodpipe import __version__, record_files
-from vsodpipe.datasets.pixels.pixel_faults import (
-    Finding,
-    judge_videos,
-)
-from vsodpipe.datasets.pixels.sampled_video import (
-    CheckedVideo,
-    SampledVideo,
-)
+from vsodpipe.datasets.pixels.pixel_faults import Finding, judge_videos
+from vsodpipe.datasets.pixels.sampled_video import CheckedVideo, SampledVideo
 from vsodpipe.errors import DataError, few
 from vsodpipe.io.fingerprints import locate_cache
 from vsodpipe.runtime.opencv import use_one_thread

@@ -14,11 +14,7 @@ from typing import NamedTuple
 
 from vsodpipe.datasets.pixels import pixel_measures
 from vsodpipe.datasets.pixels.pixel_measures import Fit
-from vsodpipe.datasets.pixels.sampled_video import (
-    MIN_CONTOURS,
-    MIN_FRAMES,
-    SampledVideo,
-)
+from vsodpipe.datasets.pixels.sampled_video import MIN_CONTOURS, MIN_FRAMES, SampledVideo
 
 MIN_VOTERS = 3
 """Fewer videos than this are judged one by one."""

@@ -114,9 +114,8 @@ def trace_contour(mask: Image) -> Contour | None:
     rows, columns = np.nonzero(cv2.magnitude(gradient_x, gradient_y) > 255)
     if len(rows) < MIN_CONTOUR_PIXELS:
         return None
-    normals = np.array([gradient_x[rows, columns], gradient_y[rows, columns]], np.float32)[
-        ..., None
-    ]
+    normals = np.array([gradient_x[rows, columns], gradient_y[rows, columns]], np.float32)
+    normals = normals[..., None]  # broadcasts over the colour channels of a frame
     return Contour(mask.shape, rows, columns, normals / np.hypot(*normals))
 
 

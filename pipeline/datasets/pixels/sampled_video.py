@@ -79,6 +79,7 @@ class SampledVideo:
         return len(self.positions) * height * width * (1 if is_jpeg else LOSSLESS_COST)
 
     def read_frame(self, position: int) -> Image:
+        """Return the frame at `position`, reduced to the working size. It is read only once."""
         if position not in self._frames:
             stored = self.files.stored
             self._frames[position] = (

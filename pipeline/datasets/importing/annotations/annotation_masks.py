@@ -30,9 +30,7 @@ from vsodpipe.datasets.importing.annotations.array_masks import (
     read_mask_videos,
 )
 from vsodpipe.datasets.importing.annotations.label_review import LabelReview
-from vsodpipe.datasets.importing.annotations.label_studio import (
-    parse_label_studio_classes,
-)
+from vsodpipe.datasets.importing.annotations.label_studio import parse_label_studio_classes
 from vsodpipe.datasets.importing.annotations.labelled_frame import LabelledFrame
 from vsodpipe.datasets.importing.annotations.named_mask import (
     IdsByVideo,
@@ -42,10 +40,7 @@ from vsodpipe.datasets.importing.annotations.named_mask import (
     prefix_video_folder,
     render_frame,
 )
-from vsodpipe.datasets.importing.annotations.yolo_masks import (
-    read_yolo,
-    render_yolo,
-)
+from vsodpipe.datasets.importing.annotations.yolo_masks import read_yolo, render_yolo
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError

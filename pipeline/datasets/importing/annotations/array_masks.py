@@ -78,6 +78,7 @@ def read_mask_videos(
 
 
 def load_arrays(file: Path) -> Mapping[str, NDArray[Any]]:
+    """Return the arrays of a `.npy` or `.npz` file by name; raise DataError if it is invalid."""
     try:
         return numpy_files.load_arrays(file)
     except (ValueError, OSError, EOFError, BadZipFile) as error:

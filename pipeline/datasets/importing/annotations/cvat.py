@@ -17,9 +17,7 @@ from vsodpipe.datasets.importing.annotations.export_shapes import (
 )
 from vsodpipe.datasets.importing.annotations.image_names import AmbiguousExportError
 from vsodpipe.datasets.importing.annotations.labelled_frame import LabelledFrame, ObjectName
-from vsodpipe.datasets.importing.annotations.rle import (
-    decode_rle,
-)
+from vsodpipe.datasets.importing.annotations.rle import decode_rle
 
 CVAT_SHAPES = ("polygon", "ellipse", "mask")
 

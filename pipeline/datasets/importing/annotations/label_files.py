@@ -17,9 +17,7 @@ import numpy as np
 
 from vsodpipe.datasets.discovery import roboflow
 from vsodpipe.datasets.importing.annotations import image_names
-from vsodpipe.datasets.importing.annotations.cvat import (
-    read_cvat,
-)
+from vsodpipe.datasets.importing.annotations.cvat import read_cvat
 from vsodpipe.datasets.importing.annotations.export_shapes import (
     ExportFrames,
     ellipse_to_polygon,
@@ -27,14 +25,9 @@ from vsodpipe.datasets.importing.annotations.export_shapes import (
     parse_polygon,
 )
 from vsodpipe.datasets.importing.annotations.image_names import AmbiguousExportError
-from vsodpipe.datasets.importing.annotations.label_studio import (
-    read_label_studio,
-)
+from vsodpipe.datasets.importing.annotations.label_studio import read_label_studio
 from vsodpipe.datasets.importing.annotations.labelled_frame import LabelledFrame, ObjectName
-from vsodpipe.datasets.importing.annotations.rle import (
-    decode_base64_png,
-    decode_coco_rle,
-)
+from vsodpipe.datasets.importing.annotations.rle import decode_base64_png, decode_coco_rle
 from vsodpipe.errors import DataError
 from vsodpipe.io import text
 from vsodpipe.io.files import summarise_error

@@ -20,9 +20,7 @@ from vsodpipe.datasets.importing.annotations.export_shapes import (
 from vsodpipe.datasets.importing.annotations.image_names import AmbiguousExportError
 from vsodpipe.datasets.importing.annotations.label_review import LabelReview, normalise_label
 from vsodpipe.datasets.importing.annotations.labelled_frame import LabelledFrame, ObjectName
-from vsodpipe.datasets.importing.annotations.rle import (
-    decode_brush_rle,
-)
+from vsodpipe.datasets.importing.annotations.rle import decode_brush_rle
 from vsodpipe.io import images
 
 LABEL_STUDIO_NAME = re.compile(

@@ -20,6 +20,7 @@ def decode_rle(
 
 
 def decode_coco_rle(counts: str | Sequence[int], height: int, width: int) -> NDArray[np.bool_]:
+    """Return the mask (H, W) of a COCO RLE, whose `counts` may be a compressed string."""
     runs = parse_coco_rle(counts) if isinstance(counts, str) else counts
     return decode_rle(runs, height, width, by_column=True)
 

@@ -33,7 +33,7 @@ SEARCHED_LEVELS = 3
 _VIDEO_FRAME = re.compile(r"(.+)_([0-9]+)")
 
 
-class Row(NamedTuple):
+class YoloRow(NamedTuple):
     """An object in a label file."""
 
     class_number: int
@@ -55,7 +55,7 @@ class Row(NamedTuple):
         return len(self.get_points(has_tracks)) >= MIN_POLYGON_POINTS
 
 
-def read_rows(file: Path) -> list[Row] | None:
+def read_rows(file: Path) -> list[YoloRow] | None:
     """Return the rows of a label file; None if it is another text."""
     try:
         lines = text.read_text(file).splitlines()
@@ -64,7 +64,7 @@ def read_rows(file: Path) -> list[Row] | None:
         return None
 
 
-def _parse_row(words: Sequence[str]) -> Row:
+def _parse_row(words: Sequence[str]) -> YoloRow:
     """Parse the words of a row. Raises ValueError unless they are a class and coordinates."""
     numbers = np.array(words, np.float64)
     last_integer = int(words[-1]) if len(words) > MIN_COLUMNS and words[-1].isdecimal() else 0
@@ -72,7 +72,7 @@ def _parse_row(words: Sequence[str]) -> Row:
     are_inside = (np.abs(fractions - 0.5) <= 0.5 + MAX_OVERSHOOT).all()
     if len(words) < MIN_COLUMNS or not numbers[0].is_integer() or not are_inside:
         raise ValueError("not a class and coordinates")
-    return Row(int(numbers[0]), numbers[1:], last_integer)
+    return YoloRow(int(numbers[0]), numbers[1:], last_integer)
 
 
 def split_frame_name(stem: str) -> tuple[str, str]:
@@ -81,7 +81,7 @@ def split_frame_name(stem: str) -> tuple[str, str]:
     return (parts[1], parts[2]) if parts else ("", "")
 
 
-def detect_tracks(frames: Iterable[Sequence[Row]]) -> bool | None:
+def detect_tracks(frames: Iterable[Sequence[YoloRow]]) -> bool | None:
     """Return whether the rows of a video's frames end with track IDs; None if that is uncertain.
 
     A final integer above 1 must be an ID. But the ending `0.9 1` may be a confidence and the ID 1,
@@ -105,7 +105,7 @@ def detect_tracks(frames: Iterable[Sequence[Row]]) -> bool | None:
 
 
 def add_rows(
-    frame: LabelledFrame, rows: Iterable[Row], class_names: Mapping[int, str], has_tracks: bool
+    frame: LabelledFrame, rows: Iterable[YoloRow], class_names: Mapping[int, str], has_tracks: bool
 ) -> None:
     """Add the polygons among `rows` to a `frame`."""
     for row in rows:
