@@ -14,12 +14,17 @@ from torchvision.transforms.v2 import InterpolationMode
 from torchvision.transforms.v2 import functional as F
 
 from vsodpipe.flows.colour import turned
-from vsodpipe.stream.transforms.clip_tensors import Change, ClipTensors, is_vectors
+from vsodpipe.stream.transforms.clip_tensors import AugmentParams, ClipTensors, is_vectors
 from vsodpipe.stream.transforms.tensor_types import Flow
 
 
 def augment(
-    clip: ClipTensors, change: Change, native: tuple[int, int], *, soft: bool = False, **_: Any
+    clip: ClipTensors,
+    change: AugmentParams,
+    native: tuple[int, int],
+    *,
+    soft: bool = False,
+    **_: Any,
 ) -> ClipTensors:
     """Return the clip after crop, flip, rotation and colour changes, in this order."""
     stretch = clip["img"].shape[-1] * native[0] / (clip["img"].shape[-2] * native[1])

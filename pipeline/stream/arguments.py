@@ -15,7 +15,7 @@ from vsodpipe.arrays import is_sparse_key
 from vsodpipe.errors import UsageError, check_whole, names_of, unknown
 from vsodpipe.models.data_hooks import can_call
 from vsodpipe.models.recipe import is_size
-from vsodpipe.store import settings as pack_settings
+from vsodpipe.store import settings as store_settings
 from vsodpipe.store.settings import Size
 from vsodpipe.stream.reading import sample_keys
 from vsodpipe.stream.reading.sample_keys import FlowForm
@@ -125,7 +125,7 @@ def parse_size(size: Any) -> Size | int | None:
         return int(size[0]), int(size[1])
     with suppress(UsageError):
         if isinstance(size, (str, Integral)):
-            return pack_settings.parse_size(str(size))
+            return store_settings.parse_size(str(size))
     raise UsageError(
         "size: expected (height, width) in pixels, N for a square, or one of 'HEIGHTxWIDTH', "
         f"'short:N', '480p' and 'native', got {size!r}."

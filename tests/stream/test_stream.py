@@ -120,7 +120,7 @@ def test_a_store_of_other_files_is_refused(source: Source, tmp_path: Path, quiet
         open_reader(source, "TINY_train", "store")
 
 
-def sample_change(options: Augment, seed: int) -> clip_tensors.Change:
+def sample_change(options: Augment, seed: int) -> clip_tensors.AugmentParams:
     return clip_tensors.sample_change(options, np.random.default_rng(seed))
 
 

@@ -1,8 +1,8 @@
 """Build a batch from chosen frames: read, augment, resize and normalise, reusing memory.
 
-The entry point is `BatchBuilder.build`. It makes a `ClipPlan` for each sample, in which a `Change`
-holds the random parameters of the augmentation. Then it reads the arrays, and converts them to
-tensors.
+The entry point is `BatchBuilder.build`. It makes a `ClipPlan` for each sample, which holds the
+random parameters of the augmentation (`AugmentParams`). Then it reads the arrays, and converts them
+to tensors.
 
 *References* are extra frames of the same video that some networks take, under the keys `ref_img`
 and `ref_flow`. A *sparse map* is an optional array, such as `object_ids`, that not every frame has.
@@ -20,12 +20,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.models.recipe import FLOW_KEYS, Augment, Data
 from vsodpipe.stream.batching.buffers import Buffers, view_as_tensor
-from vsodpipe.stream.batching.clip_plan import (
-    ClipPlan,
-    FlowSpan,
-    SampleFrames,
-    list_video_infos,
-)
+from vsodpipe.stream.batching.clip_plan import ClipPlan, FlowSpan, SampleFrames, list_video_infos
 from vsodpipe.stream.reading.clip_flow import FlowComposer
 from vsodpipe.stream.reading.readers import (
     Allocator,
@@ -211,18 +206,20 @@ class BatchBuilder:
             batch_index,
             video,
             sample.frames,
-            self._draw_augmentations(sample, count=1),
+            self._sample_augmentations(sample, count=1),
             self._flow_span,
         )
 
     def _plan_references(self, batch_index: int, sample: SampleFrames) -> ClipPlan:
         """Plan the reference frames of a sample, with an augmentation for each."""
-        changes = self._draw_augmentations(sample, len(sample.references))
+        changes = self._sample_augmentations(sample, len(sample.references))
         video = self._videos[sample.reader_index][sample.video]
         return ClipPlan(batch_index, video, sample.references, changes, "stored")
 
-    def _draw_augmentations(self, sample: SampleFrames, count: int) -> list[clip_tensors.Change]:
-        """Draw `count` random augmentations; without augmentation, return a single `NO_CHANGE`."""
+    def _sample_augmentations(
+        self, sample: SampleFrames, count: int
+    ) -> list[clip_tensors.AugmentParams]:
+        """Sample `count` augmentations; without augmentation, return a single `NO_CHANGE`."""
         if not self._is_augmented:
             return [clip_tensors.NO_CHANGE]
         return [clip_tensors.sample_change(self._augment, sample.rng()) for _ in range(count)]
@@ -349,7 +346,7 @@ def _compose_flow(reader: Reader, plan: ClipPlan, key: str, flow: NDArray[Any]) 
         FlowComposer(reader, plan.video.number).compose_over_step(key, frames, step, flow)
 
 
-def _flip_frames(clip: dict[str, NDArray[Any]], changes: list[clip_tensors.Change]) -> None:
+def _flip_frames(clip: dict[str, NDArray[Any]], changes: list[clip_tensors.AugmentParams]) -> None:
     """Flip the arrays of a clip in place; `changes` has one entry for all frames, or one each."""
     for frame, change in enumerate(changes):
         if change.flip:

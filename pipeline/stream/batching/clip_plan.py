@@ -8,10 +8,7 @@ are extra frames of the same video that some networks take.
 from collections.abc import Sequence
 from typing import Literal, NamedTuple
 
-from vsodpipe.stream.reading.readers import (
-    Clip,
-    Reader,
-)
+from vsodpipe.stream.reading.readers import Clip, Reader
 from vsodpipe.stream.sampling.clip_frames import LazyGenerator
 from vsodpipe.stream.transforms import clip_tensors
 
@@ -57,7 +54,7 @@ class ClipPlan(NamedTuple):
     batch_index: int
     video: VideoInfo
     frames: tuple[int, ...]
-    changes: list[clip_tensors.Change]
+    changes: list[clip_tensors.AugmentParams]
     """One for all frames, or one per frame."""
     flow_span: FlowSpan
 
@@ -68,6 +65,7 @@ class ClipPlan(NamedTuple):
 
 
 def list_video_infos(reader: Reader) -> list[VideoInfo]:
+    """Return the names and sizes of all videos of `reader`, in its order."""
     return [
         VideoInfo(
             dataset=reader.dataset,

@@ -9,7 +9,7 @@ during another loop or right after `load_state_dict`, does not use up a batch.
 from collections.abc import Callable, Generator, Iterable, Mapping
 from contextlib import closing
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypedDict
 
 from vsodpipe.errors import DataError, UsageError, check_whole
 from vsodpipe.stream.dataset import VideoDataset
@@ -19,6 +19,17 @@ from vsodpipe.stream.sampling.ranks import Ranks
 
 Load = Callable[[Iterable[list[Visit]]], Iterable[Any]]
 """Turns the visits of each step into its batch, in order; it may work ahead."""
+
+
+class OrderSettings(TypedDict):
+    """Everything except the epoch that decides the order of the samples."""
+
+    seed: int
+    batch_size: int
+    shuffle: bool
+    clips_per_video: int | None
+    data: str
+    """The digest of the dataset."""
 
 
 @dataclass
@@ -301,7 +312,7 @@ class EpochSampler:
         self._loop = None
         self._is_epoch_set = False
 
-    def describe_order(self) -> dict[str, Any]:
+    def describe_order(self) -> OrderSettings:
         """Return everything except the epoch that decides the order."""
         return {
             "seed": int(self.seed),

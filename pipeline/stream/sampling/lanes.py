@@ -72,11 +72,10 @@ def _order_by_shard(
     # The integer part of a sort key orders the shards, and its fraction shuffles within a shard.
     sort_keys = rng.random(len(shard_ids))
     sort_keys += shard_positions[shard_ids]
-    samples_by_shard = np.argsort(
-        sort_keys, kind="stable"
-    )  # other sorts break ties by the kind of CPU
+    # The sort is stable because other sorts break ties differently on different CPUs.
+    samples_by_shard = np.argsort(sort_keys, kind="stable")
     del sort_keys
-    # so that every sample is as likely to come early, in case the epoch is cut short
+    # A random rotation makes every sample as likely to come early, in case the epoch is cut short.
     return np.roll(samples_by_shard, rng.integers(len(samples_by_shard)))
 
 

@@ -1,8 +1,9 @@
 """Training augmentation of clips: crop, flip, rotation and colour jitter (`augment`).
 
-A clip is a dict of tensors (frames, C, H, W), and a `Change` holds the random parameters, which are
-the same for all its frames. Flow vectors are flipped and rotated with the frame. The colours of
-flow images are not adapted, as in published training code, unless the recipe sets `turn_flow`.
+A clip is a dict of tensors (frames, C, H, W), and `AugmentParams` holds the random parameters,
+which are the same for all its frames. Flow vectors are flipped and rotated with the frame. The
+colours of flow images are not adapted, as in published training code, unless the recipe sets
+`turn_flow`.
 
 A store may hold frames at another aspect ratio. `stretch` is the stored width/height ratio divided
 by the original one; a rotation that ignored it would shear the scene.
@@ -18,7 +19,7 @@ from vsodpipe.arrays import ROLES
 from vsodpipe.models.recipe import FLOW_KEYS
 from vsodpipe.stream.transforms import kernels
 from vsodpipe.stream.transforms.clip_tensors import (
-    Change,
+    AugmentParams,
     ClipTensors,
     has_exact_values,
     is_binary,
@@ -34,12 +35,12 @@ _COLOUR_CHANGES = (
     kernels.adjust_saturation,
     kernels.adjust_sharpness,
 )
-"""In the order of `Change.factors`."""
+"""In the order of `AugmentParams.factors`."""
 
 
 def augment(
     clip: ClipTensors,
-    change: Change,
+    change: AugmentParams,
     native_size: tuple[int, int],
     *,
     soft: bool = False,
@@ -71,7 +72,7 @@ def augment(
     return result
 
 
-def _augment_vectors(flow: torch.Tensor, change: Change, stretch: float) -> torch.Tensor:
+def _augment_vectors(flow: torch.Tensor, change: AugmentParams, stretch: float) -> torch.Tensor:
     """Flip and rotate flow: first move its pixels, then turn its vectors."""
     planes = [_flip_and_rotate(plane, change, stretch) for plane in flow.flatten(0, 1).numpy()]
     vectors = torch.from_numpy(np.stack(planes)).view(flow.shape)
@@ -81,7 +82,7 @@ def _augment_vectors(flow: torch.Tensor, change: Change, stretch: float) -> torc
 def _augment_and_enlarge(
     key: str,
     frames: torch.Tensor,
-    change: Change,
+    change: AugmentParams,
     stretch: float,
     soft: bool,
     enlarge_to: tuple[int, int] | None,
@@ -109,7 +110,9 @@ def _crop_centre(side: int, removed_pixels: int, native_side: int) -> slice:
     return slice(start, start + length)
 
 
-def _augment_image(key: str, image: Image, change: Change, stretch: float, nearest: bool) -> Image:
+def _augment_image(
+    key: str, image: Image, change: AugmentParams, stretch: float, nearest: bool
+) -> Image:
     """Flip and rotate one image (H, W, C). Only `img` also gets the colour jitter."""
     fill = (ROLES["flow_image"].fill,) * 3 if key in FLOW_KEYS else _BLACK
     image = _flip_and_rotate(image, change, stretch, fill, nearest=nearest)
@@ -120,7 +123,7 @@ def _augment_image(key: str, image: Image, change: Change, stretch: float, neare
 
 def _flip_and_rotate(
     image: Image,
-    change: Change,
+    change: AugmentParams,
     stretch: float,
     fill: tuple[int, ...] = _BLACK,
     *,

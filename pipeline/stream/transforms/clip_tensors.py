@@ -3,7 +3,7 @@
 - `resize` resizes each tensor with the interpolation that suits its content.
 - `to_float` converts uint8 to the normalised floats of a network. `write_floats` does the same into
   existing memory, and `normalise` starts from floats in 0..1.
-- `sample_change` draws the parameters of an augmentation, which `augmentation.py` applies.
+- `sample_change` samples the parameters of an augmentation, which `augmentation.py` applies.
 """
 
 from functools import lru_cache
@@ -55,7 +55,7 @@ def _list_jitter_ranges(options: Augment) -> tuple[tuple[float, float], ...]:
     return options.brightness, options.contrast, options.saturation, options.sharpness
 
 
-class Change(NamedTuple):
+class AugmentParams(NamedTuple):
     """The parameters of one random augmentation."""
 
     crop: tuple[int, int]
@@ -74,11 +74,11 @@ class Change(NamedTuple):
         return self == NO_CHANGE._replace(flip=self.flip)
 
 
-NO_CHANGE = Change((0, 0), False, 0.0, (1.0, 1.0, 1.0, 1.0))
+NO_CHANGE = AugmentParams((0, 0), False, 0.0, (1.0, 1.0, 1.0, 1.0))
 """The augmentation that changes nothing."""
 
 
-def sample_change(options: Augment, rng: np.random.Generator) -> Change:
+def sample_change(options: Augment, rng: np.random.Generator) -> AugmentParams:
     """Sample the parameters of an augmentation from the ranges in `options`."""
     crop = rng.integers(0, options.crop + 1, 2).tolist() if options.crop else (0, 0)
     flip = bool(rng.random() < options.flip)
@@ -89,7 +89,7 @@ def sample_change(options: Augment, rng: np.random.Generator) -> Change:
         for bounds in _list_jitter_ranges(options)
     )
     turn_flow = options.turn_flow and (flip or bool(angle))
-    return Change((crop[0], crop[1]), flip, angle, tuple(factors), turn_flow)
+    return AugmentParams((crop[0], crop[1]), flip, angle, tuple(factors), turn_flow)
 
 
 def flip_in_place(frames: NDArray[Any]) -> None:

@@ -23,11 +23,8 @@ from torch import Tensor
 from vsodpipe.stream.transforms import isolation, probe_changes, typed_call
 from vsodpipe.stream.transforms.probe_changes import LocalGeometry, PatchDifference
 from vsodpipe.stream.transforms.probe_findings import Findings
-from vsodpipe.stream.transforms.probe_motion import (
-    colours_match_motion,
-    vectors_match_motion,
-)
-from vsodpipe.stream.transforms.probe_samples import MOTION, Patches, Scene, is_backward
+from vsodpipe.stream.transforms.probe_motion import colours_match_motion, vectors_match_motion
+from vsodpipe.stream.transforms.probe_samples import MOTION, Patches, ProbeScene, is_backward
 from vsodpipe.stream.transforms.random_state import seed_generators
 from vsodpipe.stream.transforms.state import TransformState
 
@@ -78,7 +75,7 @@ def probe_transform(
                 tensors = typed_call.call_with_types(duplicate, probe, types, state_copy)
                 return _Result(tensors, state_copy)
 
-            _Probe(run, Scene(sample, types), checks_colours).try_seeds(findings)
+            _Probe(run, ProbeScene(sample, types), checks_colours).try_seeds(findings)
     except Exception as error:  # of the user's code; real samples will show whether it matters
         findings.obstacle = " ".join(f"{type(error).__name__}: {error}".split())
     # Pure v2 transforms are safe even if the check fails, as with a crop too small for the patches.
@@ -111,7 +108,7 @@ _RunTransform = Callable[[int, dict[str, Tensor]], _Result]
 class _Probe:
     """Tries a transform with several seeds."""
 
-    def __init__(self, run: _RunTransform, scene: Scene, checks_colours: bool) -> None:
+    def __init__(self, run: _RunTransform, scene: ProbeScene, checks_colours: bool) -> None:
         self._run_transform = run
         self._scene = scene
         self._checks_colours = checks_colours
@@ -166,7 +163,12 @@ class _Trial:
     """The runs of a transform with one seed and one set of patches."""
 
     def __init__(
-        self, run: _RunTransform, scene: Scene, seed: int, background: _Result, patches: Patches
+        self,
+        run: _RunTransform,
+        scene: ProbeScene,
+        seed: int,
+        background: _Result,
+        patches: Patches,
     ) -> None:
         self._run_transform = run
         self._scene = scene

@@ -1,7 +1,7 @@
 """Render the synthetic samples with which `probe.py` checks a user's transform.
 
-A `Scene` is a static background for each key of a sample (`img`, `gt`, `flow`, ...). `Patches` are
-small squares drawn at the same pixels of all keys, to show where the transform moves each key.
+A `ProbeScene` is a static background for each key of a sample (`img`, `gt`, `flow`, ...). `Patches`
+are small squares drawn at the same pixels of all keys, to show where the transform moves each key.
 
 Shapes: T frames of a clip, C channels, H W rows and columns.
 """
@@ -64,7 +64,7 @@ class Patches:
         return self._canvas[top : top + self._size[0], left : left + self._size[1]]
 
 
-class Scene:
+class ProbeScene:
     """Renders synthetic samples with the keys, shapes, dtypes and memory layout of a real `sample`.
 
     `types` says for each key whether it is an image, a mask or flow.
@@ -127,9 +127,8 @@ def _render_contents(
         mask[0, 0] = mask[-1, -1] = 1  # so that patches do not change its bounding box
         return mask, torch.ones(())
     noise = np.random.default_rng(0).integers(*_NOISE_LEVELS, template.shape[-3:], np.uint8)
-    rows, columns = np.indices(template.shape[-2:]) // max(
-        1, min(template.shape[-2:]) // _CHESSBOARD_SQUARES
-    )
+    square_side = max(1, min(template.shape[-2:]) // _CHESSBOARD_SQUARES)
+    rows, columns = np.indices(template.shape[-2:]) // square_side
     is_bright = (rows + columns) % 2 == 1
     background = noise + np.uint8(_BRIGHT_LEVELS) * is_bright
     patch = noise + np.uint8(_BRIGHT_LEVELS) * ~is_bright
