@@ -31,10 +31,10 @@ def hold_lock(path: Path, say: Callable[[str], None] = lambda _: None) -> Iterat
     """Hold an exclusive lock on `path` during the block.
 
     Args:
-        path: An existing folder or file, or a lock file, whose name ends with SUFFIX and which
-            exists only while it is held. If `path` is replaced during the wait, the new one is
-            locked. A folder must not be renamed or deleted during the block. A read-only folder
-            needs no lock, as this process cannot change it.
+        path: An existing folder or file, or a lock file, whose name ends with `record_files.LOCK`
+            and which exists only while it is held. If `path` is replaced during the wait, the new
+            one is locked. A folder must not be renamed or deleted during the block. A read-only
+            folder needs no lock, as this process cannot change it.
         say: Gets one line that names the holder, if this process has to wait.
 
     Raises:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from importlib import import_module
-from typing import Any
+from typing import Any, TypedDict
 
 from rich import progress
 from rich.console import Console, RenderableType
@@ -29,6 +29,24 @@ JSON_SECONDS = 0.2
 """Interval between two JSON lines of a task (VSODPIPE_PROGRESS=json)."""
 NOTEBOOK_SECONDS = 0.25
 """Interval between two updates of a bar in a notebook."""
+
+
+class ProgressRecord(TypedDict):
+    """The progress of a task, as printed with VSODPIPE_PROGRESS=json."""
+
+    label: str
+    done: int
+    total: int
+    resumed_at: int
+    """Units that were finished before this run."""
+    elapsed: float
+    """Seconds since the start of this run."""
+    rate: float
+    """Units per second."""
+    unit: str
+    eta: float | None
+    """Seconds left; None if unknown."""
+    note: str
 
 
 class Counter:
@@ -73,12 +91,8 @@ class Counter:
         seconds = (self.total - self.done) / rate
         return f"{speed}, {format_duration(seconds)} left" if self.done < self.total else speed
 
-    def record(self) -> dict[str, Any]:
-        """Return the progress as JSON values.
-
-        `resumed_at` counts the units finished before this run. `elapsed` and `eta` are in seconds;
-        `eta` is None if unknown.
-        """
+    def record(self) -> ProgressRecord:
+        """Return the progress as JSON values."""
         seconds = (self.total - self.done) / self.rate if self.rate > 0 else None
         return {
             "label": self.title,
