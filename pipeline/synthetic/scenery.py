@@ -17,11 +17,7 @@ from numpy.typing import NDArray
 from vsodpipe.synthetic import effects, layers
 from vsodpipe.synthetic.chance import log_uniform
 from vsodpipe.synthetic.layers import Image, Layer, Pose
-from vsodpipe.synthetic.outlines import (
-    sample_blob,
-    sample_object,
-    translate_parts,
-)
+from vsodpipe.synthetic.outlines import sample_blob, sample_object, translate_parts
 from vsodpipe.synthetic.textures import Bank
 
 
