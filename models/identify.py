@@ -6,9 +6,13 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
+from torch import Tensor
+
 from vsodpipe.errors import WeightsError
 from vsodpipe.flows.engines.raft import weights
 from vsodpipe.models import checkpoint, flops
+
+_BATCH_NORM_BUFFERS = ("running_mean", "running_var", "num_batches_tracked")
 
 
 @dataclass(frozen=True)
@@ -25,6 +29,7 @@ class WeightsReport:
     """Origin: torchvision, Princeton, published code, or a stage of training."""
     tensors: int
     parameters: int
+    """The number of weights, without buffers such as the statistics of batch norm."""
     problems: tuple[str, ...]
     """Reasons why the weights cannot be loaded; empty if they can."""
     details: dict[str, Any]
@@ -55,6 +60,7 @@ def identify_weights(path: Path, *, count_flops: bool = False) -> WeightsReport:
     network: str | None
     problems: tuple[str, ...] = ()
     details: dict[str, Any] = {}
+    parameters = _count_parameters(state or {})
     if isinstance(content, Mapping) and content.get("format") == checkpoint.FORMAT:
         kind = "checkpoint"
         network = str(content.get("model"))
@@ -63,7 +69,8 @@ def identify_weights(path: Path, *, count_flops: bool = False) -> WeightsReport:
             saved = checkpoint.read(file, network)
             origin = f"vsodpipe train, stage {saved.stage.name}"
             details = {"stage": saved.stage.name, "provenance": saved.provenance}
-            checkpoint.build(saved)
+            # Only the network itself knows its other buffers, and which weights it shares.
+            parameters = sum(weight.numel() for weight in checkpoint.build(saved).parameters())
         except WeightsError as error:
             problems = (str(error).removeprefix(f"{file}: "),)
     elif state is None:
@@ -87,11 +94,17 @@ def identify_weights(path: Path, *, count_flops: bool = False) -> WeightsReport:
         network = None
         origin = "unknown keys"
         problems = (f"no known network has tensors such as {', '.join(list(state)[:3])}",)
-    parameters = sum(tensor.numel() for tensor in (state or {}).values())
     cost = {}
     if count_flops and kind in ("checkpoint", "published") and not problems:
         saved = checkpoint.read(file, network)
         cost = flops.measure_flops(saved.model, saved.stage, checkpoint.build(saved))
     return WeightsReport(
         file, sha256, kind, network, origin, len(state or {}), parameters, problems, details, cost
+    )
+
+
+def _count_parameters(state: Mapping[str, Tensor]) -> int:
+    """Return the number of values in a state dict, without the statistics of batch norm."""
+    return sum(
+        tensor.numel() for key, tensor in state.items() if not key.endswith(_BATCH_NORM_BUFFERS)
     )

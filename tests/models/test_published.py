@@ -39,7 +39,9 @@ def test_a_published_file_is_recognised(name: str, tmp_path: Path) -> None:
         report = identify.identify_weights(tmp_path / f"{number}.pth")
         assert (report.kind, report.network, report.problems) == ("published", name, ())
         assert report.parameters == sum(
-            math.prod(shape) for shape in get_published_shapes(name).values()
+            math.prod(shape)
+            for key, shape in get_published_shapes(name).items()
+            if key.rpartition(".")[2] not in ("running_mean", "running_var", "num_batches_tracked")
         )
 
 
