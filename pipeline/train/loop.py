@@ -279,11 +279,15 @@ def _announce_stage(run: StageRun, state: TrainState) -> None:
     store_names = [shorten_location(r.packing.url) for r in run.clips.readers if r.packing]
     for line in data_report.describe_data(stage, run.data, store_names):
         reporter.say(line)
-    if note := batch_norm.describe_changing_statistics(state.network, stage.optim):
+    is_built_in = not models.is_own(job.model)
+    note = batch_norm.describe_changing_statistics(
+        state.network, stage.optim, is_built_in=is_built_in
+    )
+    if note:
         reporter.say(f"stage {stage.name}: {note}")
     micro_batches.warn_of_narrow_batch_norm(run, state.network)
     if job.ranks.is_main:
         accounting.report_datasets(stage, run.data, run.clips, reporter)
         data_report.report_masks(stage, run.clips, run.data, reporter)
-        if models.is_own(job.model):
+        if not is_built_in:
             data_hooks.warn_of_unused_hooks(job.model, state.network, stage, reporter.warn)

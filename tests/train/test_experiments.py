@@ -3,6 +3,7 @@
 import json
 import shlex
 import shutil
+import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from vsodpipe.models import flops
 from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.reading.file_reader import FileReader
+from vsodpipe.train import loop
 from vsodpipe.train.inputs import accounting
 from vsodpipe.train.inputs.stage_data import select_data
 from vsodpipe.train.optimisation import batch_norm
@@ -25,11 +27,13 @@ from vsodpipe.train.parallel.distributed import Distributed
 
 STAGE = Stage(name="train", network=None, data=Data(sample="frame"))
 VIEWING_NETWORK = """
+import torch
 from torch import nn
 
 class Viewing(nn.Conv2d):
     def __init__(self):
         super().__init__(3, 1, 1)
+        self.register_buffer("no_parameter", torch.zeros(5))
 
     def forward(self, img, ref_img):
         return super().forward((img.view(-1) + ref_img.view(-1)).view(img.shape))
@@ -93,6 +97,15 @@ def test_the_note_on_frozen_batch_norm_names_the_key_that_stops_it(by_recipe):
     assert run_forward(follow_advice(stage, note)) == ([0, 1], None)
 
 
+def test_the_unused_layers_of_a_published_network_get_no_note_on_batch_norm(
+    vsodpipe, source, monkeypatch
+):
+    monkeypatch.setattr(loop, "train_epochs", lambda *arguments: sys.exit(0))
+    settings = ["--set=data.source=files", "--set=network.width=2"]
+    _, _, err = vsodpipe("train", "smcf", "--manifest", source.file, "--stage", "debug", *settings)
+    assert "an epoch has" in err and "batch norm" not in err
+
+
 def test_a_network_that_calls_view_is_trained_tested_and_measured(vsodpipe, source):
     def succeed(line):
         code, out, err = vsodpipe(*line.split())
@@ -110,7 +123,9 @@ def test_a_network_that_calls_view_is_trained_tested_and_measured(vsodpipe, sour
     assert "reusing" not in succeed(test)
     assert "--force" in succeed(test).partition("reusing the maps of 1 of 1 video")[2]
     assert "reusing" not in succeed(f"{test} --force")
-    assert "2,304 FLOPs for a frame of 16x24 px" in succeed("inspect run --network net.py")
+    inspection = succeed("inspect run --network net.py")
+    assert "2,304 FLOPs for a frame of 16x24 px" in inspection
+    assert "3 tensors, 4 parameters" in inspection
     succeed("report run --workers 1")
     assert '"flops":2304' in Path("report.html").read_text(encoding="utf-8").replace(" ", "")
 

@@ -19,11 +19,17 @@ def freeze_statistics(network: nn.Module, options: Optim) -> None:
             layer.eval()
 
 
-def describe_changing_statistics(network: nn.Module, options: Optim) -> str | None:
-    """Return a note if frozen layers still update their statistics, with the keys that stop it."""
+def describe_changing_statistics(
+    network: nn.Module, options: Optim, *, is_built_in: bool = False
+) -> str | None:
+    """Return a note if frozen layers still update their statistics, with the keys that stop it.
+
+    In a built-in network, only the recipe's groups count. Its constructor freezes just those
+    layers of the published checkpoints that `forward` never calls.
+    """
     modules = []
     for name, layer in _find_updating_layers(network).items():
-        if find_group(name, options).frozen or _is_frozen(layer):
+        if find_group(name, options).frozen or (_is_frozen(layer) and not is_built_in):
             modules.append(_find_frozen_parent(network, name, options))
     modules = list(dict.fromkeys(modules))
     if not modules:
