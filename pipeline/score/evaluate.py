@@ -104,7 +104,8 @@ def collected(
             dataset = folder.split.dataset
             is_manifest = Path(folder.source.file).name != dataset
             holder = f"{dataset}: {folder.source.file}" if is_manifest else dataset
-            reporter.warn(f"{holder} has {len(folder.split.videos)} of its {count} videos.")
+            items = "images" if folder.split.is_still else "videos"
+            reporter.warn(f"{holder} has {len(folder.split.videos)} of its {count} {items}.")
     return result
 
 

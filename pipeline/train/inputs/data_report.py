@@ -104,8 +104,7 @@ def _describe_validation(stage: Stage, splits: Sequence[Split]) -> str:
     names = ", ".join(split.dataset for split in splits)
     is_held_out = stage.validate.split == "train"
     if is_held_out:
-        count = sum(len(split.videos) for split in splits)
-        text = f"{count} videos of {names} are held out for validation"
+        text = f"validation holds out {' and '.join(map(_count_videos, splits))}"
     else:
         text = f"{stage.name}-best.pt is chosen on {names}"
     if len(splits) > 1:
@@ -113,3 +112,9 @@ def _describe_validation(stage: Stage, splits: Sequence[Split]) -> str:
     if not is_held_out and any(split.split == "test" for split in splits):
         text += " (this is test data, so its test scores will be biased)"
     return text
+
+
+def _count_videos(split: Split) -> str:
+    """Return a text such as `3 videos of DAVIS_train` or `50 images of DUTS_train`."""
+    count = counted(len(split.videos), "image" if split.is_still else "video")
+    return f"{count} of {split.dataset}"
