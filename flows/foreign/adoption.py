@@ -60,7 +60,7 @@ def find_existing_flow(dataset: Dataset, reporter: Reporter) -> FoundFlow:
         DataError: If frames lack flow, or flow files match no frame.
     """
     records: dict[str, Mapping[str, Any] | None] = {
-        video.name: flow_record.read_flow_metadata(video.flow_folder, video.name)
+        video.name: flow_record.read_metadata(video.flow_folder, video.name)
         for video in dataset.videos
     }
     foreign_files = _collect_files_by_video([v for v in dataset.videos if records[v.name] is None])

@@ -2,7 +2,7 @@
 
 The *record* is the form on disk: a `derived.Record` with `settings` and `inputs` (hashes of the
 frames). The *metadata* is the flat dict, a `FlowMetadata`, that the entry point
-`read_flow_metadata` makes of a record. `get_details` gives the record's third section, `made`.
+`read_metadata` makes of a record. `get_details` gives the record's third section, `made`.
 """
 
 import hashlib
@@ -86,7 +86,7 @@ def add_fingerprint(settings: Mapping[str, Any]) -> dict[str, Any]:
     return {**settings, "fingerprint": hash_settings(settings)}
 
 
-def read_flow_metadata(folder: Path | str, video: str = "") -> FlowMetadata | None:
+def read_metadata(folder: Path | str, video: str = "") -> FlowMetadata | None:
     """Return the metadata of the flow in a folder or URL, or None without flow.
 
     Its `source` has the digest of every source frame. `video` names the one to read in a local
@@ -106,13 +106,7 @@ def read_flow_metadata(folder: Path | str, video: str = "") -> FlowMetadata | No
         raise DataError(f"{folder}: not a flow record ({error}). Delete {folder}.") from error
 
 
-def read_metadata(folder: Path | str, video: str = "") -> dict[str, Any] | None:
-    """Return `read_flow_metadata` as an untyped dict, as manifests and stores hold it."""
-    metadata = read_flow_metadata(folder, video)
-    return None if metadata is None else dict(metadata)
-
-
-def read_metadata_of_image(flow_image: Path) -> dict[str, Any] | None:
+def read_metadata_of_image(flow_image: Path) -> FlowMetadata | None:
     """Return the metadata of the flow.json next to a flow image, following links; else None."""
     # resolve() would raise for circular links
     for file in (flow_image, Path(os.path.realpath(flow_image))):

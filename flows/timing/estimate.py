@@ -168,7 +168,7 @@ def _complete_weights_hash(
         return
     for video in dataset.videos:
         for output in list_outputs(video, fingerprint, options):
-            metadata = record.read_flow_metadata(output.folder, output.shared_video_name) or {}
+            metadata = record.read_metadata(output.folder, output.shared_video_name) or {}
             recorded_engine = metadata.get("engine", {})
             digest = str(recorded_engine.get("weights_sha256"))
             if not digest.startswith(prefix):

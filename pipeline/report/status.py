@@ -197,7 +197,7 @@ def _read_flow_records(
     flows: dict[str, list[FlowMetadata]] = {}
     for name, candidates in locations.items():
         for flow_dir, video in candidates:
-            record = flow_record.read_flow_metadata(flow_dir, video)
+            record = flow_record.read_metadata(flow_dir, video)
             if record and record.get("format") == FLOW_FORMATS[name].description:
                 flows.setdefault(name, []).append(record)
     return flows

@@ -248,7 +248,7 @@ def _trace_store(path: Path) -> Iterator[Step]:
 
 def _trace_flow(folder: Path) -> Step:
     """Return the step of a flow folder, with a fault if its frames have changed."""
-    record = flow_record.read_flow_metadata(folder) or {}
+    record = flow_record.read_metadata(folder) or {}
     recorded_digests = record.get("source", {})
     fault = None
     frame_dir = folders.find_frame_folder(folder.parent)

@@ -78,7 +78,7 @@ def find_videos(root: Path, reporter: Reporter) -> dict[str, FlowFolder]:
     first_image = None
     for folder in _walk_folders(root, set()):
         if fields := _list_fields(folder):
-            flow = FlowFolder(folder, fields, flow_record.read_flow_metadata(folder) or {})
+            flow = FlowFolder(folder, fields, flow_record.read_metadata(folder) or {})
             candidates.setdefault(_name_video(root, folder), []).append(flow)
         elif first_image is None:
             first_image = min(folders.list_images(folder), default=None)

@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from itertools import groupby, takewhile
 from pathlib import Path
-from typing import Any
+from typing import TypedDict
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import shell
@@ -30,8 +30,15 @@ _HEAD_BYTES = 2**15
 _MANIFEST_COMMAND = ["vsodpipe", "manifest"]
 
 
-ManifestHead = dict[str, Any]
-"""The unvalidated fields before `datasets`: version, name, root, store, made_by, converted_by."""
+class ManifestHead(TypedDict, total=False):
+    """The fields of a manifest before `datasets`, not validated; see `manifest.schema`."""
+
+    version: int
+    name: str
+    root: str
+    store: str
+    made_by: str
+    converted_by: str
 
 
 def read_head(file: Path) -> ManifestHead:

@@ -63,7 +63,7 @@ def _choose_file(name: str, root: str) -> Path:
     return next(file for file in files if not file.exists() or _read_head(file).get("root") == root)
 
 
-def _read_head(file: Path) -> dict[str, Any]:
+def _read_head(file: Path) -> manifest_commands.ManifestHead:
     """Return the fields before `datasets`; empty unless `write_manifest` wrote the file."""
     head = manifest_commands.read_head(file)
     return head if "store" in head and "made_by" not in head else {}

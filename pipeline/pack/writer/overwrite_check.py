@@ -16,7 +16,6 @@ from typing import Any
 
 from vsodpipe.arrays import SOFT_MASKS, Array, find_array, get_array
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.removal import Removal as Removal
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.pack.source import PackVideo
 from vsodpipe.pack.writer.layout import ShardLayout

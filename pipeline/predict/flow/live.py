@@ -108,7 +108,7 @@ class VideoFlowStream:
         video = source.video
         if flow.options.is_flow_image and not self._has_backward and (video.file or video.frames):
             output = flow.describe_output(video)
-            record = flow_record.read_flow_metadata(output.folder, output.shared_video_name)
+            record = flow_record.read_metadata(output.folder, output.shared_video_name)
             if record is not None and record["fingerprint"] == output.metadata["fingerprint"]:
                 is_whole = flow_video.is_done(video, output)
                 self._folder = output.folder if is_whole and source.is_original() else None

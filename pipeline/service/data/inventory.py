@@ -262,13 +262,13 @@ def _list_subfolders(folder: Path) -> list[str]:
 
 def _identify_flow(folder: Path, video: str = "") -> tuple[str, str] | None:
     """Return fingerprint and engine of a flow folder; for still images, those of the first one."""
-    record = flow_record.read_flow_metadata(folder, video)
+    record = flow_record.read_metadata(folder, video)
     if (
         record is None
         and not video
         and (first := next(filter(Path.is_dir, folder.iterdir()), None))
     ):
-        record = flow_record.read_flow_metadata(first)
+        record = flow_record.read_metadata(first)
     return (str(record["fingerprint"]), store_contents.name_engine(record)) if record else None
 
 

@@ -15,11 +15,11 @@ from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.datasets.naming import folders
+from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io.files import remove, remove_atomically, write_bytes
 from vsodpipe.manifest import schema
 from vsodpipe.manifest.schema import CompactSplit, Outline, Split, Video
-from vsodpipe.pack.writer import overwrite_check
 from vsodpipe.provenance.records.source_list import find_origin
 from vsodpipe.resolve.compact import locate_store
 from vsodpipe.resolve.stores import describe_videos
@@ -62,7 +62,7 @@ def plan_removal(dataset: str, upload: str, settings: Settings) -> UploadRemoval
     masks = _list_masks(folder, upload, video.masks if video else ())
     if store is None or video is None:
         return UploadRemoval(dataset, upload, masks)
-    is_removed = overwrite_check.Removal([video.name]).is_removed
+    is_removed = Removal([video.name]).is_removed
     if others := [name for name in store.videos if name != video.name and is_removed(name)]:
         raise UsageError(
             f"{upload}: the * in its name would also remove {few(others)}. Leave it out with a "

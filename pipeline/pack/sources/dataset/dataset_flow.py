@@ -49,7 +49,7 @@ class FlowInFormat:
 
     format_name: str
     """The name of the file format, a key of `FLOW_FORMATS`."""
-    records: list[dict[str, Any]]
+    records: list[flow_record.FlowMetadata]
     """The flow.json of each video that has one."""
 
 
@@ -70,7 +70,7 @@ class DatasetFlow:
         self._videos = dataset.videos
 
     @cached_property
-    def _first_record(self) -> dict[str, Any] | None:
+    def _first_record(self) -> flow_record.FlowMetadata | None:
         """The flow.json of the first video that has one, which stands for all; else None."""
         files = self._find_files((*IMAGE_FORMATS, *VECTOR_FORMATS))
         return files.records[0] if files else None
