@@ -433,7 +433,7 @@ def pack(
         direction: both: also store backward flow, as vectors (default: forward).
         occlusion: Also store occlusion masks (forward-backward consistency).
         masks: Folder, archive or URL with a folder of masks for each video, the export of a
-            labelling tool, or a pattern such as 'gt/{video}_{frame+1}.png'.
+            labelling tool, a pattern such as 'gt/{video}_{frame+1}.png', or none.
         masks_as: What counts as foreground in the masks (default: detected).
         map: Add maps of your own as the key NAME; or a list. NAME:ROLE sets the role: image, mask,
             labels, scalar, float or float3 (default: detected). FOLDER may be a pattern.

@@ -135,7 +135,7 @@ MasksOption = Annotated[
     Option(
         metavar="PATH",
         help="Folder, archive or URL with a folder of masks for each video, the export of a "
-        "labelling tool, or a pattern such as 'gt/{video}_{frame+1}.png'.",
+        "labelling tool, a pattern such as 'gt/{video}_{frame+1}.png', or none.",
         rich_help_panel=VIDEO_SECTION,
     ),
 ]

@@ -40,7 +40,8 @@ def write_store(
 
             - `img`: uint8 RGB (H, W, 3).
             - `gt`, `ignore`: bool, or 0 and 1, (H, W). By default, `gt` is `object_ids > 0`.
-            - `object_ids`: integers (H, W), with 0 as the background.
+            - `object_ids`: integers (H, W), with 0 as the background. If some videos have them,
+              the foreground of a video with only `gt` gets the ID 1.
             - `flow`: (u, v) to the next frame in pixels, (H, W, 2), for every frame.
             - `depth`: uint8 (H, W). `thermal`: uint8 (H, W, 3).
             - `KEY:ROLE`, such as `edge:mask`: a map of your own. The role `image` is like `img`,
