@@ -7,7 +7,7 @@ python examples/propagate_objects.py objects.zarr
 import sys
 
 import torch
-from torch import nn
+from torch import Tensor, nn
 
 import vsodpipe as vp
 
@@ -17,7 +17,7 @@ optimiser = torch.optim.Adam(network.parameters(), lr=3e-3)
 criterion = nn.BCEWithLogitsLoss(pos_weight=torch.tensor(4.0))  # or small objects fade away
 
 
-def propagate(masks, before, img, flow):
+def propagate(masks: Tensor, before: Tensor, img: Tensor, flow: Tensor) -> Tensor:
     """Return the logits of the N objects of `masks`, (N, 1, H, W), in the following frame `img`."""
     warped = vp.warp(masks, flow.expand(len(masks), -1, -1, -1))
     change = (img - vp.warp(before[None], flow[None])).expand(len(masks), -1, -1, -1)
@@ -26,6 +26,7 @@ def propagate(masks, before, img, flow):
 
 
 def pair_with_growing_gap(anchor, rng):
+    """Return the anchor and a later annotated frame; the largest gap grows with each epoch."""
     later = [frame for frame in anchor.annotated if frame > anchor.frame] or [anchor.frame]
     return [anchor.frame, rng.choice(later[: 1 + anchor.epoch])]
 
