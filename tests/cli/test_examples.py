@@ -5,6 +5,7 @@ import runpy
 import socket
 import subprocess
 import sys
+import tomllib
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -62,6 +63,21 @@ def test_the_recipe_has_two_stages_of_one_full_network() -> None:
     first, second = (without_backbone_weights(stage.network) for stage in stages)
     assert first == second and first.backbone == "convnext_tiny.fb_in1k"
     assert first.use_prop and first.use_refine and first.use_codga
+
+
+@pytest.mark.parametrize(
+    "path", sorted((ROOT / "examples").glob("*_short.toml")), ids=lambda p: p.stem
+)
+def test_a_short_recipe_keeps_the_published_width_and_losses(path: Path) -> None:
+    network = path.stem.removesuffix("_short")
+    names = list(tomllib.loads(path.read_text(encoding="utf-8")))
+    short = choose_stages(network, names, [], None, path)
+    published = choose_stages(network, names, [], None, None)
+    assert [stage.name for stage in short] == names
+    for ours, theirs in zip(short, published, strict=True):
+        assert without_backbone_weights(ours.network) == without_backbone_weights(theirs.network)
+        assert ours.loss_weights == theirs.loss_weights
+    assert f"({path.name})" in (ROOT / "examples/README.md").read_text(encoding="utf-8")
 
 
 @pytest.mark.slow
