@@ -54,6 +54,17 @@ def check_transfers(job: Job) -> None:
             )
 
 
+def warn_of_dropped_init(job: Job, warn: Callable[[str], None]) -> None:
+    """Warn if a later stage starts from scratch, and so drops weights of `--init`."""
+    restarting = [stage.name for stage in job.stages[1:] if stage.from_scratch]
+    if job.init and restarting and job.ranks.is_main:
+        warn(
+            f"--init applies to stage {job.stages[0].name}, but stage {restarting[0]} starts "
+            "again without those weights. To fine-tune all of them, run only the last stage: "
+            f"--stage {job.stages[-1].name}"
+        )
+
+
 def initialise_network(job: Job, stage_index: int, previous_weights: StateDict | None) -> nn.Module:
     """Return the network of a stage with its initial weights.
 

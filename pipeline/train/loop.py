@@ -76,6 +76,7 @@ def _prepare_and_train(job: Job, reporter: Reporter, resume: bool) -> Path:
             return job.last
     else:
         data_report.report_missing_datasets(job, data, reporter)
+        initial_weights.warn_of_dropped_init(job, reporter.warn)
         _propose_tf32(job, reporter)
 
     # Load the weights before packing any store, so that missing weights leave no files.

@@ -124,6 +124,52 @@ def test_the_stages_start_with_the_right_weights(source: Source, tmp_path: Path)
     assert all(bool((value == 1).all()) for value in begun.values())
 
 
+@pytest.mark.usefixtures("built")
+@pytest.mark.parametrize("chain", ["CHAIN", "CPU_CHAIN"])
+@pytest.mark.parametrize(
+    ("stage_by_file", "repeats", "expected"),
+    [
+        pytest.param({0: 0, 1: 1, 2: 2, "last": 2}, 1, {2}, id="finished"),
+        pytest.param({0: 0, 1: 1, "last": 2}, 1, {2}, id="interrupted in the last stage"),
+        pytest.param({2: 2, "last": 2}, 1, {2}, id="only the last stage"),
+        pytest.param({0: 0, 1: 1, "last": 1}, 1, {0, 1}, id="only pretrained"),
+        pytest.param({0: 0, 1: 1, 2: 2, "last": 2}, 2, {0, 1}, id="named for each stage"),
+    ],
+)
+def test_init_takes_the_result_of_a_run_of_smcf(
+    chain, stage_by_file, repeats, expected, source, tmp_path
+):
+    """The weights of each stage are filled with its index."""
+    smcf = models.load("smcf")
+    chosen = choose_stages("smcf", getattr(smcf, chain), [], "none")
+    network = smcf.build(chosen[0].network)
+    earlier_run = tmp_path / "earlier"
+    for name, index in stage_by_file.items():
+        for tensor in network.state_dict().values():
+            tensor.fill_(index)
+        stem = name if name == "last" else chosen[name].name
+        file = earlier_run / "checkpoints" / f"{stem}.pt"
+        checkpoint.save(file, "smcf", chosen[index], network, {}, {})
+    tuning = Job("smcf", source, chosen[2:], tmp_path / "new", "cpu", 0)
+    tuning = replace(tuning, init=(earlier_run,) * repeats)
+    begun = initial_weights.initialise_network(tuning, 0, None).state_dict()
+    assert {int(tensor.max()) for tensor in begun.values()} == expected
+
+
+@pytest.mark.usefixtures("built")
+def test_init_warns_if_a_later_stage_drops_its_weights(source, tmp_path, capsys):
+    first = job("smcf", source, tmp_path / "first", "network.group=2", "epochs=1", "scales=[1.0]")
+    quiet = Reporter(quiet=True)
+    train_loop.train(first, quiet)
+    tuning = replace(first, init=(first.run,), stages=first.stages[2:], run=tmp_path / "tuned")
+    train_loop.train(tuning, quiet)
+    assert "--init" not in capsys.readouterr().err
+    train_loop.train(replace(first, init=(first.run,), run=tmp_path / "again"), quiet)
+    warning = " ".join(capsys.readouterr().err.split())
+    assert "stage pretrain_flow starts again without those weights" in warning
+    assert "--stage finetune" in warning
+
+
 @pytest.mark.slow
 @pytest.mark.usefixtures("built")
 def test_still_images_train_ianet_with_zero_flow(

@@ -136,13 +136,15 @@ def locate_initial_weights(job: Job) -> list[Path]:
 
     Usually there is one. If the first stage merges several stages (`init_from`), the user gives a
     path for each in order, one run folder with all of them, or one checkpoint of the stage itself.
+    A run folder that has trained the stage itself stands for its result, as for any other stage.
 
     Raises UsageError for any other number of paths, and WeightsError for a missing file.
     """
     init_stages = job.stages[0].init_from
     paths = job.init
-    if len(paths) == 1 and paths[0].is_dir():
-        paths *= max(1, len(init_stages))  # the same run folder for each stage
+    is_one_run = len(paths) == 1 and paths[0].is_dir()
+    if init_stages and is_one_run and not _has_trained_stage(paths[0], job.stages[0].name):
+        paths *= len(init_stages)  # the same run folder for each stage
     if len(paths) > 1 and len(paths) != len(init_stages):
         needs = f"needs {', '.join(init_stages)}" if init_stages else "takes one"
         raise UsageError(f"--init: got {len(paths)}, but stage {job.stages[0].name} {needs}.")
@@ -153,6 +155,14 @@ def locate_initial_weights(job: Job) -> list[Path]:
         file = path / "checkpoints" / f"{stage_name}.pt" if path.is_dir() else path
         files.append(checkpoint.locate(file))
     return files
+
+
+def _has_trained_stage(run: Path, stage_name: str) -> bool:
+    """Return whether `run` has finished a stage, or was interrupted within that stage."""
+    if (run / "checkpoints" / f"{stage_name}.pt").is_file():
+        return True
+    last = run / "checkpoints" / "last.pt"
+    return last.is_file() and checkpoint.read_without_code(last).stage.name == stage_name
 
 
 def hash_file(file: Path) -> str:
