@@ -65,11 +65,15 @@ def test_the_recipe_has_two_stages_of_one_full_network() -> None:
     assert first.use_prop and first.use_refine and first.use_codga
 
 
-@pytest.mark.parametrize(
-    "path", sorted((ROOT / "examples").glob("*_short.toml")), ids=lambda p: p.stem
-)
+SHORT_RECIPES = {
+    *(ROOT / "examples").glob("*_short.toml"),
+    *(ROOT / "examples").glob("smcf_*.toml"),
+}
+
+
+@pytest.mark.parametrize("path", sorted(SHORT_RECIPES), ids=lambda p: p.stem)
 def test_a_short_recipe_keeps_the_published_width_and_losses(path: Path) -> None:
-    network = path.stem.removesuffix("_short")
+    network = path.stem.partition("_")[0]
     names = list(tomllib.loads(path.read_text(encoding="utf-8")))
     short = choose_stages(network, names, [], None, path)
     published = choose_stages(network, names, [], None, None)
