@@ -43,11 +43,17 @@ def test_init_names_the_earlier_stages_in_order_or_the_stage_itself(make_job, fi
         return network.body.weight[:8:4, 0, 0, 0].tolist()
 
     debug, other, wide = files.values()
-    assert start_from(tmp_path) == start_from(debug, other) == [1, 2]
-    assert start_from(wide) == [3, 3]
+    assert start_from(tmp_path, tmp_path) == start_from(debug, other) == [1, 2]
+    assert start_from(tmp_path) == start_from(wide) == [3, 3]
     for wrong in ([other, debug], [debug], [debug, other, wide]):
         with pytest.raises(UsageError, match="stage wide needs debug, other"):
             start_from(*wrong)
+    best = wide.with_name("wide-best.pt")
+    best.write_bytes(wide.read_bytes())
+    assert run_provenance.locate_initial_weights(make_job("wide", init=[tmp_path])) == [best]
+    best.unlink()
+    wide.unlink()
+    assert start_from(tmp_path) == [1, 2]
 
 
 def test_the_frozen_encoder_is_built_with_the_weights_of_its_stage(make_job, files, monkeypatch):
@@ -96,11 +102,13 @@ def test_initial_weights_are_compared_by_content_or_else_by_name(make_job, files
             make_job("wide", init=init), tmp_path
         )
 
-    debug, other, _ = files.values()
+    debug, other, wide = files.values()
     noted = [
         {"file": str(file), "sha256": run_provenance.hash_file(file)} for file in (debug, other)
     ]
     (tmp_path / "run.json").write_text(json.dumps({"initial_weights": noted}))
+    assert not is_same(tmp_path), "the folder stands for the checkpoint of stage wide"
+    wide.unlink()
     assert is_same(tmp_path) and not is_same(other, debug) and not is_same()
     moved = other.rename(tmp_path / "moved.pt")
     assert is_same(debug, moved) and is_same(debug, other)

@@ -142,8 +142,9 @@ def locate_initial_weights(job: Job) -> list[Path]:
     """
     init_stages = job.stages[0].init_from
     paths = job.init
-    is_one_run = len(paths) == 1 and paths[0].is_dir()
-    if init_stages and is_one_run and not _has_trained_stage(paths[0], job.stages[0].name):
+    if init_stages and len(paths) == 1 and paths[0].is_dir():
+        if result := _find_result_of_stage(paths[0], job.stages[0].name):
+            return [result]
         paths *= len(init_stages)  # the same run folder for each stage
     if len(paths) > 1 and len(paths) != len(init_stages):
         needs = f"needs {', '.join(init_stages)}" if init_stages else "takes one"
@@ -157,12 +158,16 @@ def locate_initial_weights(job: Job) -> list[Path]:
     return files
 
 
-def _has_trained_stage(run: Path, stage_name: str) -> bool:
-    """Return whether `run` has finished a stage, or was interrupted within that stage."""
-    if (run / "checkpoints" / f"{stage_name}.pt").is_file():
-        return True
-    last = run / "checkpoints" / "last.pt"
-    return last.is_file() and checkpoint.read_without_code(last).stage.name == stage_name
+def _find_result_of_stage(run: Path, stage_name: str) -> Path | None:
+    """Return the best checkpoint of a stage in `run`, else its latest; None before that stage."""
+    folder = run / "checkpoints"
+    for file in (folder / f"{stage_name}-best.pt", folder / f"{stage_name}.pt"):
+        if file.is_file():
+            return file
+    last = folder / "last.pt"  # the run may have been interrupted within the stage
+    if last.is_file() and checkpoint.read_without_code(last).stage.name == stage_name:
+        return last
+    return None
 
 
 def hash_file(file: Path) -> str:
