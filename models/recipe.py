@@ -359,10 +359,10 @@ class Stage:
     """For multi-GPU training (DDP) of a network in which some parameters get no gradient."""
     ema: float = 0.0
     """Decay of the exponential moving average (EMA) of the weights; 0: off. It warms up as
-    (1 + n) / (10 + n) at step n. Batch norm statistics are those of the last step."""
+    (1 + n) / (10 + n) at step n. The running statistics of batch norm are copied, not averaged."""
     ema_from_start: bool = False
-    """No warm-up of the EMA decay, so that the initial weights keep a share in the average. Batch
-    norm statistics are then averaged too, which steadies them after small batches."""
+    """No warm-up of the EMA decay, so that the initial weights keep a share in the average. The
+    running statistics of batch norm are then averaged too, which reduces their noise."""
     from_scratch: bool = False
     """Start from random weights instead of those of the previous stage."""
     init_from: tuple[str, ...] = ()
