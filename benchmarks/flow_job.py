@@ -25,7 +25,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.compute import video_plan as flow_video
-from vsodpipe.flows.output.formats import JPEG_QUALITY
+from vsodpipe.flows.flow_options import JPEG_QUALITY
 from vsodpipe.io import images as io_images
 from vsodpipe.runtime.progress import Reporter
 

@@ -1,15 +1,53 @@
-"""The options that decide which flow is computed and how it is stored."""
+"""The options that decide which flow is computed, and the file formats in which it is stored."""
 
 from dataclasses import dataclass
-from typing import get_args
+from typing import Literal, get_args
 
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.flows import DIRECTIONS
-from vsodpipe.flows.compute import pairs as flow_pairs
-from vsodpipe.flows.output.formats import FLOW_FORMATS, OCCLUSION
 
+JPEG_QUALITY = 95
 VECTORS = "vectors"
 """What users call the format that has the key `raw`."""
+
+Tail = Literal["backward", "repeat", "zero", "none"]
+Way = Literal["forward", "backward"]
+
+
+@dataclass(frozen=True)
+class FlowFormat:
+    """Name and location of a file format."""
+
+    folder_suffix: str
+    """Suffix of the FLOW folder; empty for flow images."""
+    extension: str
+    """File extension; empty if all frames are in one store."""
+    description: str
+    """The description of the format that is saved in flow.json."""
+
+    @property
+    def is_flow_image(self) -> bool:
+        """Whether the format stores flow images, not vectors."""
+        return not self.folder_suffix
+
+
+FLOW_FORMATS = {
+    "jpg": FlowFormat("", ".jpg", f"jpeg {JPEG_QUALITY} 4:4:4"),
+    "png": FlowFormat("", ".png", "png"),
+    "flo": FlowFormat("_FLO", ".flo", "flo float32"),
+    "kitti": FlowFormat("_KITTI", ".png", "kitti png 16 bit, 1/64 px"),
+    "raw": FlowFormat("_RAW", "", "zarr int16, 1/64 px"),
+}
+"""The formats of flow."""
+
+SIXTEEN_BIT_FORMATS = ("kitti", "raw")
+"""The formats that hold motion only up to 512 px."""
+OCCLUSION = "occlusion"
+OUTPUT_FORMATS = {
+    **FLOW_FORMATS,
+    OCCLUSION: FlowFormat("_OCCLUSION", ".png", "occlusion png, 255 = occluded"),
+}
+"""Everything that `vsodpipe flow` can write."""
 
 
 def get_display_name(key: str) -> str:
@@ -21,7 +59,7 @@ def get_display_name(key: str) -> str:
 class FlowOptions:
     """What to compute and how to write it. Raises UsageError for invalid values."""
 
-    tail: flow_pairs.Tail = "backward"
+    tail: Tail = "backward"
     """Flow of frames that have no target frame: `backward` (to the previous frame), `repeat`
     (the nearest flow), `zero` or `none`."""
     colour: str = "frame"
@@ -40,8 +78,8 @@ class FlowOptions:
         object.__setattr__(self, "formats", keys)
         names = [get_display_name(form) for form in keys]
         known_names = [get_display_name(form) for form in FLOW_FORMATS]
-        if self.tail not in get_args(flow_pairs.Tail):
-            raise unknown("tail rule", self.tail, get_args(flow_pairs.Tail))
+        if self.tail not in get_args(Tail):
+            raise unknown("tail rule", self.tail, get_args(Tail))
         if self.direction not in DIRECTIONS:
             raise unknown("flow direction", self.direction, DIRECTIONS)
         for name in names:
@@ -88,7 +126,7 @@ class FlowOptions:
         return (*forms, OCCLUSION) if self.occlusion else tuple(forms)
 
     @property
-    def directions(self) -> tuple[flow_pairs.Way, ...]:
+    def directions(self) -> tuple[Way, ...]:
         """The directions to compute."""
-        ways: tuple[flow_pairs.Way, ...] = get_args(flow_pairs.Way)
+        ways: tuple[Way, ...] = get_args(Way)
         return tuple(way for way in ways if self.direction in (way, "both"))

@@ -18,8 +18,7 @@ from vsodpipe.datasets.naming import flat, folders, frame_names
 from vsodpipe.errors import DataError, UsageError, check_suffix
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute.video_plan import list_outputs
-from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.flows.output.formats import OUTPUT_FORMATS
+from vsodpipe.flows.flow_options import OUTPUT_FORMATS, FlowOptions
 from vsodpipe.io import contact_sheet, images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import replace_atomically

@@ -7,30 +7,48 @@ frames without a target frame, such as the last frame.
 """
 
 import math
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain, groupby
+from pathlib import Path
 
+from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import VideoFiles
-from vsodpipe.errors import VsodpipeError
+from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.flows import Engine, IterationTally, shots
 from vsodpipe.flows.colour import measure_largest_motion
 from vsodpipe.flows.compute import pairs as flow_pairs
-from vsodpipe.flows.compute.drafts import OpenOutput, open_drafts
 from vsodpipe.flows.compute.video_plan import (
     FlowTask,
+    Output,
     check_length,
     count_entries,
+    hash_sources,
     index_video_flow_files,
+    is_intact,
 )
 from vsodpipe.flows.engines.resized import unwrap_engine
-from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.flows.output.formats import OCCLUSION, SIXTEEN_BIT_FORMATS, Entry
-from vsodpipe.flows.output.motion_limit import MotionLimiter
-from vsodpipe.flows.records.journal import Checkpoint
-from vsodpipe.flows.records.record import get_details
+from vsodpipe.flows.flow_options import (
+    OCCLUSION,
+    OUTPUT_FORMATS,
+    SIXTEEN_BIT_FORMATS,
+    FlowOptions,
+    Way,
+)
+from vsodpipe.flows.output import shared_folder
+from vsodpipe.flows.output.writers import (
+    Entry,
+    FlowWriter,
+    FrameFileWriter,
+    MotionLimiter,
+    SpoolingWriter,
+)
+from vsodpipe.flows.records.journal import Checkpoint, Journal
+from vsodpipe.flows.records.record import get_details, make_derived_record
+from vsodpipe.io import derived
+from vsodpipe.io.files import remove
 from vsodpipe.io.fingerprints import read_fingerprint
 from vsodpipe.io.images import MAX_PIXELS
 from vsodpipe.io.video.thumbnails import Change
@@ -70,6 +88,25 @@ class WrittenFlow:
     """(flow fields, total iterations) that an iterative engine such as RAFT has computed."""
 
 
+@dataclass(frozen=True)
+class OpenOutput:
+    """An output folder that this process writes."""
+
+    output: Output
+    draft: Path
+    """Where its files are until it is complete."""
+    record: derived.Record
+    journal: Journal
+    writer: FlowWriter
+    start: Checkpoint
+    """The checkpoint that an interrupted run has left; empty for a new folder."""
+
+    def needs(self, result: flow_pairs.FrameFlow) -> bool:
+        """Return whether `result` has to be written to this folder."""
+        is_new = result.pair is None or result.pair >= self.start.pairs
+        return is_new and result.way == self.output.way
+
+
 def compute_video_flow(
     engine: Engine,
     options: FlowOptions,
@@ -80,14 +117,7 @@ def compute_video_flow(
     """Compute the flow of a video once, and write it to all its unfinished folders.
 
     The folders appear when all are complete. A folder that another process is writing is awaited
-    and kept. Decoding, colouring and writing run in separate threads.
-
-    Args:
-        engine: Computes the flow.
-        options: The directions, formats and tail rule.
-        say: Prints notes.
-        task: The video and its folders.
-        advance: Advances the progress bar by one frame.
+    and kept. Decoding, colouring and writing run in separate threads. `advance` counts a frame.
 
     Raises:
         DataError: For corrupt frames, a video too short for the tail rule, or NaN in 16-bit flow.
@@ -95,7 +125,7 @@ def compute_video_flow(
         VsodpipeError: If entries are missing at the end.
     """
     with ExitStack() as stack:
-        open_outputs = open_drafts(task.video, options, task.pending_outputs, stack, say)
+        open_outputs = _open_drafts(task.video, options, task.pending_outputs, stack, say)
         if not open_outputs:
             return WrittenFlow(
                 task.entry_count, largest_motion=0.0, still_count=0, was_up_to_date=True
@@ -112,6 +142,83 @@ def compute_video_flow(
         for folder in open_outputs:
             _complete_record(folder, task.video, written_flow)
     return written_flow
+
+
+def _open_drafts(
+    video: VideoFiles,
+    options: FlowOptions,
+    todo: Sequence[Output],
+    stack: ExitStack,
+    say: Callable[[str], None],
+) -> list[OpenOutput]:
+    """Open a draft of each folder still to be written. Closing `stack` publishes the drafts."""
+    source_digests = hash_sources(video)
+    open_outputs = []
+    # in the same order in all processes, or they could deadlock
+    for output in sorted(todo, key=lambda output: output.folder):
+        record = make_derived_record({**output.metadata, "source": source_digests})
+        if options.engine_files:
+            get_details(record)["files"] = options.engine_files
+        hash_inputs = partial(hash_sources, video)
+        is_whole = partial(is_intact, video, output, force=True)
+        record_file = output.record_file
+        if output.shared_video_name:  # all videos have their flow images in one folder
+            draft_context = shared_folder.build_result(
+                record_file, output.shared_video_name, record, hash_inputs, is_whole, say
+            )
+        else:  # with force, since `plan_tasks` has checked the existing flow
+            draft_context = derived.build_result(
+                record_file,
+                record,
+                hash_inputs,
+                force=True,
+                resume=True,
+                is_whole=is_whole,
+                say=say,
+            )
+        draft = stack.enter_context(draft_context)
+        if draft is None:  # the folder is already complete
+            continue
+        stack.enter_context(_remove_unless_resumable(draft))
+        journal = Journal(draft)
+        if damaged_file := journal.restore():
+            say(
+                f"{output.folder}: starting again, as {damaged_file} of the interrupted run is "
+                "damaged."
+            )
+        writer = _create_writer(output, draft, options, journal)
+        if journal.last.pairs:
+            writer.load_state(journal.last.state)
+        open_outputs.append(OpenOutput(output, draft, record, journal, writer, journal.last))
+    return open_outputs
+
+
+def _create_writer(
+    output: Output, draft: Path, options: FlowOptions, journal: Journal
+) -> FlowWriter:
+    form = output.format_name
+    if form == "raw":
+        from vsodpipe.flows.output.raw import RawFlowWriter  # zarr takes half a second to import
+
+        relation = f"t -> t{'+' if output.way == 'forward' else '-'}{options.gap}"
+        return RawFlowWriter(draft, relation, options.tail, journal)
+    if OUTPUT_FORMATS[form].is_flow_image and options.colour == "video":
+        return SpoolingWriter(form, draft, journal)
+    return FrameFileWriter(form, draft, options.parse_radius(), journal)
+
+
+@contextmanager
+def _remove_unless_resumable(folder: Path) -> Iterator[None]:
+    """Delete an unfinished folder after an error before its first checkpoint."""
+    try:
+        yield
+    except DataError:  # `derived.build_result` deletes it
+        raise
+    except BaseException:
+        with suppress(OSError):  # after two Ctrl-C, threads may still write
+            if not (folder / record_files.JOURNAL).exists():
+                remove(folder)
+        raise
 
 
 def _summarise_finished_draft(video: VideoFiles, checkpoint: Checkpoint) -> WrittenFlow:
@@ -227,7 +334,7 @@ class _EntryWriter:
         video: VideoFiles,
         options: FlowOptions,
         open_outputs: Sequence[OpenOutput],
-        counted_way: flow_pairs.Way,
+        counted_way: Way,
     ) -> None:
         self._video = video
         self._options = options

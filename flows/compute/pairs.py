@@ -13,22 +13,21 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from itertools import chain, islice
-from typing import Any, Literal
+from typing import Any
 
 import numpy as np
 
 from vsodpipe.flows import Engine, Flow, Image
 from vsodpipe.flows.engines.resized import bypass_upscaling, unwrap_engine
+from vsodpipe.flows.flow_options import Tail, Way
 from vsodpipe.flows.interface import validate_frames
 from vsodpipe.runtime.background import map_ahead
 from vsodpipe.runtime.cores import choose_threads
 
-Tail = Literal["backward", "repeat", "zero", "none"]
-Way = Literal["forward", "backward"]
-_FlowAndReverse = tuple[Flow, Flow | None]
-
 PAIR_BYTES_PER_PIXEL = 22
 """Memory of a pair of frames and its flow in both directions, besides that of the engine."""
+
+_FlowAndReverse = tuple[Flow, Flow | None]
 
 
 @dataclass(frozen=True)

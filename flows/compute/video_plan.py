@@ -18,13 +18,12 @@ from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute import pairs as flow_pairs
-from vsodpipe.flows.flow_options import FlowOptions
+from vsodpipe.flows.files import read_flo, read_kitti
+from vsodpipe.flows.flow_options import OUTPUT_FORMATS, FlowOptions, Way
 from vsodpipe.flows.output import shared_folder
-from vsodpipe.flows.output.formats import OUTPUT_FORMATS
-from vsodpipe.flows.records import integrity
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowMetadata, FlowSettings
-from vsodpipe.io import derived
+from vsodpipe.io import derived, images
 from vsodpipe.io import video as video_files
 from vsodpipe.io.files import is_being_made
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints, read_fingerprint
@@ -35,7 +34,7 @@ class Output:
     """One flow folder of a video: one format and direction, with its record."""
 
     format_name: str
-    way: flow_pairs.Way
+    way: Way
     folder: Path
     metadata: FlowMetadata
     shared_video_name: str = ""
@@ -58,6 +57,36 @@ class FlowTask:
     """The outputs that still have to be written."""
     entry_count: int
     """The number of flow fields per folder; only an estimate for a video file."""
+
+
+def plan_tasks(
+    dataset: Dataset,
+    engine: Engine,
+    options: FlowOptions,
+    *,
+    force: bool,
+    say: Callable[[str], None] = lambda _: None,
+) -> list[FlowTask]:
+    """Return the tasks of all videos; see `job.compute_dataset_flow` for the errors.
+
+    `say` is called with the reason when existing flow is computed again.
+    """
+    tasks = []
+    for video, digests_by_name in zip(
+        dataset.videos, hash_all_sources(dataset.videos), strict=True
+    ):
+        all_outputs = list_outputs(video, engine.fingerprint, options)
+        is_complete = partial(is_done, video, force=force, made_from=digests_by_name, say=say)
+        todo = tuple(
+            output for output in all_outputs if not is_complete(output) or _has_leftovers(output)
+        )
+        frame_count = video_files.length(video.file) if video.file else len(video.frames)
+        tasks.append(FlowTask(video, all_outputs, todo, count_entries(frame_count, options)))
+    for task in tasks:
+        # The length of a video file is only known once it has been read.
+        if task.pending_outputs and task.video.file is None:
+            check_length(task.video, len(task.video.frames), options)
+    return tasks
 
 
 def list_outputs(
@@ -148,36 +177,6 @@ def hash_sources(video: VideoFiles) -> dict[str, str]:
     return hash_all_sources([video])[0]
 
 
-def plan_tasks(
-    dataset: Dataset,
-    engine: Engine,
-    options: FlowOptions,
-    *,
-    force: bool,
-    say: Callable[[str], None] = lambda _: None,
-) -> list[FlowTask]:
-    """Return the tasks of all videos; see `job.compute_dataset_flow` for the errors.
-
-    `say` is called with the reason when existing flow is computed again.
-    """
-    tasks = []
-    for video, digests_by_name in zip(
-        dataset.videos, hash_all_sources(dataset.videos), strict=True
-    ):
-        all_outputs = list_outputs(video, engine.fingerprint, options)
-        is_complete = partial(is_done, video, force=force, made_from=digests_by_name, say=say)
-        todo = tuple(
-            output for output in all_outputs if not is_complete(output) or _has_leftovers(output)
-        )
-        frame_count = video_files.length(video.file) if video.file else len(video.frames)
-        tasks.append(FlowTask(video, all_outputs, todo, count_entries(frame_count, options)))
-    for task in tasks:
-        # The length of a video file is only known once it has been read.
-        if task.pending_outputs and task.video.file is None:
-            check_length(task.video, len(task.video.frames), options)
-    return tasks
-
-
 def _has_leftovers(output: Output) -> bool:
     """Return whether a killed run has completed an output, but left its temporary files."""
     path = output.record_file if output.shared_video_name else output.folder
@@ -194,12 +193,8 @@ def is_done(
 ) -> bool:
     """Return whether the folder of `output` has complete flow of the current frames.
 
-    Args:
-        video: The video.
-        output: The folder and its requested settings.
-        force: Whether flow with other settings gives False instead of a DataError.
-        made_from: The result of `hash_sources`, if already known.
-        say: Prints why existing flow is not reused.
+    Flow with other settings raises DataError, or gives False with `force`. `made_from` is the
+    result of `hash_sources`, if already known. `say` prints why existing flow is not reused.
     """
     made_from = hash_sources(video) if made_from is None else made_from
     if output.shared_video_name and not output.record_file.is_file():
@@ -234,20 +229,31 @@ def is_intact(
     recorded_hash = flow_record.get_details(record).get("content")
     if recorded_hash is None:  # the record has no hash of the files
         if force or any(file.stat().st_size == 0 for file in files.values()):
-            return integrity.is_decodable(output.folder, output.format_name, files)
+            return _is_decodable(output.folder, output.format_name, files)
         return True
     if force:
         return read_fingerprint(files) == recorded_hash
     if compute_fingerprints([files]) != [recorded_hash]:
-        if not integrity.is_decodable(output.folder, output.format_name, files):
+        if not _is_decodable(output.folder, output.format_name, files):
             return False
         say(f"note: the flow of {video.name} was edited or damaged; --force computes it again.")
     return True
 
 
 def index_video_flow_files(video: VideoFiles, form: str, folder: Path) -> dict[str, Path]:
-    """Return the files that `folder` has of the flow of `video`, by name."""
-    return integrity.index_flow_files(folder, form, [frame.name for frame in video.frames])
+    """Return the existing flow files of a video, by their path relative to `folder`.
+
+    A video file has no frame names, so all its numbered files are listed. The format "raw" is
+    a zarr store, of which all files but hidden ones are listed.
+    """
+    suffix = OUTPUT_FORMATS[form].extension
+    if form == "raw":
+        paths = list(folder.glob("*.zarr/**/[!.]*"))
+    elif video.frames:
+        paths = [folder / f"{frame.name}{suffix}" for frame in video.frames]
+    else:
+        paths = list(folder.glob(f"[0-9]*{suffix}"))
+    return {path.relative_to(folder).as_posix(): path for path in paths if path.is_file()}
 
 
 def _has_all_entries(video: VideoFiles, output: Output, record: derived.Record) -> bool:
@@ -265,3 +271,25 @@ def _has_all_entries(video: VideoFiles, output: Output, record: derived.Record) 
         len(video.frames), output.way, output.metadata["gap"], output.metadata["tail"]
     )
     return {frame.name for frame in video.frames[first:last]} <= stems
+
+
+def _is_decodable(folder: Path, form: str, files: Mapping[str, Path]) -> bool:
+    """Return whether all flow in these `files` of a folder can be read."""
+    try:
+        if form == "raw" and files:
+            from vsodpipe.flows.output import raw  # zarr takes half a second to import
+
+            names, array = raw.open_raw_flow(folder)
+            for number in range(len(names)):
+                raw.read_entry(folder, array, number)
+        else:
+            for file in files.values():
+                if form == "flo":
+                    read_flo(file)
+                elif form == "kitti":
+                    read_kitti(file)
+                else:
+                    images.read_image(file)
+    except DataError:
+        return False
+    return True

@@ -1,4 +1,4 @@
 """The file formats that `vsodpipe flow` writes.
 
-Read `formats` first, then `writers`.
+Read `writers` first.
 """

@@ -22,7 +22,7 @@ from zarr.codecs import BloscCodec
 
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS, quantise_flow
-from vsodpipe.flows.output.formats import Entry, FlowWriter
+from vsodpipe.flows.output.writers import Entry, FlowWriter
 from vsodpipe.flows.records.journal import Journal
 from vsodpipe.io import numpy_files
 from vsodpipe.io.images import MAX_PIXELS

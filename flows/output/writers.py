@@ -1,52 +1,76 @@
-"""The writers of flow formats with one file per frame, and `create_writer` for all formats."""
+"""Write the flow of a video in one format: the interface, and the formats with a file per frame.
 
+`raw.py` has the writer of zarr. The two 16-bit formats get their flow through a `MotionLimiter`.
+"""
+
+from abc import ABC, abstractmethod
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
+from vsodpipe.errors import counted
 from vsodpipe.flows import Flow
 from vsodpipe.flows.colour import flow_to_picture
-from vsodpipe.flows.files import write_flo, write_kitti
+from vsodpipe.flows.files import STEPS, write_flo, write_kitti
+from vsodpipe.flows.flow_options import (
+    JPEG_QUALITY,
+    OCCLUSION,
+    OUTPUT_FORMATS,
+)
 from vsodpipe.flows.occlusion import find_occlusion
-from vsodpipe.flows.output.formats import JPEG_QUALITY, OCCLUSION, OUTPUT_FORMATS, Entry, FlowWriter
 from vsodpipe.flows.records.journal import Journal
 from vsodpipe.io import images, numpy_files
+from vsodpipe.runtime import cluster
 from vsodpipe.runtime.background import Submit
 
-
-def create_writer(
-    form: str,
-    folder: Path,
-    colour: str,
-    radius: float | None,
-    relation: str,
-    tail: str,
-    journal: Journal,
-) -> FlowWriter:
-    """Return the writer of a flow format.
-
-    Args:
-        form: A key of `OUTPUT_FORMATS`, such as "jpg".
-        folder: The folder to write to.
-        colour: The colour rule of flow images: `frame`, `video` or `radius:N`.
-        radius: The motion in pixels at which colours saturate, if the rule fixes it.
-        relation: The frame pairs, such as `t -> t+1`; only saved as metadata of raw flow.
-        tail: The rule for frames without a target frame; only saved as metadata of raw flow.
-        journal: Registers each written file, so that an interrupted run can resume.
-    """
-    if form == "raw":
-        from vsodpipe.flows.output.raw import RawFlowWriter  # zarr takes half a second to import
-
-        return RawFlowWriter(folder, relation, tail, journal)
-    if OUTPUT_FORMATS[form].is_flow_image and colour == "video":
-        return _SpoolingWriter(form, folder, journal)
-    return _FrameFileWriter(form, folder, radius, journal)
+MAX_COMPONENT = np.iinfo(np.int16).max / STEPS
+"""Largest u or v in pixels that 16-bit flow holds in both directions: just under 512."""
 
 
-class _FrameFileWriter(FlowWriter):
+@dataclass(frozen=True)
+class Entry:
+    """Flow of one frame, (H, W, 2) in pixels."""
+
+    number: int
+    """The index among the entries of the folder."""
+    name: str
+    """The name of the frame, which becomes the file stem."""
+    flow: Flow
+    largest_motion: float
+    """Its largest motion in pixels."""
+    where: str
+    """Video and frame, for errors."""
+    reverse: Flow | None = None
+    """The flow from its target frame back, which occlusion masks need."""
+
+
+class FlowWriter(ABC):
+    """Writes one format into one folder. Entries may come in any order, from several threads."""
+
+    @abstractmethod
+    def put(self, entry: Entry) -> None:
+        """Write an entry, or keep it for `finish`."""
+
+    def finish(self, run: Submit) -> None:  # noqa: B027
+        """Write the entries that `put` has kept back. `run` submits a task to a thread pool."""
+
+    @abstractmethod
+    def count(self) -> int:
+        """Return the number of written entries."""
+
+    def save_state(self) -> dict[str, Any]:
+        """Flush all entries to disk, and return what `load_state` needs, as JSON values."""
+        return {}
+
+    def load_state(self, state: Mapping[str, Any]) -> None:  # noqa: B027
+        """Resume from `state`, after the journal has restored the folder to that checkpoint."""
+
+
+class FrameFileWriter(FlowWriter):
     """One file per frame."""
 
     def __init__(self, form: str, folder: Path, radius: float | None, journal: Journal) -> None:
@@ -80,7 +104,7 @@ class _FrameFileWriter(FlowWriter):
         return sum(file.suffix == self._suffix for file in self._folder.iterdir())
 
 
-class _SpoolingWriter(_FrameFileWriter):
+class SpoolingWriter(FrameFileWriter):
     """Images for colour rule `video`, which needs the largest motion of the whole video.
 
     Until it is known, the flow waits in `.npy` files, 8 bytes per pixel.
@@ -115,3 +139,37 @@ class _SpoolingWriter(_FrameFileWriter):
         target.write_bytes(self._encode_flow_image(numpy_files.load_array(file)))
         self._journal.add(target)
         self._journal.discard(file)
+
+
+@dataclass
+class MotionLimiter:
+    """Shortens the vectors of one video that are out of range, and counts them. Thread-safe.
+
+    So one outlier of an engine does not end a job.
+    """
+
+    video: str
+    _counts: list[int] = field(default_factory=list)
+    """Shortened vectors of each frame that has some."""
+
+    def limit(self, flow: Flow) -> Flow:
+        """Return `flow`, (H, W, 2) in pixels, within the range; all vectors keep their direction.
+
+        NaN and infinity stay, for the encoder to refuse.
+        """
+        largest = max(-flow.min(), flow.max())
+        if largest <= MAX_COMPONENT or not np.isfinite(largest):
+            return flow
+        larger_component = np.abs(flow).max(axis=2, keepdims=True)
+        self._counts.append(int(np.count_nonzero(larger_component > MAX_COMPONENT)))
+        limited: Flow = flow * (MAX_COMPONENT / np.maximum(larger_component, MAX_COMPONENT))
+        return limited
+
+    def warn(self, remedy: str) -> None:
+        """Say how many vectors were shortened, if any."""
+        if self._counts:
+            cluster.warn_client(
+                f"video {self.video}: shortened {counted(sum(self._counts), 'flow vector')} in "
+                f"{counted(len(self._counts), 'frame')} to 512 px, the limit of 16-bit flow. "
+                f"If that motion is real, {remedy}."
+            )

@@ -3,16 +3,21 @@
 The *record* is the form on disk: a `derived.Record` with `settings` and `inputs` (hashes of the
 frames). The *metadata* is the flat dict, a `FlowMetadata`, that the entry point
 `read_metadata` makes of a record. `get_details` gives the record's third section, `made`.
+
+That section also lists the cuts between shots, across which flow is meaningless. `read_cuts`
+returns those of one video, and `FlowAtCuts` summarises a dataset or store.
 """
 
 import hashlib
 import json
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Literal, TypedDict, cast
+from typing import Any, Literal, Self, TypedDict, cast
 
 from vsodpipe import record_files
+from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.datasets.naming.folders import locate_flow_record
 from vsodpipe.datasets.naming.frame_names import parse_video_name
@@ -22,6 +27,10 @@ from vsodpipe.io import derived
 
 _NOT_SETTINGS = frozenset({"engine", "fingerprint", "version", "source"})
 """Keys of flow.json that a description leaves out."""
+CUTS = "cuts"
+"""Key in a record's `made`: the names of the frames that begin a new shot."""
+_FLOW_AT_CUTS = "flow_at_cuts"
+"""Key in the `made` of a store, and of the flow that is unpacked from it: a `FlowAtCuts`."""
 
 
 class FlowSettings(TypedDict, total=False):
@@ -67,7 +76,7 @@ class FlowDetails(TypedDict, total=False):
     content: str
     """The hash of the flow files."""
     flow_at_cuts: dict[str, Any]
-    """For flow from `vsodpipe unpack`: see `cuts.FlowAtCuts`."""
+    """For flow from `vsodpipe unpack`: see `FlowAtCuts`."""
 
 
 def get_details(record: derived.Record) -> FlowDetails:
@@ -191,3 +200,44 @@ def describe_metadata(metadata: Mapping[str, Any]) -> str:
     settings = {**engine, **{k: v for k, v in metadata.items() if k not in _NOT_SETTINGS}}
     words = " ".join(f"{k}={str(v)[:16]}" for k, v in settings.items())
     return f"{name} {words} [{metadata['fingerprint']}]"
+
+
+@dataclass(frozen=True)
+class FlowAtCuts:
+    """Whether the flow of a dataset crosses cuts between shots, and which videos have cuts."""
+
+    stops_at_cuts: bool = False
+    """True if the last frame of each shot is known to be treated like the end of a video."""
+    videos: tuple[str, ...] = ()
+    """The videos that are known to have cuts. Gaps from selecting frames do not count."""
+
+    @property
+    def crossed_videos(self) -> tuple[str, ...]:
+        """The videos whose flow crosses a cut."""
+        return () if self.stops_at_cuts else self.videos
+
+    def select_videos(self, names: Collection[str]) -> Self:
+        """Return a copy restricted to the videos `names`."""
+        selected_names = set(names)
+        return replace(self, videos=tuple(name for name in self.videos if name in selected_names))
+
+    def to_record_entry(self) -> dict[str, Any]:
+        """Return the entry to add to the section `made` of a record."""
+        return {_FLOW_AT_CUTS: {"stops": self.stops_at_cuts, "videos": list(self.videos)}}
+
+    @classmethod
+    def parse(cls, made: Mapping[str, Any]) -> Self | None:
+        """Read the entry that `to_record_entry` has written; None if `made` has no such entry."""
+        match made.get(_FLOW_AT_CUTS):
+            case {"stops": bool(stops), "videos": list(videos)}:
+                return cls(stops, tuple(map(str, videos)))
+        return None
+
+
+def read_cuts(video: VideoFiles) -> list[str] | None:
+    """Return the frames at which `vsodpipe flow` has found cuts; None if no record tells."""
+    for suffix in ("", *flow_hints.VECTOR_FOLDERS):  # "" is the folder of flow images
+        record = derived.read_record(locate_flow_record(video.flow_beside(suffix), video.name))
+        if record is not None and isinstance(cuts := record.made.get(CUTS), list):
+            return list(map(str, cuts))
+    return None

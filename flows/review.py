@@ -1,0 +1,165 @@
+"""What `vsodpipe flow` tells the user: its summary, warnings and the next command."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.catalogue import VideoFiles
+from vsodpipe.datasets.hints import flow_hints, manifest_commands, next_step
+from vsodpipe.datasets.lists.videos import is_list
+from vsodpipe.datasets.naming import frame_names
+from vsodpipe.errors import counted, few, shell
+from vsodpipe.flows import Engine
+from vsodpipe.flows.compute.compute_video import WrittenFlow
+from vsodpipe.flows.compute.video_plan import FlowTask
+from vsodpipe.flows.flow_options import FLOW_FORMATS, FlowOptions
+from vsodpipe.flows.records.record import FlowMetadata
+from vsodpipe.flows.timing import advice, estimate
+from vsodpipe.runtime import cluster as clusters
+from vsodpipe.runtime.progress import Reporter, format_duration
+
+
+@dataclass(frozen=True)
+class FlowSummary:
+    """Summary of a run."""
+
+    videos: int
+    frames: int
+    """Flow fields per format, including those of earlier runs."""
+    computed: int
+    """Flow fields computed in this run."""
+    kept: int
+    """Videos finished by earlier runs or other processes."""
+    folders: tuple[Path, ...]
+    """All flow folders by video, flow images first."""
+    record: FlowMetadata
+    """The flow.json of the first format."""
+    largest: float
+    """Largest computed motion in pixels."""
+    still: int
+    """Computed frames with less than 1 px of motion."""
+    seconds: float
+    iterations: float | None = None
+    """Mean iterations of RAFT per computed flow field; None for other engines."""
+    cuts: dict[str, list[str]] = field(default_factory=dict)
+    """Computed videos with cuts -> the names of the frames that begin a new shot."""
+
+
+def summarise_job(
+    tasks: Sequence[FlowTask], written_flows: Sequence[WrittenFlow], seconds: float
+) -> FlowSummary:
+    """Add up the results. `written_flows` has an item for each task that was unfinished."""
+    earlier_entries = sum(task.entry_count for task in tasks if not task.pending_outputs)
+    computed_here = [video for video in written_flows if not video.was_up_to_date]
+    computed_frames = sum(video.entry_count - video.resumed_count for video in computed_here)
+    still_frames = sum(video.still_count for video in computed_here)
+    cuts = dict(sorted(item for video in written_flows for item in video.cuts.items()))
+    tallies = [video.iterations for video in written_flows]
+    flow_fields = sum(field_count for field_count, _ in tallies)
+    iterations = sum(iteration_count for _, iteration_count in tallies)
+    return FlowSummary(
+        videos=len(tasks),
+        # count what was written: a video file's header only estimates its length
+        frames=earlier_entries + sum(video.entry_count for video in written_flows),
+        computed=computed_frames,
+        kept=len(tasks) - len(computed_here),
+        folders=tuple(dict.fromkeys(output.folder for task in tasks for output in task.outputs)),
+        record=tasks[0].outputs[0].metadata,
+        largest=max((video.largest_motion for video in written_flows), default=0.0),
+        still=still_frames,
+        seconds=seconds,
+        iterations=iterations / flow_fields if flow_fields else None,
+        cuts=cuts,
+    )
+
+
+def format_summary(summary: FlowSummary) -> list[str]:
+    verb = "was" if summary.kept == 1 else "were"
+    unchanged = f", {counted(summary.kept, 'video')} {verb} already done" if summary.kept else ""
+    text = [f"{counted(summary.frames, 'frame')} of {counted(summary.videos, 'video')}{unchanged}"]
+    if summary.computed:
+        text.append(
+            f"Computed the flow of {counted(summary.computed, 'frame')} in "
+            f"{format_duration(summary.seconds)}; the largest motion is {summary.largest:.1f} px"
+        )
+    text.append(f"Engine: {flow_hints.name_engine(summary.record)}")
+    engine = summary.record["engine"]
+    if summary.iterations is not None and "tolerance" in engine:
+        limit = f", of at most {engine['updates']}" if "updates" in engine else ""
+        text.append(f"{summary.iterations:.1f} iterations per pair on average{limit}")
+    other_folders = len(summary.folders) - 1
+    text.append(
+        f"Flow is in {summary.folders[0]}"
+        + (f" and {counted(other_folders, 'more folder')}" if other_folders else "")
+    )
+    return text
+
+
+def warn_of_gaps(videos: Sequence[VideoFiles], reporter: Reporter) -> None:
+    """Warn of missing frame numbers."""
+    descriptions = []
+    for video in videos:
+        _, gaps = frame_names.find_step_and_gaps([frame.name for frame in video.frames])
+        if gaps:
+            first, last = gaps[0]
+            rest = f" and {len(gaps) - 1} more gaps" if len(gaps) > 1 else ""
+            descriptions.append(f"{video.name} has none between {first} and {last}{rest}")
+    if descriptions:
+        reporter.warn(
+            f"frames are missing: {few(descriptions)}. Flow across a gap goes to the next existing "
+            "frame. Restore the frames, or split the videos."
+        )
+
+
+def announce_duration(
+    tasks: Sequence[FlowTask],
+    engine: Engine,
+    options: FlowOptions,
+    cluster: str | None,
+    reporter: Reporter,
+) -> None:
+    """Say how long RAFT will take on this machine, and what would be faster."""
+    local_worker_count = 1 if cluster is None else clusters.parse_local_workers(cluster)
+    has_work = any(task.pending_outputs for task in tasks)
+    if has_work and local_worker_count and advice.is_raft(engine) and not reporter.quiet:
+        work = estimate.describe_workload(tasks, options)
+        advice.announce_duration(engine, work, reporter.say, local_worker_count)
+
+
+def warn_of_results(
+    written_flows: Sequence[WrittenFlow],
+    summary: FlowSummary,
+    options: FlowOptions,
+    reporter: Reporter,
+) -> None:
+    """Warn of damaged video files, frames without motion, and cuts."""
+    for written_flow in written_flows:
+        if written_flow.damage:
+            reporter.warn(written_flow.damage)
+    has_images = any(FLOW_FORMATS[form].is_flow_image for form in options.formats)
+    if summary.still and options.colour == "frame" and has_images:
+        reporter.warn(
+            f"{summary.still} of {summary.computed} frames have less than 1 px of motion, so their "
+            "images mostly show noise. Use --colour video or radius:N."
+        )
+    if cuts := summary.cuts:
+        descriptions = [f"{video} (at frame {few(frames)})" for video, frames in cuts.items()]
+        reporter.warn(
+            f"there seem to be cuts in {few(descriptions)}, and flow across a cut is meaningless. "
+            "Split the videos there, or let vsodpipe pack --engine compute the flow of each shot."
+        )
+
+
+def propose_next(inputs: Sequence[str], options: FlowOptions, root: Path) -> str:
+    """Return the shell command to suggest after this job; empty if there is no obvious one."""
+    if all(map(is_list, inputs)):  # txt lists of frames
+        if not options.is_flow_image:
+            packs = (shell("vsodpipe", "pack", name, "--flow", "vectors") for name in inputs)
+            return " && ".join(packs)
+        return manifest_commands.format_conversion(list(map(Path, inputs)))
+    splits = {name for word in inputs for name in catalogue.list_group(word, root)}
+    names = [name for name in catalogue.list_datasets(root) if name in inputs or name in splits]
+    if not names:
+        return ""
+    return next_step.propose_command([next_step.inspect_folder(name, root) for name in names])
