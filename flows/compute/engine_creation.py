@@ -4,10 +4,10 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from vsodpipe import flows
+from vsodpipe.datasets.engine_options import DEFAULT_ENGINE, find_weights_file
 from vsodpipe.errors import UsageError
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute.workers import EngineSpec
-from vsodpipe.flows.engine_options import DEFAULT_ENGINE, find_weights_file
 from vsodpipe.runtime import cluster as clusters
 from vsodpipe.runtime import own_code
 

@@ -1,6 +1,6 @@
 """The flags of a flow engine, which `flow`, `pack`, `predict` and `run` share.
 
-They fill the fields of `vsodpipe.flows.engine_options.EngineOptions`, whose import would slow down
+They fill the fields of `datasets.engine_options.EngineOptions`, whose import would slow down
 --help; a test compares both.
 """
 

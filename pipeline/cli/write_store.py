@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.cli import functions
+from vsodpipe.datasets.engine_options import EngineOptions
 from vsodpipe.errors import UsageError, unknown
-from vsodpipe.flows.engine_options import EngineOptions
 from vsodpipe.pack import job
-from vsodpipe.provenance.pack_options import PackOptions
+from vsodpipe.pack.options import PackOptions
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import hdf5_format
 

@@ -23,6 +23,7 @@ from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.pixels import pixel_check, sampled_video
 from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.io import images
+from vsodpipe.runtime.option_fields import name_flag
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 
@@ -143,14 +144,8 @@ def _check_official(options: ImportOptions) -> None:
             f"import {options.name}: expected one folder or archive, got {count}. Name their "
             "parent folder, or add --own for your own videos."
         )
-    user_video_options = {
-        "--masks": options.masks,
-        "--class": options.classes,
-        "--unlabelled": options.unlabelled,
-        "--map": options.maps,
-        "--damaged": options.damaged,
-        "--remove": options.remove,
-    }
-    for flag, value in user_video_options.items():
-        if value:
-            raise UsageError(f"{flag} is only for your own videos. Add --own, or remove it.")
+    for name in (*options.own_mask_options, "maps", "damaged", "remove"):
+        if getattr(options, name):
+            raise UsageError(
+                f"{name_flag(name)} is only for your own videos. Add --own, or remove it."
+            )

@@ -10,9 +10,9 @@ from vsodpipe.datasets.hints import next_step
 from vsodpipe.errors import shell, use_slashes
 from vsodpipe.io.files import shorten_location
 from vsodpipe.models.recipe import Stage
+from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.writer.request import PackResult
-from vsodpipe.provenance.pack_options import PackOptions
 
 
 class PackedStore(NamedTuple):

@@ -7,10 +7,10 @@ that was packed from videos. Nothing is run here.
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from vsodpipe.datasets.hints.pack_commands import format_pack_command
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.io.files import shorten_location
 from vsodpipe.provenance import dataset_changes, video_search
-from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.provenance.records import mask_choices, source_arguments
 from vsodpipe.provenance.records.mask_choices import contains
 from vsodpipe.provenance.video_changes import VideoComparison
@@ -93,13 +93,10 @@ def _format_pack_command(store: Store, arguments: Sequence[str], masks: str | No
             if video.url in left_out_urls and video.name not in store.videos:
                 left_out_videos.append(video)
     bad_urls = {entry["video"] for entry in store.attributes.get("skipped") or ()}
-    first_argument, *other_arguments = map(shorten_location, arguments)
-    options = PackOptions(
-        first_argument,
-        other_arguments,
+    return format_pack_command(
+        *map(shorten_location, arguments),
         out=shorten_location(store.url),
         masks=shorten_location(masks) if masks else masks,
         remove=[video.name for video in left_out_videos if video.url not in bad_urls],
         skip_bad=any(video.url in bad_urls for video in left_out_videos),
     )
-    return options.format_command()

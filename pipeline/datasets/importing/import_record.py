@@ -8,17 +8,26 @@ import json
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pydantic import TypeAdapter
 
 from vsodpipe import record_files
 from vsodpipe.datasets.discovery import patterns
+from vsodpipe.datasets.frame_selection import FrameSelection
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.importing.import_types import ImportSettings
+from vsodpipe.datasets.masks.mask_options import MaskOptions
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import name_in_project, read_json, shorten_path, write_bytes
+from vsodpipe.runtime.option_fields import collect_given, format_flags
+
+_FIXED_KEYS = (
+    *("sources", "masks", "classes", "masks_as", "stride"),
+    *("damaged", "maps", "videos", "removed", "unlabelled"),
+)
+"""The keys that every call in import.json has. Other fields are recorded if they are set."""
 
 
 def is_imported(folder: Path) -> bool:
@@ -27,15 +36,11 @@ def is_imported(folder: Path) -> bool:
 
 
 @dataclass(frozen=True)
-class ImportCall:
+class ImportCall(FrameSelection, MaskOptions):
     """The arguments of one import into a dataset, with absolute paths."""
 
     sources: tuple[str, ...] = ()
     """Empty if the arguments are unknown."""
-    masks: str | None = None
-    classes: tuple[str, ...] = ()
-    masks_as: str | None = None
-    stride: int | None = None
     damaged: bool = False
     maps: tuple[str, ...] = ()
     """The values of `--map`, each as `KEY[:ROLE]=FOLDER`."""
@@ -43,20 +48,16 @@ class ImportCall:
     """The videos that the import wrote; None if unknown."""
     removed: tuple[str, ...] = ()
     """The videos of the sources that `--remove` has excluded."""
-    unlabelled: str | None = None
 
     @classmethod
     def from_settings(cls, sources: Sequence[str], settings: ImportSettings) -> "ImportCall":
         """Return the call that imports `sources` with `settings`."""
         call = cls(
             sources=tuple(sources),
-            masks=None if settings.masks is None else str(settings.masks),
-            classes=tuple(settings.classes or ()),
-            masks_as=settings.masks_as,
-            stride=settings.stride,
             damaged=settings.damaged,
-            unlabelled=settings.unlabelled,
             maps=tuple(settings.maps or ()),
+            **settings.mask_arguments,
+            **settings.frame_arguments,
         )
         return call.convert_paths(lambda path: os.path.abspath(os.path.expanduser(path)))
 
@@ -100,23 +101,17 @@ class ImportCall:
     def list_arguments(self) -> list[object]:
         """Return the command-line arguments that follow `vsodpipe import NAME`."""
         short_call = self.convert_paths(lambda path: str(shorten_path(Path(path))))
-        values_by_flag: dict[str, Sequence[object]] = {
-            "--map": short_call.maps,
-            "--masks": [short_call.masks],
-            "--class": self.classes,
-            "--masks-as": [self.masks_as],
-            "--unlabelled": [self.unlabelled],
-            "--stride": [self.stride],
-            "--remove": self.removed,
+        options = {
+            "maps": short_call.maps,
+            **short_call.mask_arguments,
+            **self.frame_arguments,
+            "remove": self.removed,
+            "damaged": self.damaged,
         }
-        words: list[object] = [*short_call.sources]
-        for flag, values in values_by_flag.items():
-            for value in values:
-                if value is not None:
-                    words += [flag, value]
-        if self.damaged:
-            words.append("--damaged")
-        return words
+        return [*short_call.sources, *format_flags(options)]
+
+    def as_record(self) -> dict[str, object]:
+        return {key: getattr(self, key) for key in _FIXED_KEYS} | collect_given(self, ImportCall)
 
 
 def _supersedes(new: str | None, old: str | None) -> bool:
@@ -187,7 +182,7 @@ def _write_calls(folder: Path, record: Mapping[str, object], calls: Sequence[Imp
     relative_calls = (
         call.convert_paths(lambda path: name_in_project(path, folder)) for call in calls
     )
-    text = json.dumps({**record, "calls": list(map(asdict, relative_calls))}, indent=1)
+    text = json.dumps({**record, "calls": [call.as_record() for call in relative_calls]}, indent=1)
     write_bytes(folder / record_files.IMPORT, text.encode() + b"\n")
 
 

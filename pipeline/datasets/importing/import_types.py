@@ -4,31 +4,32 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from vsodpipe.datasets.frame_selection import FrameSelection
+from vsodpipe.datasets.masks.mask_options import MaskOptions
 from vsodpipe.io import images
 
 
 @dataclass(frozen=True, kw_only=True)
-class ImportSettings:
-    """How to import a dataset. The fields up to `remove` apply only with `--own`."""
+class ImportSettings(FrameSelection, MaskOptions):
+    """How to import a dataset. A benchmark takes only `stride`, `masks_as` and `force`.
 
-    masks: Path | None = None
-    """A folder, archive, video, array, export of a labelling tool, or a pattern."""
-    unlabelled: str | None = None
-    """`empty` gives empty masks to the frames without one, in videos that have any; or `skip`."""
-    classes: Sequence[str] = ()
-    """Classes of these masks that are foreground (default: all)."""
+    The stride is the distance between frame numbers, and by default that of the card.
+    """
+
     maps: Sequence[str] = ()
     """Further maps of the frames, each as `KEY[:ROLE]=FOLDER`."""
     damaged: bool = False
     """Accept video files with corrupt frames."""
     remove: Sequence[str] = ()
     """Videos to take out of the dataset; `*` stands for any text."""
-    stride: int | None = None
-    """Import only frames whose numbers are this far apart (default: as the card says)."""
-    masks_as: str | None = None
-    """What counts as foreground, a value of `mask_survey.CHOICES` (default: detected)."""
     force: bool = False
     """Replace what was imported before."""
+
+    def __post_init__(self) -> None:
+        self.require_stride()
+        # The command line gives a path and a list, which are compared with recorded values.
+        object.__setattr__(self, "masks", None if self.masks is None else str(self.masks))
+        object.__setattr__(self, "classes", tuple(self.classes or ()))
 
 
 @dataclass(frozen=True, slots=True)

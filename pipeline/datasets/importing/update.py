@@ -46,14 +46,17 @@ def inherit_settings(
         call for call in calls if _used_same_masks(call, settings.masks or masks, same_source_calls)
     ]
     mask_call = same_mask_calls[-1] if same_mask_calls else ImportCall()
+    reading_options = {
+        name: value
+        for name, value in mask_call.mask_arguments.items()
+        if name != "masks" and name not in settings.mask_arguments
+    }
     stride = import_record.read_stride(folder) if settings.stride is None else None
 
     # Collect only the inherited options, so that the note can show them as arguments.
     inherited = ImportCall(
         masks=masks,
-        classes=() if settings.classes else mask_call.classes,
-        masks_as=None if settings.masks_as else mask_call.masks_as,
-        unlabelled=None if settings.unlabelled else mask_call.unlabelled,
+        **reading_options,
         stride=None if stride == 1 else stride,
         damaged=not settings.damaged and any(call.damaged for call in same_source_calls),
         maps=tuple(
@@ -66,11 +69,8 @@ def inherit_settings(
         reporter.say(f"note: {folder} keeps {shell(*words)}; --force starts anew")
     return replace(
         settings,
-        masks=Path(masks) if masks else settings.masks,
-        classes=settings.classes or inherited.classes,
-        masks_as=settings.masks_as or inherited.masks_as,
-        unlabelled=settings.unlabelled or inherited.unlabelled,
-        stride=settings.stride or inherited.stride,
+        **inherited.mask_arguments,
+        **inherited.frame_arguments,
         damaged=settings.damaged or inherited.damaged,
         maps=(*inherited.maps, *(settings.maps or ())),
     )

@@ -118,7 +118,7 @@ def _write_dataset(
     reporter: Reporter,
 ) -> None:
     """Write `videos` to the dataset, delete the `removed` videos, and save the command `call`."""
-    stride = settings.stride or 1
+    stride = settings.require_stride()
     # Pair images with masks before anything is written, since that fails most often.
     # Video files can only be paired once they are decoded.
     frames_by_video = {
@@ -149,9 +149,8 @@ def _write_dataset(
 
 def _make_mask_request(settings: ImportSettings, work_dir: Path, mask_folder: Path) -> MaskRequest:
     """Return which masks to find. Archives go to `work_dir`, rendered labels to `mask_folder`."""
-    masks = None if settings.masks is None else str(settings.masks)
     locate_unpacked = partial(_locate_unpacked_masks, work_dir)
-    return MaskRequest(masks, mask_folder.absolute(), locate_unpacked, settings.classes or ())
+    return MaskRequest(settings.masks, mask_folder.absolute(), locate_unpacked, settings.classes)
 
 
 def _locate_unpacked_masks(work_dir: Path, file: Path) -> Path:

@@ -97,7 +97,7 @@ class VideoImporter:
 
     def _save_frames(self, frames: Iterator[Image], folder: Path) -> int:
         """Write every `stride`-th frame as JPEG, in threads; return the number of all `frames`."""
-        stride = self.settings.stride or 1
+        stride = self.settings.require_stride()
         first_frames = list(islice(frames, 1))  # the frame size limits the number of threads
         pixels = max((image.shape[0] * image.shape[1] for image in first_frames), default=1)
         threads = choose_threads(THREAD_BYTES_PER_PIXEL * pixels)
@@ -115,7 +115,7 @@ class VideoImporter:
         rgb_dir = target / "RGB"
         say = self.reporter.say
         settings = self.settings
-        stride = settings.stride or 1
+        stride = settings.require_stride()
         old_record = derived.read_record(rgb_dir / record_files.DECODED_FRAMES)
         record = _make_decoding_record(video, stride, old_record)
         has_same_path = old_record is not None and old_record.inputs.keys() == record.inputs.keys()

@@ -75,10 +75,7 @@ class PackJournal:
             return set()
 
     def save_scans(self, selection: str, data: bytes) -> None:
-        """Save the JSON `data` of scanned videos.
-
-        `selection` is a key for `--stride` and `--fps`.
-        """
+        """Save the JSON `data` of scanned videos. `selection` is a `FrameSelection.frame_key`."""
         name = hashlib.sha256(data).hexdigest()[:16]
         self.output.write(f"{record_files.PACK_JOURNAL}/scans/{selection}/{name}.json", data)
 

@@ -163,7 +163,7 @@ class ScannedVideo:
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
         """Return array name -> a hash of its inputs, by which `pack` notices outdated arrays."""
         frames_hash = self.frames.content
-        if isinstance(settings, DecodeSettings) and settings.fps is not None:
+        if isinstance(settings, DecodeSettings) and settings.timed_flag:
             # a stored video may have other frames than a new scan of the same file selects
             frames_hash += f" {zlib.crc32(inflate(self.frames.numbers))}"
         # Flow is computed within each shot, so it depends on the cuts. The images do not.

@@ -16,16 +16,19 @@ import json
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from inspect import get_annotations
 from typing import Any, Literal
 
 from pydantic import TypeAdapter, ValidationError
 
 from vsodpipe.arrays import sort_names
+from vsodpipe.datasets.frame_selection import FRAME_OPTIONS, FrameSelection
 from vsodpipe.errors import DataError
 from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import derived
 from vsodpipe.io.output import OutputFolder
+from vsodpipe.runtime.option_fields import collect_given
 from vsodpipe.store import hdf5_format, reader, schema
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings
@@ -40,7 +43,7 @@ MAX_SHARD_FRAMES = 256
 
 
 @dataclass(frozen=True, kw_only=True)
-class DecodeSettings(PackSettings):
+class DecodeSettings(FrameSelection, PackSettings):
     """The settings of a store for which `pack` decodes videos, and may compute their flow."""
 
     engine: Mapping[str, Any] | None = None
@@ -49,10 +52,6 @@ class DecodeSettings(PackSettings):
     """Whether occlusion masks are computed with the flow."""
     direction: Literal["both"] | None = None
     """`both` adds backward flow. The default, forward flow only, is None and is not recorded."""
-    stride: int | None = None
-    """Keep every Nth frame; None without `--stride`."""
-    fps: float | None = None
-    """Reduce the videos to this frame rate; None without `--fps`."""
 
     @property
     def flow_arrays(self) -> tuple[str, ...]:
@@ -79,11 +78,10 @@ class DecodeSettings(PackSettings):
 
     def as_record(self) -> dict[str, Any]:
         """Return the settings as JSON values for `packed_from.settings`."""
-        record = super().as_record()
-        record |= {key: getattr(self, key) for key in ("engine", "occlusion", "stride", "fps")}
-        if self.direction:
-            record["direction"] = self.direction
-        return record
+        record = super().as_record() | {"engine": self.engine, "occlusion": self.occlusion}
+        # The other fields appear only if they are set, so that older stores still fit.
+        given = collect_given(self, DecodeSettings)
+        return record | self.frame_record | {key: given[key] for key in DECODE_KEYS if key in given}
 
     def limit_shard(self, frames: int) -> int:
         """Cap a proposed number of `frames` per shard at `MAX_SHARD_FRAMES`."""
@@ -104,6 +102,10 @@ class DecodeSettings(PackSettings):
             "tail": "backward",  # the last frame has no next one, and uses the previous frame
         }
         return _complete_flow_metadata(settings, format_name)
+
+
+DECODE_KEYS = (*(key for key in get_annotations(DecodeSettings) if key != "engine"), *FRAME_OPTIONS)
+"""The settings that only decoded videos have, such as `stride`. Each has an option of its name."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -175,14 +177,7 @@ def has_computed_flow(attributes: Mapping[str, Any]) -> bool:
 def check_settings(
     name: str, attributes: Mapping[str, Any], dataset: str, settings: PackSettings
 ) -> None:
-    """Raise DataError if an update asks for other settings than an existing store has.
-
-    Args:
-        name: The store's path, for messages.
-        attributes: The attributes of the existing store.
-        dataset: The name of the dataset to pack.
-        settings: The requested settings.
-    """
+    """Raise DataError if an update asks for other settings than the store at `name` has."""
     stored_settings = parse_settings(attributes, name)
     if type(stored_settings) is not type(settings):
         stored_source = _SOURCE_DESCRIPTIONS[type(stored_settings)]

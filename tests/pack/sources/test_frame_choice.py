@@ -8,11 +8,10 @@ import numpy as np
 import pytest
 
 from vsodpipe import commands
+from vsodpipe.datasets.frame_selection import FrameSelection
 from vsodpipe.errors import DataError
 from vsodpipe.io import video
 from vsodpipe.io.video import video_index, video_writer
-from vsodpipe.pack.sources.decoded import scan
-from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.store.reader import Store
 
 RATE = 30
@@ -67,7 +66,7 @@ def read_number(image):
 def choose_frames(file, **settings):
     """Return the numbers that the chosen frames show."""
     index = video_index.index_video(file, (8, 8), 1000)
-    numbers = scan.select_frames(index.times, DecodeSettings(**settings), str(file))
+    numbers = FrameSelection(**settings).select_frames(index.times, str(file))
     return [read_number(image) for image in video_index.read_frames(file, numbers, None)]
 
 
@@ -102,7 +101,7 @@ def test_a_new_scan_replaces_frames_that_were_chosen_wrongly(tmp_path, monkeypat
     monkeypatch.chdir(tmp_path)
     file = write_numbered("clip.avi", range(12))
     with monkeypatch.context() as patch:
-        patch.setattr(scan, "select_frames", lambda *_: [0, 2, 6, 8])
+        patch.setattr(FrameSelection, "select_frames", lambda *_: [0, 2, 6, 8])
         commands.pack(file, fps=10, size=SIDE, out="s.zarr", quiet=True)
     if not force:
         os.utime(file, (1e9, 1e9))

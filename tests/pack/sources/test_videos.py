@@ -127,7 +127,7 @@ def test_frames_are_selected_before_the_flow(pack, words):
 
 def test_fps_follows_the_timestamps_and_repeats_nothing():
     two = store_record.DecodeSettings(fps=2)
-    assert scan.select_frames([5, 5.1, 5.4999, 5.6, 8, 8.1, 8.5], two, "") == [0, 2, 4, 6]
+    assert two.select_frames([5, 5.1, 5.4999, 5.6, 8, 8.1, 8.5], "") == [0, 2, 4, 6]
 
 
 @pytest.mark.slow

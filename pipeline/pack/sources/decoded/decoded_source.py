@@ -343,7 +343,7 @@ class DecodedSource:
             `max_frames` of them.
         """
         settings = self.settings
-        step: float = settings.stride or 1
+        rate = None
         stamp = video.stamp or locations.read_stamp(video.url)
         if video.frames:
             length = len(video.frames)
@@ -352,8 +352,9 @@ class DecodedSource:
             location = locations.locate_file(video.url, stamp)
             length = video_files.length(location)
             size = video_files.size(location)
-            if settings.fps:
-                step = max(1, video_files.rate(location) / settings.fps)
+            if settings.timed_flag:
+                rate = video_files.rate(location)
+        count, step = settings.estimate_frames(length, rate, video.url)
         # Stay in the first half, since a header may promise more frames than there are.
         numbers = range(0, max(1, length // 2), round(step))[:max_frames]
         first_frames = (
@@ -364,7 +365,7 @@ class DecodedSource:
         reader = decode.DecodedRows(
             arrays, (part,), video.url, stamp, compress(first_frames), seek_point=None
         )
-        return length / step, size, reader
+        return count, size, reader
 
 
 def _plan_label_readers(
@@ -394,7 +395,7 @@ def _describe_selection(
 ) -> inheritance.StoredPart:
     """Return which frames of the original videos the store leaves out.
 
-    The folders may be a selection already, and `--stride` or `--fps` select again. `ends` names the
+    The folders may be a selection already, and the `settings` may select again. `ends` names the
     stored frames that have a video's first or last mask, which evaluation protocols skip.
     """
     selections: tuple[Selection, ...] = ()
@@ -408,8 +409,9 @@ def _describe_selection(
             ends[video.name] = video.labels.ends
     total = sum(video.frames.total for video in videos)
     if total > sum(video.count for video in videos):
-        option = f"--stride {settings.stride}" if settings.stride else f"--fps {settings.fps:g}"
-        selections += (Selection(option=option, of_frames=total),)
+        selections += tuple(
+            Selection(option=flag, of_frames=total) for flag in settings.frame_flags
+        )
     return inheritance.StoredPart(selections=selections or None, ends=ends)
 
 

@@ -20,6 +20,7 @@ from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets.masks import mask_survey, objects
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding, read_mask
+from vsodpipe.datasets.masks.mask_options import MaskOptions
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.fingerprints import compute_fingerprints
@@ -29,16 +30,12 @@ from vsodpipe.provenance.records.scanned import Frames, Labels, ScannedVideo, co
 from vsodpipe.redaction import redact
 
 
-@dataclass(frozen=True)
-class MaskSettings:
-    """How to read masks."""
+@dataclass(frozen=True, kw_only=True)
+class MaskSettings(MaskOptions):
+    """How to read the masks of a store. Without `unlabelled`, each stored video stays as it is."""
 
-    choice: str | None = None
-    """The value of `--masks-as`."""
     is_official: bool = False
     """Whether they belong to a published dataset, whose background is dark."""
-    unlabelled: str | None = None
-    """The value of `--unlabelled`; with None, each stored video stays as it is."""
 
 
 def read_labels(
@@ -140,7 +137,7 @@ def _detect_mask_encoding(
     with tempfile.TemporaryDirectory(prefix="vsodpipe-frames-") as folder:
         return mask_survey.survey_masks(
             list(positions),
-            choice=settings.choice,
+            choice=settings.masks_as,
             expected=WHITE_ON_BLACK if settings.is_official else None,
             official=settings.is_official,
             image_files=mask_rows.FramesOnDemand(video, list(positions.values()), Path(folder)),

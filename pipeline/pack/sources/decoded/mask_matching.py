@@ -94,7 +94,7 @@ def scan_labels(
     is_unchanged, settings = _compare_with_stored(inputs, stored_labels, settings)
     if is_unchanged:
         return stored_labels
-    stamp = inputs.compute_stamp(settings.choice)
+    stamp = inputs.compute_stamp(settings)
     if cached_labels.stamp == stamp:
         return cached_labels
 
@@ -136,7 +136,7 @@ def _list_earlier_folders(
 
 @dataclass(frozen=True)
 class _LabelInputs:
-    """Everything that the labels of a video depend on, except `--masks-as`."""
+    """Everything that the labels of a video depend on, except the options for reading them."""
 
     layout_stamps: Mapping[str, str]
     mask_stamps: Mapping[str, str]
@@ -144,9 +144,9 @@ class _LabelInputs:
     pattern: str
     is_filled: bool
 
-    def compute_stamp(self, masks_as: str | None, *, is_legacy: bool = False) -> str:
+    def compute_stamp(self, settings: MaskSettings, *, is_legacy: bool = False) -> str:
         """Return a hash of these inputs; with `is_legacy`, as earlier versions computed it."""
-        values: list[object] = [self.layout_stamps, self.mask_stamps, masks_as]
+        values: list[object] = [self.layout_stamps, self.mask_stamps, *settings.mask_key]
         values += [self.frames.numbers, self.frames.size]
         if not is_legacy:
             values += [self.pattern, self.is_filled]
@@ -161,13 +161,14 @@ def _compare_with_stored(
     The store has its `--masks-as` only inside a hash. So if this command lacks that option, the
     hash is compared for each possible value.
     """
-    choices = [settings.choice] if settings.choice else [None, *mask_survey.CHOICES]
+    choices = [settings.masks_as] if settings.masks_as else [None, *mask_survey.CHOICES]
     for choice in choices:
-        if stored_labels.stamp == inputs.compute_stamp(choice):
+        candidate = replace(settings, masks_as=choice)
+        if stored_labels.stamp == inputs.compute_stamp(candidate):
             return True, settings
-        if stored_labels.stamp == inputs.compute_stamp(choice, is_legacy=True):
+        if stored_labels.stamp == inputs.compute_stamp(candidate, is_legacy=True):
             is_outdated = inputs.pattern or inputs.is_filled or _may_be_misread(stored_labels)
-            return not is_outdated, replace(settings, choice=choice)
+            return not is_outdated, candidate
     return False, settings
 
 

@@ -13,8 +13,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import NamedTuple
 
-import numpy as np
-
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.errors import DataError, UsageError
@@ -40,8 +38,6 @@ from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.provenance.source_checksums import hash_file
 from vsodpipe.store.settings import MAX_VIDEO_FRAMES
 
-TIMESTAMP_TOLERANCE = 1.001e-3
-"""Seconds by which a frame may precede its tick: containers round timestamps to a millisecond."""
 THREAD_BYTES = 2**28
 """Memory of a thread that scans videos; its decoder has threads and frames of its own."""
 
@@ -85,7 +81,7 @@ class Scanner:
         ]
         if new_scans:
             data = json.dumps(VIDEOS.dump_python(list(map(redact_video, new_scans)))).encode()
-            self.journal.save_scans(_make_cache_key(self.settings), data)
+            self.journal.save_scans(self.settings.frame_key, data)
         return results
 
     def _scan_video(
@@ -140,44 +136,24 @@ def load_scans(
 ) -> list[ScannedVideo]:
     """Return the scans of an interrupted job; `files` are those of the journal."""
     scans = []
-    for data in journal.load_scans(_make_cache_key(settings), files):
+    for data in journal.load_scans(settings.frame_key, files):
         with suppress(ValueError):  # it is only a cache
             scans += VIDEOS.validate_python(json.loads(data))
     return scans
 
 
-def _make_cache_key(settings: DecodeSettings) -> str:
-    """Return the journal's key for scans, which are valid only for one `--stride` and `--fps`."""
-    return f"{settings.stride}-{settings.fps}"
-
-
-def select_frames(times: Sequence[float], settings: DecodeSettings, url: str) -> list[int]:
-    """Return the numbers of the frames that `--stride` or `--fps` keeps.
-
-    `times` are the ascending timestamps of all frames, in seconds. `--fps` keeps the first frame at
-    or after each *tick*, a multiple of 1 / fps, and repeats no frame. It raises DataError if
-    timestamps are NaN.
-    """
-    if settings.fps is None:
-        return list(range(0, len(times), settings.stride or 1))
-    if any(map(math.isnan, times)):
-        raise DataError(f"{url}: its frames have no timestamps, which --fps needs. Use --stride.")
-    ticks = np.floor((np.array(times) - times[0] + TIMESTAMP_TOLERANCE) * settings.fps)
-    return [0, *(np.flatnonzero(np.diff(ticks)) + 1).tolist()]
-
-
 def _index_video_file(location: Location, settings: DecodeSettings) -> Frames:
     """Decode a video file once, and describe the frames to store."""
     index = video_index.index_video(location, shots.THUMBNAIL, MAX_VIDEO_FRAMES)
-    numbers = select_frames(index.times, settings, str(location))
+    numbers = settings.select_frames(index.times, str(location))
     return _describe_frames(hash_file(location), index, numbers)
 
 
 def _index_frame_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
     """Decode a folder of images once, and describe the frames to store."""
-    if settings.fps is not None:
+    if flag := settings.timed_flag:
         raise UsageError(
-            f"--fps: {source.url} is a folder of frames, without a frame rate. Use --stride."
+            f"{flag}: {source.url} is a folder of frames, without a frame rate. Use --stride."
         )
     # (timestamp, reader) for each image; images have no timestamps
     frames = ((math.nan, partial(images.read_image, frame.img)) for frame in source.frames)
@@ -185,7 +161,7 @@ def _index_frame_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
         index = video_index.index_images(frames, shots.THUMBNAIL)
     except DataError as error:
         raise DataError(f"{source.name}: {error}") from error
-    numbers = select_frames(index.times, settings, source.url)
+    numbers = settings.select_frames(index.times, source.url)
     files = [(source.frames[n].name, str(source.frames[n].img)) for n in numbers]
     (content,) = compute_fingerprints(
         [{str(position): file for position, (_, file) in enumerate(files)}]
@@ -216,6 +192,6 @@ def _describe_frames(
         count=len(numbers),
         total=len(index.times),
         numbers=compress_numbers(numbers),
-        cuts=tuple(sorted(cuts - {len(numbers)})),
+        cuts=tuple(sorted(cuts - {0, len(numbers)})),  # only those between two stored frames
         seek_points=tuple(index.seek_points),
     )

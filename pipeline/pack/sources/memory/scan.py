@@ -120,7 +120,7 @@ def scan_video(
     """
     image_column = columns["img"]
     length, size = measure_video(image_column)
-    stride = settings.stride or 1
+    stride = settings.require_stride()
     numbers = range(0, min(length, max_frames * stride), stride)
 
     # Cuts are found among all frames: with a stride, every change would look like a cut.

@@ -152,9 +152,9 @@ class MemorySource:
             for array in sort_names(video.hashes)
         }
         lengths = [video.numbers.stop for video in listing.videos]
-        selections = None
-        if settings.stride:
-            selections = (Selection(option=f"--stride {settings.stride}", of_frames=sum(lengths)),)
+        selections = tuple(
+            Selection(option=flag, of_frames=sum(lengths)) for flag in settings.frame_flags
+        )
         vectors = settings.describe_flow("raw") if settings.has_vectors else None
         recorded_settings = {"dataset": self.dataset, **settings.as_record()}
         return Provenance(
@@ -164,7 +164,7 @@ class MemorySource:
             vectors=vectors,
             flow_error=settings.flow_error,
             is_colored_first=False,
-            part=inheritance.StoredPart(selections=selections).as_attribute(),
+            part=inheritance.StoredPart(selections=selections or None).as_attribute(),
             record=derived.Record(
                 schema.WRITE_STORE, recorded_settings, inputs, {LENGTHS: lengths}
             ),
@@ -191,7 +191,7 @@ class MemorySource:
                 if not self.skip_bad:
                     raise
                 continue
-            counts[size] += math.ceil(length / (self.settings.stride or 1))
+            counts[size] += math.ceil(length / self.settings.require_stride())
             video_count += 1
         if first_video is None:
             raise DataError("dry_run estimates what is added, but there is no good video.")

@@ -1,0 +1,94 @@
+"""The options of `vsodpipe pack`; `vsodpipe pack --help` explains each of them."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.engine_options import EngineOptions
+from vsodpipe.datasets.frame_selection import FrameSelection
+from vsodpipe.datasets.hints.pack_commands import format_pack_command
+from vsodpipe.datasets.masks.mask_options import MaskOptions
+from vsodpipe.provenance.records.store_record import DECODE_KEYS
+from vsodpipe.runtime.option_fields import collect_given
+from vsodpipe.store.settings import FLOW_WORDS, Container, Flow
+
+
+@dataclass(frozen=True)
+class PackOptions(FrameSelection, MaskOptions, EngineOptions):
+    """What to pack, how, and where. Settings that are not given are those of the store.
+
+    Options that select frames, read masks or configure the engine belong to the base classes. Any
+    other option that changes the store also needs a field of its name in `DecodeSettings`.
+    """
+
+    name: str
+    """The first argument: a dataset, manifest, store, video, folder, glob or URL."""
+    more: Sequence[str] = ()
+    """Further videos, as a shell expands a glob."""
+    container: Container = "zarr"
+    size: str | None = None
+    compression: str | None = None
+    flow: str | None = None
+    """The form in which flow is stored: `images` (or `picture`), `vectors` (`raw`), `both`."""
+    flow_error: float | None = None
+    network: str | None = None
+    """`--for`: the network whose training the store is for."""
+    stage: str | None = None
+    out: str | None = None
+    remove: Sequence[str] = ()
+    occlusion: bool = False
+    direction: str | None = None
+    maps: Sequence[str] = ()
+    skip_bad: bool = False
+    dry_run: bool = False
+    cluster: str | None = None
+    device: str = "auto"
+    data: Path | None = None
+    """The data root; None for the default."""
+    force: bool = False
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """All datasets, files, folders, globs and URLs that were named."""
+        return self.name, *self.more
+
+    @property
+    def stored_flow(self) -> Flow | None:
+        """`--flow` in the spelling of a store's settings, as `raw` for `vectors`; None if unset."""
+        for stored_name, option_name in FLOW_WORDS.items():
+            if self.flow in (stored_name, option_name):
+                return stored_name
+        return None
+
+    @property
+    def is_dataset(self) -> bool:
+        """Whether one dataset of the data root is named, and nothing else."""
+        if self.more or not catalogue.is_plain_name(self.name):
+            return False
+        return (catalogue.data_root(self.data) / self.name).is_dir()
+
+    @property
+    def needs_engine(self) -> bool:
+        """Whether an option is given that requires an engine."""
+        return bool(self.engine_settings) or self.occlusion or self.direction == "both"
+
+    @property
+    def needs_decoding(self) -> bool:
+        """Whether an option requires scanning the videos, so that copying files is not enough."""
+        given = collect_given(self, PackOptions)
+        return any(key in given for key in DECODE_KEYS) or bool(self.own_mask_options or self.more)
+
+    @property
+    def changes_settings(self) -> bool:
+        """Whether any given option affects what is stored, such as `--size` or `--stride`."""
+        values = (self.size, self.compression, self.flow, self.flow_error, self.network)
+        return self.needs_decoding or any(value is not None for value in values)
+
+    def format_command(self, **changes: Any) -> str:
+        """Return the shell command with these options, after replacing the fields in `changes`."""
+        options = replace(self, **changes)
+        given = collect_given(options, PackOptions)
+        flags = {key: value for key, value in given.items() if key not in ("name", "more")}
+        return format_pack_command(*options.names, **flags)
