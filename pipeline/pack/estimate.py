@@ -10,8 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from vsodpipe.pack.source import PackSource, SourceSample
-from vsodpipe.pack.writer import encode, layout
-from vsodpipe.pack.writer.soft_masks import add_soft_array
+from vsodpipe.pack.writer import layout, shard_writer
 from vsodpipe.store import h264, schema, shards
 from vsodpipe.store.settings import Size
 
@@ -41,9 +40,9 @@ def estimate_pack(source: PackSource[Any]) -> PackEstimate:
     stored_size = settings.choose_size(sample.size)
 
     # Encode the sample, and time it.
-    segment = encode.Segment(source.dataset, sample.size, sample.readers)
+    segment = shard_writer.Segment(source.dataset, sample.size, sample.readers)
     started = time.perf_counter()
-    with encode.open_encoder(source.context, [segment], [stored_size]) as encoder:
+    with shard_writer.open_encoder(source.context, [segment], [stored_size]) as encoder:
         pending = encoder.submit_segments([segment], stored_size, advance=lambda: None)
     encoded_frames = pending.wait()
     pending.warn()
@@ -55,7 +54,7 @@ def estimate_pack(source: PackSource[Any]) -> PackEstimate:
         seconds_per_pixel *= min(1, len(encoded_frames) / encoder.threads)
 
     sample_bytes = 0
-    for array in add_soft_array(sample.arrays):
+    for array in layout.add_soft_array(sample.arrays):
         sample_bytes += _count_shard_bytes(
             [row[array].data for row in encoded_frames if array in row]
         )

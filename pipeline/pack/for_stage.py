@@ -4,11 +4,15 @@
 store is `NAME.zarr`, or has the size in its name if `NAME.zarr` serves another purpose.
 """
 
+from dataclasses import replace
 from pathlib import Path
 
+from vsodpipe.arrays import get_file_array
 from vsodpipe.errors import DataError
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.io.files import read_bytes
+from vsodpipe.manifest.schema import Source, Split, full_path
 from vsodpipe.models.recipe import Data
+from vsodpipe.pack.sources.dataset.file_rows import is_copyable_jpeg
 from vsodpipe.provenance.records.store_record import parse_settings
 from vsodpipe.resolve import store_names
 from vsodpipe.store.reader import Store
@@ -52,3 +56,20 @@ def choose_target(source: Source, split: Split, data: Data, options: PackSetting
     # An update would drop the stored videos that the manifest does not list.
     has_only_listed_videos = set(store.videos) <= {video.name for video in split.videos}
     return default_url if has_same_settings and has_only_listed_videos else sized_url
+
+
+def make_settings_exact(settings: PackSettings, split: Split, root: str) -> PackSettings:
+    """Return `settings` with the size and compression that change no pixel of a dataset's files.
+
+    The compression is `jpeg` if it would copy all images, and otherwise the larger `lossless`.
+    """
+    # the kinds of files, such as `img`, that the compression `jpeg` stores as JPEG
+    kinds = [kind for kind in split.list_kinds() if get_file_array(kind).codecs["jpeg"] == "jpeg"]
+    if settings.flow == "raw" and "flow" in kinds:  # the store gets no flow images
+        kinds.remove("flow")
+    for video in split.videos:
+        paths = (frame.get_file(kind) for frame in video.frames for kind in kinds)
+        for path in filter(None, paths):
+            if not is_copyable_jpeg(read_bytes(full_path(root, path)), video.size):
+                return replace(settings, size=None, compression="lossless")
+    return replace(settings, size=None, compression="jpeg")

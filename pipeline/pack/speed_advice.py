@@ -16,7 +16,7 @@ from vsodpipe.pack.plan import PackPlan
 from vsodpipe.pack.planner import workload
 from vsodpipe.pack.source import PackSource
 from vsodpipe.pack.writer.layout import ShardLayout
-from vsodpipe.pack.writer.tasks import ShardTask
+from vsodpipe.pack.writer.shard_writer import ShardTask
 from vsodpipe.runtime.cluster import parse_local_workers
 from vsodpipe.runtime.progress import Reporter
 

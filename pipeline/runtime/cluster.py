@@ -14,7 +14,7 @@ import threading
 import time
 from asyncio import CancelledError
 from collections import Counter
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -41,6 +41,8 @@ CoreShare = int | Mapping[str | None, int]
 
 LOOPBACK = "127.0.0.1"
 """Where a local cluster listens: its web servers have no authentication."""
+MIN_TASKS = 256
+"""Tasks into which work is split before any task gets several videos or shards."""
 
 _REPORT_SECONDS = 0.2
 """Interval between progress reports of a task."""
@@ -117,7 +119,12 @@ class Cluster(ExitStack):
         process has one that its worker lacks, which the task might take for bad or absent data.
         """
         if self._where is None:
-            yield from _run_here(function, items, advance, threads)
+            run_task = _bind_advance(function, advance)
+            if threads == 1:
+                yield from map(run_task, items)
+            else:
+                with map_in_threads(run_task, items, threads) as results:
+                    yield from results
             return
         tasks = list(items)
         if not tasks:
@@ -135,10 +142,8 @@ class Cluster(ExitStack):
             yield from _run_tasks(client, function, tasks, files, advance, watch, share)
 
 
-def _run_here(
-    function: Callable[..., R], items: Iterable[T], advance: Advance | None, threads: int
-) -> Iterator[R]:
-    """Run the tasks in this process, and yield their results in order."""
+def _bind_advance(function: Callable[..., R], advance: Advance | None) -> Callable[[object], R]:
+    """Return `function` as a task of this process, whose threads call `advance` in turn."""
     lock = threading.Lock()
 
     def advance_in_turn() -> None:
@@ -147,14 +152,19 @@ def _run_here(
             with lock:
                 advance()
 
-    def run_task(item: T) -> R:
+    def run_task(item: object) -> R:
         return function(item) if advance is None else function(item, advance_in_turn)
 
-    if threads == 1:
-        yield from map(run_task, items)
-        return
-    with map_in_threads(run_task, items, threads) as results:
-        yield from results
+    return run_task
+
+
+def split_tasks(items: Sequence[T], max_items: int) -> list[Sequence[T]]:
+    """Split `items` into batches of at most `max_items`, to send to workers.
+
+    The batches are smaller if there would otherwise be fewer than MIN_TASKS.
+    """
+    batch_size = max(1, min(max_items, len(items) // MIN_TASKS))
+    return [items[start : start + batch_size] for start in range(0, len(items), batch_size)]
 
 
 def _count_host_tasks(client: Client) -> dict[str | None, int]:

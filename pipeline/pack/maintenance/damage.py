@@ -6,32 +6,15 @@ Reading a whole store would take too long. So `verify_shards` reads only the fil
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
-from dataclasses import dataclass, field
 from typing import Any
 
 from vsodpipe.arrays import SOFT_MASKS
 from vsodpipe.errors import DataError, few
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack.writer.layout import Shard, ShardLayout
+from vsodpipe.pack.writer.layout import Damage, Shard, ShardLayout
 from vsodpipe.pack.writer.rows import list_copied_arrays
 from vsodpipe.store import spare_metadata, zarr_format
 from vsodpipe.store.reader import Store
-
-
-@dataclass(frozen=True)
-class Damage:
-    """The shards of a store that have to be rewritten, and the frames that cannot be copied."""
-
-    shards: Collection[str] = frozenset()
-    """The keys of the shards with a damaged file."""
-    frames: Mapping[str, set[int]] = field(default_factory=dict)
-    """For each array, the indices of the frames that cannot be read."""
-    videos: Collection[str] = ()
-    """The names of the videos with unreadable frames."""
-
-    def has_frames(self, array: str, indices: range) -> bool:
-        """Return whether `array` is damaged in any of these frames."""
-        return array in self.frames and not self.frames[array].isdisjoint(indices)
 
 
 def restore_metadata(output: OutputFolder, say: Callable[[str], None]) -> None:

@@ -19,7 +19,7 @@ from vsodpipe.pack.sources.decoded.decode import ComputedRows
 from vsodpipe.pack.sources.decoded.decoded_source import DecodedSource
 from vsodpipe.pack.sources.memory.source import MemorySource
 from vsodpipe.pack.writer.layout import ShardLayout
-from vsodpipe.pack.writer.tasks import ShardTask
+from vsodpipe.pack.writer.shard_writer import ShardTask
 from vsodpipe.store.settings import PackSettings, Size
 
 SAMPLED_FRAMES = 64

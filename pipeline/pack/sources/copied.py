@@ -21,8 +21,7 @@ from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.records.cuts import FlowAtCuts
 from vsodpipe.manifest.schema import Split, parse_store_root
 from vsodpipe.pack.source import BadVideo, Listing, Provenance, SourceSample
-from vsodpipe.pack.sources.dataset.file_source import FileSource, is_colored_first
-from vsodpipe.pack.sources.dataset.file_video import FileVideo
+from vsodpipe.pack.sources.dataset.file_source import FileSource, FileVideo, is_colored_first
 from vsodpipe.pack.writer.rows import (
     Cell,
     LazyRow,

@@ -11,8 +11,8 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
-from vsodpipe.pack.sources.dataset import file_source, file_video
-from vsodpipe.pack.sources.dataset.file_video import FileVideo
+from vsodpipe.pack.sources.dataset import file_source
+from vsodpipe.pack.sources.dataset.file_source import FileVideo
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
@@ -34,7 +34,7 @@ class RemainderSource:
 
     def load_stored(self, url: str) -> list[FileVideo]:
         """Return the videos of the existing store at `url`."""
-        return file_video.load_file_videos(Store(url))
+        return file_source.load_file_videos(Store(url))
 
     def list_videos(self, context: ListContext[FileVideo]) -> Listing[FileVideo]:
         """Return the stored videos that `--remove` does not name."""
@@ -78,7 +78,7 @@ class RemainderSource:
             flow_error=attributes["flow_vectors"]["max_error"],
             is_colored_first=file_source.is_colored_first(self.store),
             part=part.model_copy(update={"ends": ends}).as_attribute(),
-            record=replace(record, inputs=file_video.collect_input_hashes(listing.videos)),
+            record=replace(record, inputs=file_source.collect_input_hashes(listing.videos)),
             skipped=listing.skipped or None,
             has_lossy_source=attributes["has_lossy_source"],
         )

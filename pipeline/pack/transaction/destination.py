@@ -1,18 +1,25 @@
-"""Locking the path of a store, and choosing the folder that a job writes to.
+"""The folder that a job writes to, and how a second job is kept out of it.
 
-An existing zarr store, and any store at a URL, is updated in place. A new local store and an HDF5
-file are written into a hidden *draft* folder beside their path, and appear with one rename.
-`hold_destination` is the entry point.
+`hold_destination` locks a local path. An existing zarr store, and any store at a URL, is updated in
+place. A new local store and an HDF5 file are written into a hidden *draft* folder beside their
+path, and appear with one rename.
+
+A bucket has no locks. So `claim_store` also writes a random token into the store, and the last job
+to do so owns it. Before every change, a job checks that the token is still its own. An upload may
+still be under way when the claim is lost. So an upload never overwrites a file: the old file is
+deleted by a separate request, after another check of the token.
 """
 
 import os
-from collections.abc import Callable, Collection, Iterator
+import secrets
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.errors import DataError, UsageError, unwritable
+from vsodpipe.errors import DataError, UsageError, VsodpipeError, unwritable
+from vsodpipe.io import remote
 from vsodpipe.io.files import (
     get_partial_path,
     is_being_made,
@@ -22,7 +29,7 @@ from vsodpipe.io.files import (
     replace_file,
 )
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack.transaction.journal import is_journal_file
+from vsodpipe.pack.transaction.journal import OWNER, is_journal_file
 from vsodpipe.provenance.records.store_record import read_attributes
 from vsodpipe.runtime import locks
 from vsodpipe.store import hdf5_format
@@ -89,13 +96,7 @@ def check_name(url: str, container: Container) -> None:
 def hold_destination(
     name: str, container: Container, say: Callable[[str], None]
 ) -> Iterator[Destination]:
-    """Lock a store during the block, and yield where to write it.
-
-    Args:
-        name: The path or URL of the store. A URL cannot be locked; see `claim`.
-        container: `zarr` or `hdf5`.
-        say: Prints a note if another job holds the lock.
-    """
+    """Lock a local store during the block, and yield where to write it. `say` tells of a wait."""
     check_name(name, container)
     if "://" in name:
         yield Destination(name, name, OutputFolder(name))
@@ -156,3 +157,48 @@ def _hold_draft(path: Path, say: Callable[[str], None]) -> Iterator[Path]:
 
 def _make_occupied_error(name: str) -> DataError:
     return DataError(f"{name}: already exists and is not a store. Use --out.")
+
+
+# The claim
+
+
+@dataclass(frozen=True)
+class ClaimedFolder(OutputFolder):
+    """A store or a folder in it, whose changes raise VsodpipeError once another job claims it."""
+
+    store: str
+    """The path or URL of the store, which holds the file with the token."""
+    token: bytes
+
+    def check_claim(self) -> None:
+        """Raise VsodpipeError if this job no longer owns the store."""
+        if OutputFolder(self.store).read(OWNER) != self.token:
+            raise VsodpipeError(
+                f"{self.store}: another process is packing there, and has taken over. Run again "
+                "when it has finished."
+            )
+
+    def write(self, name: str, *parts: bytes | memoryview) -> None:
+        self.check_claim()
+        super().write(name, *parts)
+
+    def _upload(self, name: str, data: bytes) -> None:
+        """Create a remote file. If it exists, delete it first, which checks the claim again."""
+        while not remote.create_file(remote.join_url(self.url, name), data):
+            self.remove([name])
+
+    def remove(self, names: Iterable[str]) -> None:
+        if names := list(names):
+            self.check_claim()
+            super().remove(names)
+
+    def move(self, name: str, target: str) -> None:
+        self.check_claim()
+        super().move(name, target)
+
+
+def claim_store(output: OutputFolder) -> ClaimedFolder:
+    """Take over the store in `output` from any other job, which may be dead or alive."""
+    token = secrets.token_bytes(16)
+    OutputFolder(output.url).write(OWNER, token)
+    return ClaimedFolder(output.url, output.url, token)

@@ -5,7 +5,7 @@ from typing import TypeVar
 
 from vsodpipe.io import remote
 from vsodpipe.pack.maintenance import damage
-from vsodpipe.pack.transaction import claim, commit, destination
+from vsodpipe.pack.transaction import commit, destination
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.store.spare_metadata import DamagedMetadataError
 from vsodpipe.store.zarr_format import COMMIT, UnfinishedUpdateError
@@ -30,7 +30,7 @@ def open_after_finishing(open_stores: Callable[[], T], say: Callable[[str], None
             url = error.url
         with destination.hold_destination(url, "zarr", say) as target:
             if target.output.read(COMMIT) is not None:  # else its own job has finished it meanwhile
-                commit.finish_commit(PackJournal(claim.claim_store(target.output)))
+                commit.finish_commit(PackJournal(destination.claim_store(target.output)))
                 say(f"{url}: finished its interrupted update.")
             damage.restore_metadata(target.output, say)
         repaired_urls.add(url)

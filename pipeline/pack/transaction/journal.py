@@ -1,6 +1,6 @@
 """The journal, `.pack` in a store: what an interrupted job needs to resume. A commit deletes it.
 
-owner            token of the job that owns the store; see `claim`
+owner            token of the job that owns the store; see `destination`
 damaged.json     the shard files in which `store --check` has found damage
 scans/HASH/...   scanned videos, by the settings that select their frames
 order.json       the videos in their planned order, which new arrivals must not shift
@@ -19,9 +19,9 @@ from typing import Any, NotRequired, TypedDict
 from vsodpipe import record_files
 from vsodpipe.io.files import is_leftover, remove
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.pack.transaction.claim import OWNER
 from vsodpipe.store.zarr_format import METADATA_FILE, STAGED
 
+OWNER = f"{record_files.PACK_JOURNAL}/owner"
 DAMAGED = f"{record_files.PACK_JOURNAL}/damaged.json"
 ORDER = f"{record_files.PACK_JOURNAL}/order.json"
 NOTES = f"{record_files.PACK_JOURNAL}/notes"
@@ -68,7 +68,6 @@ class PackJournal:
         self.output.write(DAMAGED, json.dumps(sorted(files)).encode())
 
     def load_damaged(self) -> set[str]:
-        """Return what `save_damaged` has noted."""
         try:
             return set(json.loads(self.output.read(DAMAGED) or b"[]"))
         except (ValueError, TypeError):  # the next check writes it again
@@ -82,7 +81,8 @@ class PackJournal:
     def load_scans(self, selection: str, files: Iterable[str]) -> Iterator[bytes]:
         """Yield what `save_scans` has kept; `files` are from `list_files`."""
         folder = f"{record_files.PACK_JOURNAL}/scans/{selection}/"
-        names = (file for file in files if file.startswith(folder) and _is_fully_written(file))
+        scans = (file for file in files if file.startswith(folder))
+        names = (file for file in scans if not is_leftover(file.rpartition("/")[2]))
         return (data or b"" for data in self.output.read_many(names))
 
     def save_order(self, urls: Sequence[str]) -> None:
@@ -94,7 +94,6 @@ class PackJournal:
         return list(json.loads(self.output.read(ORDER) or b"[]"))
 
     def locate_note(self, key: str) -> str:
-        """Return the file of the note of a shard."""
         return f"{NOTES}/{key}.json"
 
     def save_note(self, key: str, note: ShardNote) -> None:
@@ -125,7 +124,3 @@ class PackJournal:
 def is_journal_file(name: str) -> bool:
     """Return whether a file of a store belongs to the journal of an unfinished job."""
     return name.startswith((f"{record_files.PACK_JOURNAL}/", *_EARLIER_JOURNAL))
-
-
-def _is_fully_written(file: str) -> bool:
-    return not is_leftover(file.rpartition("/")[2])

@@ -1,5 +1,5 @@
-"""The one writer of stores: from the videos of any source to shards and metadata.
+"""The one writer of stores: from the videos of any source to shards.
 
-Read `write` first. It calls `layout` to assign frames to shards, and `tasks` to describe the
-missing shards. On each worker, `shard_writer` reads their `rows`, and has `encode` compress them.
+Read `write` first. It calls `layout` to assign frames to shards, and `shard_writer` to read and
+compress the `rows` of the missing shards. `review` only refuses and warns.
 """

@@ -1,4 +1,4 @@
-"""Assigning the frames of all videos to shards.
+"""Assigning the frames of all videos to shards, and finding those that a store has already.
 
 Videos with the same stored size form a *group*. The frames of a group are concatenated, and cut
 into shards of equal *capacity*. An update keeps each shard whose `key` is unchanged. A store may
@@ -7,13 +7,13 @@ have millions of frames, so nothing here loops over single frames.
 
 import hashlib
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import accumulate
-from typing import Generic, NamedTuple
+from typing import Any, Generic, NamedTuple
 
-from vsodpipe.arrays import sort_names
+from vsodpipe.arrays import SOFT_MASKS, sort_names
 from vsodpipe.pack.source import V
 from vsodpipe.store import h264, schema, zarr_format
 from vsodpipe.store.settings import PackSettings, Size
@@ -39,7 +39,6 @@ class Shard:
 
     @property
     def frames(self) -> int:
-        """Number of its frames."""
         return sum(span.stop - span.start for span in self.spans)
 
     def name_files(self, arrays: Iterable[str]) -> list[str]:
@@ -50,6 +49,16 @@ class Shard:
 def read_capacities(groups: Iterable[schema.SizeGroup]) -> dict[Size, int]:
     """Return the frames per shard for each stored size of an existing store."""
     return {group.size: group.shard for group in groups}
+
+
+def add_soft_array(arrays: Collection[str]) -> tuple[str, ...]:
+    """Return the sorted array names, with `gt.soft` added if `gt` is among them.
+
+    That array has *soft masks*: the grey levels of mask files that are not purely black and white.
+    Only decoding shows whether a mask is soft, so a layout cannot plan it. Instead, a worker writes
+    its file only for a shard that has soft masks, and the commit gives the others an empty file.
+    """
+    return sort_names((*arrays, SOFT_MASKS) if "gt" in arrays else arrays)
 
 
 def choose_capacity(settings: PackSettings, arrays: tuple[str, ...], size: Size) -> int:
@@ -136,7 +145,6 @@ class ShardLayout(Generic[V]):
     def _hash_shard(
         self, settings_json: str, group: schema.SizeGroup, number: int, spans: tuple[Span, ...]
     ) -> str:
-        """Return `Shard.key`."""
         span_contents = []
         for span in spans:
             video = self.videos[span.video]
@@ -148,3 +156,62 @@ class ShardLayout(Generic[V]):
             sort_keys=True,
         )
         return hashlib.sha256(text.encode()).hexdigest()[:24]
+
+
+# The shards of the existing store
+
+
+@dataclass(frozen=True)
+class Damage:
+    """The shards of a store that have to be rewritten, and the frames that cannot be copied."""
+
+    shards: Collection[str] = frozenset()
+    """The keys of the shards with a damaged file."""
+    frames: Mapping[str, set[int]] = field(default_factory=dict)
+    """For each array, the indices of the frames that cannot be read."""
+    videos: Collection[str] = ()
+    """The names of the videos with unreadable frames."""
+
+    def has_frames(self, array: str, indices: range) -> bool:
+        """Return whether `array` is damaged in any of these frames."""
+        return array in self.frames and not self.frames[array].isdisjoint(indices)
+
+
+@dataclass(frozen=True)
+class StoredState(Generic[V]):
+    """The shards that a store has before an update, and their damage."""
+
+    url: str
+    fingerprint: str
+    layout: ShardLayout[V]
+    """The layout of the existing store. It has no videos if the store is new or is rebuilt."""
+    occupied: Mapping[str, int]
+    """The number of existing shards for each frame size, by the folder of that size.
+
+    These files must not be overwritten before the commit, even if the store is rebuilt.
+    """
+    damage: Damage = Damage()
+
+    @cached_property
+    def shards(self) -> dict[str, Shard]:
+        """The intact shards by their content hash. Empty for HDF5, which is always rewritten."""
+        is_zarr = self.layout.settings.container == "zarr"
+        shards = self.layout.shards if is_zarr else []
+        return {shard.key: shard for shard in shards if shard.key not in self.damage.shards}
+
+    def is_occupied(self, shard: Shard) -> bool:
+        """Return whether the path of a new shard is taken, so that it must wait for the commit."""
+        return shard.number < self.occupied.get(shard.group.path, 0)
+
+
+def describe_stored(
+    url: str, attributes: Mapping[str, Any], videos: list[V], settings: PackSettings
+) -> StoredState[V]:
+    """Return the state of a store. `videos` is empty if nothing of it is to be reused."""
+    try:
+        groups = [schema.SizeGroup(**values) for values in attributes.get("groups", ())]
+    except (ValueError, TypeError):  # a corrupt store can be replaced
+        groups = []
+    layout = ShardLayout(videos, settings, read_capacities(groups if videos else ()))
+    occupied = {group.path: group.shards for group in groups if settings.container == "zarr"}
+    return StoredState(url, str(attributes.get("fingerprint")), layout, occupied)

@@ -9,7 +9,7 @@ from typing import Any, Generic
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.pack.source import Listing, PackSource, V
 from vsodpipe.pack.writer.layout import ShardLayout
-from vsodpipe.pack.writer.tasks import ShardTask
+from vsodpipe.pack.writer.shard_writer import ShardTask
 
 
 @dataclass(frozen=True)
@@ -47,7 +47,6 @@ class PackResult:
 
     @property
     def frames(self) -> int:
-        """Number of frames."""
         return self.layout.offsets[-1]
 
     @property

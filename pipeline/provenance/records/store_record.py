@@ -197,6 +197,12 @@ def check_settings(
     derived.can_reuse_record(name, stored_record, requested_record)
 
 
+def list_stored_names(attributes: Mapping[str, Any]) -> list[str]:
+    """Return the names of a store's videos; empty if its attributes are corrupt."""
+    names = attributes.get("videos")
+    return list(map(str, names)) if isinstance(names, list) else []
+
+
 def is_copy(store: Store) -> bool:
     """Return whether a store was packed from another one, and so not from files."""
     record = store.attributes.get("packed_from")

@@ -6,14 +6,13 @@ from unittest.mock import Mock
 import pytest
 
 from helpers.stores import use_small_shards
-from vsodpipe.pack.writer import encode
-from vsodpipe.pack.writer.shard_writer import ShardWriter
+from vsodpipe.pack.writer.shard_writer import Encoder, PendingRows, ShardWriter
 
 
 @pytest.fixture
 def journal(monkeypatch):
     """A journal that has the note of shard 0."""
-    monkeypatch.setattr(encode.Encoder, "submit_segments", lambda *_: encode.PendingRows())
+    monkeypatch.setattr(Encoder, "submit_segments", lambda *_: PendingRows())
     return Mock(load_notes=lambda keys: [None if key else {} for key in keys])
 
 
@@ -39,7 +38,7 @@ def test_without_a_cluster_a_shard_is_encoded_while_the_last_is_written(
     vsodpipe, with_flow, monkeypatch
 ):
     use_small_shards(monkeypatch)
-    submit_segments = encode.Encoder.submit_segments
+    submit_segments = Encoder.submit_segments
     write_files = ShardWriter.write_files
     encoded = Semaphore(0)
     overlaps = []
@@ -53,7 +52,7 @@ def test_without_a_cluster_a_shard_is_encoded_while_the_last_is_written(
             overlaps.append(encoded.acquire() and encoded.acquire(timeout=20))
         return write_files(self, task, rows)
 
-    monkeypatch.setattr(encode.Encoder, "submit_segments", encode_and_tell)
+    monkeypatch.setattr(Encoder, "submit_segments", encode_and_tell)
     monkeypatch.setattr(ShardWriter, "write_files", wait_and_write)
     assert vsodpipe("pack", "TINY_train", "--size", "32x40")[0] == 0
     assert overlaps == [True]

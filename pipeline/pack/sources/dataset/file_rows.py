@@ -20,7 +20,6 @@ from vsodpipe.flows import Image
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.manifest.schema import REWRITE
-from vsodpipe.pack.exact import is_copyable_jpeg
 from vsodpipe.pack.writer.rows import (
     Cell,
     LazyRow,
@@ -50,7 +49,6 @@ class FileRows(RowReader):
     def read_rows(
         self, context: ReadContext, size: Size, decoded: Iterator[Image]
     ) -> Iterator[LazyRow]:
-        """Yield for each frame a function that returns its arrays at `size`."""
         names, files = decompress(self.files)
         vectors = VectorFiles(files.get("flow", ()))
         for number, name in enumerate(names):
@@ -140,12 +138,12 @@ def plan_file_rows(
     native: Size,
     encoding: MaskEncoding,
 ) -> FileRows:
-    """Return a reader for consecutive frames of a video.
-
-    Args:
-        names: The name of each frame, by which its flow vectors are looked up.
-        files: Array -> the file of each frame, or None for a frame without one.
-        native: The size that all files must have.
-        encoding: Which pixel values of a mask are foreground.
-    """
+    """Return a reader for consecutive frames, by whose `names` flow vectors are looked up."""
     return FileRows(compress([names, files]), native, encoding)
+
+
+def is_copyable_jpeg(data: bytes, size: Size) -> bool:
+    """Return whether a store of frames of `size` can hold the file `data` without re-encoding."""
+    height, width = size
+    fits_chunk = shards.is_plausible_length(len(data), "jpeg", 3 * height * width)
+    return fits_chunk and images.jpeg_size(data) == size

@@ -5,6 +5,8 @@ under keys such as `bear/img`. An update compares these inputs, and reads only t
 `pack/source.py` explains the methods that the writer calls.
 """
 
+import hashlib
+import json
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -12,7 +14,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from vsodpipe.arrays import Array, get_file_array, sort_names
+from vsodpipe.arrays import SOFT_MASKS, Array, get_array, get_file_array, sort_names
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError
@@ -25,14 +27,7 @@ from vsodpipe.manifest import hashing, inheritance, maps, mask_encodings
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
-from vsodpipe.pack.sources.dataset.file_video import (
-    FileVideo,
-    collect_input_hashes,
-    flatten_input_hashes,
-    load_file_videos,
-)
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
-from vsodpipe.pack.writer.tasks import split_tasks
 from vsodpipe.provenance import flow_at_cuts
 from vsodpipe.provenance.records.store_record import ORIGIN
 from vsodpipe.provenance.source_checksums import FrameFile
@@ -45,13 +40,55 @@ from vsodpipe.resolve.store_inputs import (
     index_folder_files,
 )
 from vsodpipe.runtime.background import check_cancelled
+from vsodpipe.runtime.cluster import split_tasks
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings, Size
 
 MAX_VIDEOS_PER_TASK = 64
 """Maximum videos whose files one task checks."""
+
+
+@dataclass(frozen=True, slots=True)
+class FileVideo:
+    """A video of a manifest, or of a store that was packed from one; a `PackVideo`."""
+
+    name: str
+    size: Size
+    cuts: tuple[int, ...] | None
+    names: tuple[str, ...]
+    """The name of each frame."""
+    present: Mapping[str, Sequence[bool]]
+    """For each of its arrays, which frames have it."""
+    inputs: Mapping[str, str]
+    """Kind of file, such as `img` -> the fingerprint of the video's files of that kind."""
+    shared: Mapping[str, str]
+    """The inputs that all videos share: the mask encoding and the fingerprint of the flow."""
+
+    @property
+    def count(self) -> int:
+        return len(self.names)
+
+    def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
+        unknown = f"? {self.name}"  # for a store that has recorded no fingerprint
+        hashes = {array: self.inputs.get(get_input_kind(array), unknown) for array in self.present}
+        for array, key in (("gt", MASK_READING), ("flow_picture", FLOW_KIND)):
+            if array in hashes:
+                hashes[array] += f" {self.shared.get(key)}"
+        for array in hashes:
+            if get_array(array).origin == "objects":  # such an array follows from the masks
+                hashes[array] += f" {hashes.get('gt')}"
+        if "flow" in hashes:  # its fingerprint covers a folder, in which frames are found by name
+            hashes["flow"] += _hash_json(self.names)
+        return hashes
+
+    def list_names(self) -> Sequence[str]:
+        return self.names
+
+    def list_present(self, array: str) -> Sequence[bool]:
+        return self.present[array]
 
 
 @dataclass(frozen=True)
@@ -74,12 +111,10 @@ class FileSource:
 
     @property
     def dataset(self) -> str:
-        """The name of the dataset."""
         return self.split.dataset
 
     @property
     def context(self) -> ReadContext:
-        """The settings."""
         return ReadContext(self.settings)
 
     @cached_property
@@ -181,7 +216,6 @@ class FileSource:
         return inputs
 
     def load_stored(self, url: str) -> list[FileVideo]:
-        """Return the videos of the existing store at `url`."""
         return load_file_videos(Store(url, allow_damage=True))
 
     def list_videos(self, context: ListContext[FileVideo]) -> Listing[FileVideo]:
@@ -261,7 +295,6 @@ class FileSource:
     def plan_readers(
         self, video: FileVideo, start: int, stop: int, arrays: Collection[str]
     ) -> list[RowReader]:
-        """Return readers for `arrays` of the stored frames `start` to `stop` - 1."""
         files = self.list_files(video.name, start, stop)
         requested_files = {array: urls for array, urls in files.items() if array in arrays}
         return [
@@ -287,7 +320,6 @@ class FileSource:
         return flow_at_cuts.read_from_files(self.split, self.root, self.split.flow)
 
     def describe(self, listing: Listing[FileVideo]) -> Provenance:
-        """Return the metadata that the store records about this source."""
         vectors = self._vector_record
         settings = {"dataset": self.dataset, **self.settings.as_record()}
         at_cuts = self._read_flow_at_cuts().select_videos([video.name for video in listing.videos])
@@ -311,7 +343,6 @@ class FileSource:
         """Report nothing: how the masks are read was reported when the manifest was built."""
 
     def take_sample(self, frames: int) -> SourceSample:
-        """Return frame counts and readers of the first frames, for the estimate of a dry run."""
         counts: Counter[Size] = Counter()
         present: set[str] = set()
         for video in self.split.videos:
@@ -350,3 +381,50 @@ class _FileChecker:
 def is_colored_first(store: Store) -> bool:
     """Return whether the flow images of a store were rendered before the flow was resized."""
     return "after" not in str(store.attributes.get("resize"))
+
+
+def load_file_videos(store: Store) -> list[FileVideo]:
+    """Return the videos of a store that was packed from files. Raises DataError."""
+    record = derived.parse_record(store.attributes.get("packed_from"), store.url, schema.REPACK)
+    shared = {key: record.inputs.get(key, "") for key in (MASK_READING, FLOW_KIND)}
+    tables = {array: store.has(array) for array in store.arrays if array != SOFT_MASKS}
+    input_keys = [get_input_kind(array) for array in tables]
+    videos = []
+    for number, name in enumerate(store.videos):
+        rows = slice(store.offsets[number], store.offsets[number + 1])
+        present = {array: table[rows].tolist() for array, table in tables.items()}
+        keys = (key for key in input_keys if f"{name}/{key}" in record.inputs)
+        video = FileVideo(
+            name=name,
+            size=store.size(number),
+            cuts=tuple(store.cuts(number)) if store.attributes["has_cuts"] else None,
+            names=tuple(store.frames(number)),
+            present={array: flags for array, flags in present.items() if any(flags)},
+            inputs={key: record.inputs[f"{name}/{key}"] for key in keys},
+            shared=shared,
+        )
+        videos.append(video)
+    return videos
+
+
+def collect_input_hashes(videos: Sequence[FileVideo]) -> dict[str, str]:
+    """Return all fingerprints that a store of `videos` records, as its `packed_from.inputs`."""
+    names = [(video.name, video.size, video.names) for video in videos]
+    inputs = flatten_input_hashes({video.name: video.inputs for video in videos})
+    vector_keys = [key for key in inputs if key.endswith(get_input_kind("flow"))]
+    vector_inputs = {key: inputs.pop(key) for key in vector_keys}
+    shared = videos[0].shared if videos else {}
+    return {"names of frames": _hash_json(names), **shared, **inputs, **vector_inputs}
+
+
+def flatten_input_hashes(inputs_by_video: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
+    """Return all fingerprints under keys VIDEO/KIND."""
+    return {
+        f"{video}/{kind}": fingerprint
+        for video, inputs in inputs_by_video.items()
+        for kind, fingerprint in inputs.items()
+    }
+
+
+def _hash_json(values: object) -> str:
+    return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:16]

@@ -40,11 +40,11 @@ from vsodpipe.pack.sources.decoded import (
 from vsodpipe.pack.sources.decoded.credentials import Credentials, redact_video
 from vsodpipe.pack.sources.decoded.label_reading import MaskSettings
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
-from vsodpipe.pack.writer.tasks import split_tasks
 from vsodpipe.provenance.records import source_list
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo, compress
 from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.redaction import redact
+from vsodpipe.runtime.cluster import split_tasks
 from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import Size, check_video_count

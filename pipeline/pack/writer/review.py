@@ -1,0 +1,204 @@
+"""What the update of a store refuses or warns of. Nothing here changes what is written.
+
+Users may delete their files after packing, so a store can hold the only copy of a video or an
+array. `layout` is always the planned content, `attributes` describe the existing store, and `store`
+is its path for messages.
+"""
+
+import math
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from vsodpipe.arrays import SOFT_MASKS, Array, find_array, get_array
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.removal import Removal
+from vsodpipe.errors import DataError, UsageError, counted, few, shell
+from vsodpipe.pack.source import Listing, PackVideo
+from vsodpipe.pack.writer.layout import ShardLayout, StoredState
+from vsodpipe.pack.writer.request import PackRequest
+from vsodpipe.provenance.records.store_record import (
+    check_settings,
+    has_computed_flow,
+    list_stored_names,
+)
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.settings import format_size
+
+MAX_NAMED_VIDEOS = 5
+"""Videos that a remedy names."""
+_FLOW = ("flow", "flow_picture")
+
+
+def check_not_empty(store: str, listing: Listing[Any]) -> None:
+    if listing.videos:
+        return
+    if listing.skipped:
+        count = counted(len(listing.skipped), "video")
+        raise DataError(f"none of {count} can be packed: {listing.skipped[0].reason}")
+    raise UsageError(f"{store}: would have no videos left. Delete the store instead.")
+
+
+def check_losses(
+    request: PackRequest[Any],
+    attributes: Mapping[str, Any],
+    stored_videos: Sequence[PackVideo],
+    layout: ShardLayout[Any],
+    reporter: Reporter,
+) -> list[str]:
+    """Return the stored videos that the update drops, first those of `--remove`.
+
+    Raises DataError if it would delete the only copy of another video, or of an array.
+    """
+    store = request.url.rstrip("/")
+    stored_names = list_stored_names(attributes)
+    removed = list(filter(Removal(request.remove).is_removed, stored_names))
+    dropped = _find_dropped(sorted(set(stored_names) - set(removed)), stored_videos, layout)
+    if request.is_disposable:
+        return removed + dropped
+    if dropped:
+        dataset = str(attributes.get("dataset"))
+        # The videos of another dataset count as recoverable only with `--force`.
+        root = request.root if request.force or dataset == request.source.dataset else None
+        _check_recoverable(store, dropped, dataset, root)
+    if not request.force:
+        _check_arrays(store, stored_videos, layout)
+    elif lost_arrays := _find_lost_arrays(attributes, stored_videos, layout):
+        lost_content = f"all its {' and '.join(lost_arrays)}, whose files are gone"
+        settings = layout.settings
+        try:
+            check_settings(store, attributes, request.source.dataset, settings)
+        except DataError:
+            # The user has given `--force` for the new settings, and has not agreed to the loss.
+            options = ("--size", format_size(settings.size), "--compression", settings.compression)
+            copy_command = shell("vsodpipe", "pack", store, *options, "--out", "NEW.zarr")
+            raise DataError(
+                f"{store}: would lose {lost_content}. Restore them, or give the new settings to a "
+                f"copy of the store: {copy_command}"
+            ) from None
+        reporter.warn(f"{store}: loses {lost_content}.")
+    return removed + dropped
+
+
+def _find_dropped(
+    names: Iterable[str], stored_videos: Sequence[PackVideo], layout: ShardLayout[Any]
+) -> list[str]:
+    """Return the `names` of stored videos that `layout` lacks. A renamed video is not dropped."""
+    planned_names = {video.name for video in layout.videos}
+    missing_names = [name for name in names if name not in planned_names]
+    if not missing_names:
+        return []
+
+    def hash_frames(video: PackVideo) -> str:
+        return video.hash_arrays(layout.settings)["img"]
+
+    planned_hashes = set(map(hash_frames, layout.videos))
+    surviving_names = {
+        video.name for video in stored_videos if hash_frames(video) in planned_hashes
+    }
+    return [name for name in missing_names if name not in surviving_names]
+
+
+def _check_recoverable(store: str, dropped: Sequence[str], dataset: str, root: Path | None) -> None:
+    """Raise DataError if a dropped video could not be packed again from its files.
+
+    The files are looked for in `root/dataset`. If `root` is None, no video is recoverable.
+    """
+    available: Collection[str] = ()
+    if root is not None and catalogue.is_plain_name(dataset) and (root / dataset).is_dir():
+        with suppress(DataError, UsageError):
+            available = {video.name for video in catalogue.find(dataset, root).videos}
+    if lost := [name for name in dropped if name not in available]:
+        options = shell(*(word for name in lost[:MAX_NAMED_VIDEOS] for word in ("--remove", name)))
+        more = " and so on (* stands for any text)" if len(lost) > MAX_NAMED_VIDEOS else ""
+        raise DataError(
+            f"{store}: would lose {counted(len(lost), 'video')} that cannot be rebuilt, as the "
+            f"files are gone or not named: {few(lost)}. Restore or name them, choose another store "
+            f"with --out, or add {options}{more}."
+        )
+
+
+def _check_arrays(store: str, stored_videos: Sequence[PackVideo], layout: ShardLayout[Any]) -> None:
+    """Raise DataError if the videos that stay in a store would lose an array altogether."""
+    names = {video.name for video in layout.videos}
+    staying = ShardLayout([v for v in stored_videos if v.name in names], layout.settings)
+    if lost := _list_unplanned_arrays(staying.arrays, layout):
+        raise DataError(
+            f"{store}: would lose all its {' and '.join(lost)}, whose files are gone. Restore "
+            "them, or use --force to pack it without."
+        )
+
+
+def _list_unplanned_arrays(names: Iterable[str], layout: ShardLayout[Any]) -> list[str]:
+    """Return the arrays among `names` that `layout` lacks."""
+
+    def identify(array: Array) -> str:
+        return array.key if array.is_map else array.name  # a map may change its role
+
+    planned_arrays = {identify(get_array(name)) for name in layout.arrays}
+    lost_arrays = []
+    for array in map(get_array, names):
+        # Corrected masks may rightly have no object IDs, void pixels or grey levels any more.
+        follows_from_masks = array.origin == "objects" or array.name == SOFT_MASKS
+        if not follows_from_masks and identify(array) not in planned_arrays:
+            lost_arrays.append(identify(array))
+    return lost_arrays
+
+
+def _find_lost_arrays(
+    attributes: Mapping[str, Any], stored_videos: Sequence[PackVideo], layout: ShardLayout[Any]
+) -> list[str]:
+    """Return the arrays that `--force` would drop, and that no engine can compute again.
+
+    `stored_videos` is empty if the store is damaged, or was packed from another kind of source.
+    """
+    names = {video.name for video in layout.videos}
+    if stored_videos:
+        staying = [video for video in stored_videos if video.name in names]
+        arrays = ShardLayout(staying, layout.settings).arrays
+    else:
+        keeps_all_videos = names.issuperset(list_stored_names(attributes))
+        recorded_arrays = attributes.get("arrays")
+        arrays = (
+            tuple(recorded_arrays) if keeps_all_videos and isinstance(recorded_arrays, list) else ()
+        )
+    known_arrays = filter(None, (find_array(str(name)) for name in arrays))
+    label_arrays = [
+        array.name for array in known_arrays if array.origin not in ("frames", "engine")
+    ]
+    lost_arrays = _list_unplanned_arrays(label_arrays, layout)
+    has_flow = any(name in arrays for name in _FLOW)
+    gets_flow = any(name in layout.arrays for name in _FLOW)
+    if has_flow and not gets_flow and not has_computed_flow(attributes):
+        lost_arrays.append("flow")
+    return lost_arrays
+
+
+def report_rewrite(
+    store: str,
+    attributes: Mapping[str, Any],
+    removed: Sequence[str],
+    stored: StoredState[Any],
+    layout: ShardLayout[Any],
+    reporter: Reporter,
+) -> None:
+    """Say how much `--remove` copies, if that is more than the rest of one shard."""
+    names = {video.name for video in stored.layout.videos}
+    shards = [shard for shard in layout.shards if shard.key not in stored.shards]
+    spans = (span for shard in shards for span in shard.spans)
+    rewritten_frames = sum(s.stop - s.start for s in spans if layout.videos[s.video].name in names)
+    if not (removed and rewritten_frames and len(shards) > 1):
+        return
+    groups = attributes["groups"]
+    store_bytes = sum(sum(sizes) for group in groups for sizes in group["bytes"].values())
+    total_frames = sum(group["frames"] for group in groups)
+    condition = " and ".join(f"video != {name!r}" for name in removed[:MAX_NAMED_VIDEOS])
+    command = shell("vsodpipe", "manifest", store, "--where", condition, "--name", "selection")
+    limit_note = f" (for the first {MAX_NAMED_VIDEOS})" if len(removed) > MAX_NAMED_VIDEOS else ""
+    megabytes = math.ceil(store_bytes * rewritten_frames / total_frames / 1e6)
+    reporter.say(
+        f"{store}: --remove writes {rewritten_frames} of {counted(total_frames, 'frame')} again, "
+        f"about {megabytes} MB. To copy nothing, stop this and leave the "
+        f"videos out of a manifest{limit_note}: {command}"
+    )
