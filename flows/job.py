@@ -23,7 +23,7 @@ from vsodpipe.flows.compute.compute_video import WrittenFlow, compute_video_flow
 from vsodpipe.flows.compute.engine_creation import create_engine
 from vsodpipe.flows.compute.video_plan import FlowTask, plan_tasks, redirect_flow
 from vsodpipe.flows.compute.workers import EngineSpec, require_engine
-from vsodpipe.flows.engine_options import EngineOptions
+from vsodpipe.datasets.engine_options import EngineOptions
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.records import continuation
 from vsodpipe.flows.timing import estimate

@@ -10,10 +10,10 @@ from typing import Any
 
 from vsodpipe import flows
 from vsodpipe.datasets.catalogue import VideoFiles
+from vsodpipe.datasets.engine_options import DEFAULT_ENGINE, list_missing_files, read_engine
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.compute.video_plan import list_outputs
-from vsodpipe.flows.engine_options import DEFAULT_ENGINE
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.records.record import get_details
 from vsodpipe.io import derived
@@ -37,22 +37,23 @@ def inherit_engine(
         return {}
     fingerprint = record.settings["engine"]
     name = fingerprint["engine"]
-    engine = flow_hints.read_engine(fingerprint, get_details(record).get("files"))
+    files = get_details(record).get("files")
+    recorded = read_engine(fingerprint, files)
     has_code_hash = "source" in fingerprint  # as the user's own function has
-    if has_code_hash or name not in flows.names() or engine.options["engine"] != name:
+    if has_code_hash or name not in flows.names() or recorded.engine != name:
         raise UsageError(
             f"the existing flow is from your own engine {name}. Add --engine FILE.py to continue "
             "with it, or --force to replace that flow."
         )
     description = flow_hints.name_engine(record.settings)
-    if engine.missing:  # the weights file was not found
+    if list_missing_files(fingerprint, files):  # the weights file was not found
         raise UsageError(
             f"the existing flow is from --engine {description}. Add these options with the path of "
             "the weights to continue, or --force to replace that flow."
         )
     if description != DEFAULT_ENGINE:
         reporter.say(f"note: continuing with --engine {description}, as in the existing flow")
-    return engine.options
+    return recorded.engine_arguments
 
 
 def _read_records(videos: Sequence[VideoFiles], options: FlowOptions) -> Iterator[derived.Record]:

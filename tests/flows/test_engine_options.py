@@ -6,10 +6,9 @@ import pytest
 from typer.main import get_command
 
 from vsodpipe.cli.main import app
-from vsodpipe.datasets.hints import flow_hints
+from vsodpipe.datasets.engine_options import EngineOptions
 from vsodpipe.errors import UsageError
 from vsodpipe.flows.compute.engine_creation import create_engine
-from vsodpipe.flows.engine_options import EngineOptions
 from vsodpipe.flows.flow_options import FlowOptions
 
 SCHEDULER = "tcp://127.0.0.1:1"
@@ -58,9 +57,3 @@ def test_the_format_vectors_has_an_older_name():
     with pytest.raises(UsageError, match="vectors") as error:
         FlowOptions(formats=("zarr",))
     assert "raw" not in str(error.value)
-
-
-def test_every_option_that_changes_the_flow_is_read_back_from_its_record():
-    same_flow = {"batch", "compile", "memory"}
-    names = {field.name for field in fields(EngineOptions)}
-    assert names - same_flow == set(flow_hints.ENGINE_OPTIONS)
