@@ -28,14 +28,15 @@ from typing import Any
 import numpy as np
 
 from vsodpipe import synthetic
+from vsodpipe.curate.faults import DatasetCheck
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_manifests
-from vsodpipe.manifest.faults import DatasetCheck
 from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Frame, Manifest, Split, Video, read_manifest
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import job as pack_job
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import match_maps
 from vsodpipe.store.reader import Store
@@ -105,9 +106,12 @@ def measure_steps(videos: int, frames: int, longer: int) -> None:
         assert split.frames == total
         step(
             "names",
-            lambda: [list(DatasetCheck(source, split, None).check_video(v)) for v in split.videos],
+            lambda: [
+                list(DatasetCheck(Dataset(source, split), None).check_video(v))
+                for v in split.videos
+            ],
         )
-        clips = step("samples", lambda: loader.Clips([FileReader(source, split)], STAGE))
+        clips = step("samples", lambda: loader.Clips([FileReader(Dataset(source, split))], STAGE))
         assert step("order", lambda: len(clips.epoch_order(0))) == total
         items = next(clips.batches(0, 0))
         picks = step(
@@ -156,7 +160,10 @@ def run_soak_test(samples: int, workers: int) -> None:
         pack_job.pack(
             split, source.root, folder / "big.zarr", PackSettings((48, 64)), Reporter(True)
         )
-        readers = {"files": FileReader(source, split), "store": Store(str(folder / "big.zarr"))}
+        readers = {
+            "files": FileReader(Dataset(source, split)),
+            "store": Store(str(folder / "big.zarr")),
+        }
         for kind, reader in readers.items():
             clips = loader.Clips([reader], STAGE)
             seen = 0

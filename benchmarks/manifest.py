@@ -25,9 +25,9 @@ from pathlib import Path
 import cv2
 import numpy as np
 
+from vsodpipe.curate import file_check
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
-from vsodpipe.manifest import check as manifest_check
 from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Frame, Manifest, Split, Video, read_manifest
 from vsodpipe.runtime.progress import Reporter
@@ -110,7 +110,7 @@ def measure_quick_check(folder: Path, rows: int) -> None:
                 file.parent.mkdir(parents=True, exist_ok=True)
                 os.link(base / "video00000" / file.relative_to(base / video.name), file)
     started = time.perf_counter()
-    found = manifest_check.check_manifests([source], Reporter(True), quick=True)
+    found = file_check.check_manifests([source], Reporter(True), quick=True)
     took = time.perf_counter() - started
     assert found.ok, list(found.lines())
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 2**20
@@ -133,7 +133,7 @@ def measure_check(folder: Path, count: int, rounds: int) -> None:
     for round_ in range(rounds + 1):
         for quick, threads in random.sample(variants, len(variants)):
             started = time.perf_counter()
-            found = manifest_check.check_manifests(
+            found = file_check.check_manifests(
                 [source], Reporter(True), quick=quick, threads=threads
             )
             took = time.perf_counter() - started

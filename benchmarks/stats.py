@@ -29,39 +29,31 @@ import cv2
 import numpy as np
 
 from vsodpipe.io import images
-from vsodpipe.manifest.schema import Frame, Split, Video
+from vsodpipe.manifest.schema import Frame, Video
 from vsodpipe.stats import duplicates, findings, measure
-from vsodpipe.stats.readers import DatasetReader, FlowChoice
 from vsodpipe.stats.table import FrameTable
 
 
 @dataclass(frozen=True)
-class MemoryReader(DatasetReader):
+class MemoryDataset:
     """One video in memory."""
 
     frames: list
     masks: list | None
-    is_remote = False
 
-    def fingerprint_videos(self, *, frames_only):
-        raise NotImplementedError
+    def read_image(self, frame, **_):
+        return self.frames[int(frame.name)]
 
-    def read_flow(self, video, frame):
-        raise NotImplementedError
-
-    def read_image(self, video, frame, *, luma=False):
-        return self.frames[frame]
-
-    def read_mask(self, video, frame):
-        return None if self.masks is None else self.masks[frame]
+    def read_mask(self, frame, **_):
+        return self.masks[int(frame.name)]
 
 
 def apply(function, frames, masks=None):
     """Return the result of `measure_video` or `make_thumbnails` for frames in memory."""
-    names = tuple(Frame(name=str(number), img="-") for number in range(len(frames)))
+    gt = None if masks is None else "-"
+    names = tuple(Frame(name=str(number), img="-", gt=gt) for number in range(len(frames)))
     video = Video(name="video", size=frames[0].shape[:2], frames=names)
-    reader = MemoryReader(Split(dataset="memory", videos=(video,)), FlowChoice(), frames, masks)
-    return function(reader, video, lambda: None)
+    return function(MemoryDataset(frames, masks), video, lambda: None)
 
 
 def make_thumbnails(frames):

@@ -13,7 +13,6 @@ import numpy as np
 
 from vsodpipe import flows, models
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.errors import DataError
 from vsodpipe.io import contact_sheet
 from vsodpipe.io import images as io_images
@@ -22,6 +21,7 @@ from vsodpipe.io.video import video_writer
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models.recipe import Stage
 from vsodpipe.predict import default
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.run import job as run_job
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime.outcome import Outcome
@@ -177,16 +177,16 @@ def _measure_flow_error(
 
 def _write_sheet(path: Path, source: Source, networks: dict[str, Path]) -> None:
     """Draw a frame of each video with its mask, its flow and the maps of the networks."""
-    split = source.split("DEMO_test")
+    dataset = Dataset.from_name(source, "DEMO_test")
     rows = []
-    for video in split.videos:
+    for video in dataset.videos:
         frame = video.frames[FRAMES // 2]
         cells: list[contact_sheet.Cell] = [
-            io_images.read_image(source.path(frame.img)),
-            mask_decoding.read_mask(source.path(str(frame.gt)), mask_decoding.WHITE_ON_BLACK),
-            io_images.read_image(source.path(str(frame.flow))),
+            dataset.read_image(frame),
+            dataset.read_mask(frame),
+            dataset.read_image(frame, "flow"),
             *(
-                io_images.read_map(maps / split.dataset / video.name / f"{frame.name}.png")
+                io_images.read_map(maps / dataset.name / video.name / f"{frame.name}.png")
                 for maps in networks.values()
             ),
         ]

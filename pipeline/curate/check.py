@@ -1,21 +1,27 @@
 """`vsodpipe manifest --check`: find faults in the files, and leaks between the splits.
 
-`check_sources` adds the checks that compare pixels to those of `manifest.check`. A leak is footage
+`check_sources` adds the checks that compare pixels to those of `file_check`. A leak is footage
 that is in both training and evaluation data.
 """
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
+import numpy as np
+from numpy.typing import NDArray
+
+from vsodpipe.curate import file_check
+from vsodpipe.curate.faults import Fault
 from vsodpipe.datasets.masks.background_value import UnclearMasksError
-from vsodpipe.manifest import check as manifest_check
+from vsodpipe.datasets.pixels import pixel_check
+from vsodpipe.datasets.pixels.sampled_video import CheckedVideo, StoredVideo
 from vsodpipe.manifest import pixels
-from vsodpipe.manifest.faults import Fault
 from vsodpipe.manifest.schema import Source
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats.leaks import LeakSearch
-from vsodpipe.stats.readers import DatasetReader, open_reader
 
 _UNREADABLE = ("missing", "damaged", "size")
 """Kinds of faults that keep frames from being compared."""
@@ -23,37 +29,59 @@ _UNREADABLE = ("missing", "damaged", "size")
 
 def check_sources(
     sources: Sequence[Source], reporter: Reporter, *, quick: bool = False, data: Path | None = None
-) -> manifest_check.Verdict:
+) -> file_check.Verdict:
     """Check the files of manifests, then the order and pairing of frames, then look for leaks.
 
     With `quick`, only the first step runs, on image headers. `data` is the data root, for cards.
     """
-    verdict = manifest_check.check_manifests(sources, reporter, quick=quick, data=data)
+    verdict = file_check.check_manifests(sources, reporter, quick=quick, data=data)
     if quick:
         return verdict
     if any(kind in verdict.problems for kind in _UNREADABLE):
         reporter.say("note: leaks between splits are searched once all files can be read")
         return verdict
     for source in sources:
-        for split in source.manifest.datasets:
+        for dataset in list_datasets(source):
             with suppress(UnclearMasksError):  # already a fault
-                for fault in pixels.find_faults(source, split):
+                for fault in _check_pixels(dataset):
                     verdict.add(fault)
     for fault in dict.fromkeys(_find_leaks(sources, reporter)):
         verdict.add(fault)
     return verdict
 
 
+def _check_pixels(dataset: Dataset) -> Iterator[Fault]:
+    """Yield a fault for each finding of the pixel check, in all videos. Raises DataError."""
+    if dataset.split.is_filtered:  # after --where, consecutive frames may be far apart in time
+        return
+
+    def open_video(number: int) -> CheckedVideo:
+        video = pixels.make_checked_video(dataset.split, dataset.location, number)
+        if not dataset.is_stored:
+            return video
+
+        def read_pixels(position: int, kind: str) -> NDArray[np.uint8]:
+            frame = dataset.videos[number].frames[position]
+            if kind == "gt":
+                return dataset.read_mask(frame).view(np.uint8)
+            return dataset.read_image(frame)
+
+        return replace(video, stored=StoredVideo(dataset.store.fingerprint, read_pixels))
+
+    for finding in pixel_check.judge_each_video(len(dataset.videos), open_video):
+        yield Fault("pixels", f"{dataset.name}/{finding.videos[0]}", finding.text.rstrip("."))
+
+
 def _find_leaks(sources: Sequence[Source], reporter: Reporter) -> Iterator[Fault]:
     """Yield a fault for each stretch of evaluation frames that is also in the training data."""
     for group in _group_sources(sources):
-        readers: dict[str, list[DatasetReader]] = {"train": [], "test": []}
+        datasets: dict[str, list[Dataset]] = {"train": [], "test": []}
         for source in group:
-            for split in source.manifest.datasets:
-                if role := manifest_check.classify_split(split.split):
-                    readers[role].append(open_reader(source, split, frames_only=True))
-        if all(readers.values()):
-            for leak in LeakSearch(readers["train"], readers["test"]).find_leaks(reporter):
+            for dataset in list_datasets(source):
+                if role := file_check.classify_split(dataset.split.split):
+                    datasets[role].append(dataset)
+        if all(datasets.values()):
+            for leak in LeakSearch(datasets["train"], datasets["test"]).find_leaks(reporter):
                 text = f"{leak.evaluated.ranges} {leak.relation} {leak.trained}"
                 yield Fault("leak", leak.evaluated.place, text)
 

@@ -18,9 +18,10 @@ from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
-from vsodpipe.manifest import freshness, inheritance, mask_encodings
+from vsodpipe.manifest import freshness, inheritance
 from vsodpipe.manifest.layouts.table import LAYOUTS, Layout, PathScheme
-from vsodpipe.manifest.schema import Frame, Split, Video, require_flow
+from vsodpipe.manifest.schema import Frame, Split, Video
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 
@@ -65,25 +66,21 @@ def plan_export(names: Sequence[str], layout: str, root: Path, reporter: Reporte
     for name in names:
         source = open_source(name, reporter, data=root)
         freshness.warn_or_raise_if_outdated(source, reporter)
-        for split in source.manifest.datasets:
-            source = source.of(split)
-            if source.store is not None:
-                raise lookup_errors.make_store_error(source.location)
-            if "://" in source.root:
+        for dataset in list_datasets(source):
+            split = dataset.split
+            if dataset.is_stored:
+                raise lookup_errors.make_store_error(dataset.location)
+            if dataset.is_remote:
                 raise UsageError(
-                    f"{name}: its files are at {source.root}; only local files can be linked. "
+                    f"{name}: its files are at {dataset.root}; only local files can be linked. "
                     "Download them first."
                 )
             if split.dataset not in plan.datasets:
                 scheme = _choose_scheme(layout, split, cards)
                 if scheme.flow is not None:
-                    require_flow(split, source.root, source.local_file)
+                    dataset.require_flow()
                 folder = _name_folder(scheme, split.dataset, LAYOUTS[layout], cards)
-                encoding = mask_encodings.find_encoding(split, source.root)
-                planner = _DatasetPlanner(
-                    LAYOUTS[layout], scheme, folder, split, Path(source.root), encoding, plan
-                )
-                planner.add_all()
+                _DatasetPlanner(LAYOUTS[layout], scheme, folder, dataset, plan).add_all()
     for path, rows in plan.list_rows.items():
         plan.files[path] = _PlannedFile("".join(f"{row}\n" for row in rows))
     return plan
@@ -133,9 +130,7 @@ class _DatasetPlanner:
     layout: Layout
     scheme: PathScheme
     folder: str
-    split: Split
-    root: Path
-    encoding: mask_decoding.MaskEncoding
+    dataset: Dataset
     plan: ExportPlan
     changes: dict[str, list[str]] = field(default_factory=dict)
     """The names that are changed or left out, by reason."""
@@ -145,7 +140,7 @@ class _DatasetPlanner:
     def add_all(self) -> None:
         """Add every video, and notes about changes."""
         scheme = self.scheme
-        split = self.split
+        split = self.dataset.split
         frames_by_video = {}
         for video in split.videos:
             if frames := self._select_frames(video):
@@ -193,13 +188,13 @@ class _DatasetPlanner:
     def _add_records(self) -> None:
         """Plan the files that keep cuts and selections, and note that the loader ignores them."""
         for folder, videos in self.stems.items():
-            record = inheritance.make_folder_record(self.split, videos)
+            record = inheritance.make_folder_record(self.dataset.split, videos)
             self.plan.folder_records[f"{folder}/{record_files.INHERITED}"] = record.dump()
-        if self.split.selections:
+        if self.dataset.split.selections:
             self.plan.notes.append(
-                f"{self.split.dataset}: is a selection, which the loader takes for the whole"
+                f"{self.dataset.name}: is a selection, which the loader takes for the whole"
             )
-        if with_cuts := [video.name for video in self.split.videos if video.cuts]:
+        if with_cuts := [video.name for video in self.dataset.split.videos if video.cuts]:
             self._note_change("videos have cuts or gaps, which the loader ignores", *with_cuts)
 
     def _note_change(self, reason: str, *names: str) -> None:
@@ -215,7 +210,7 @@ class _DatasetPlanner:
         numbers = frame_names.parse_frame_numbers(stems)
         if len(numbers) < len(stems):
             raise DataError(
-                f"{self.split.dataset}/{name}: a frame name has no number. Number the frames."
+                f"{self.dataset.name}/{name}: a frame name has no number. Number the frames."
             )
         width = max(5, *(len(str(number)) for number in numbers.values()))
         padded_numbers = [f"{numbers[stem]:0{width}d}" for stem in stems]
@@ -263,7 +258,7 @@ class _DatasetPlanner:
             placeholders: The values for the pattern, such as `{"video": "bear", ...}`.
             relative: The path of the original file in the manifest.
         """
-        source = self.root / relative
+        source = Path(self.dataset.root, relative)
         suffix = source.suffix.lower()
         suffix = ".jpg" if suffix in images.JPEG_SUFFIXES else suffix
         path = pattern.format_map(placeholders)
@@ -272,7 +267,7 @@ class _DatasetPlanner:
         elif kind != "gt" and not path.endswith(suffix):
             reason = "images have another extension; loaders detect the actual format"
             self._note_change(reason, f"{source.name} is {path.rpartition('/')[2]}")
-        planned = _PlannedFile(source, self.encoding if kind == "gt" else None)
+        planned = _PlannedFile(source, self.dataset.mask_encoding if kind == "gt" else None)
         first = self.plan.files.setdefault(path, planned).source
         if first != source:
             raise DataError(

@@ -18,6 +18,7 @@ from typing import TypeVar
 from vsodpipe.errors import DataError, UsageError, counted, few
 from vsodpipe.manifest import subset
 from vsodpipe.manifest.schema import Outline, Source, Split
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats.duplicates import connect_items
 from vsodpipe.stats.leaks import RelatedVideos, VideoKey, find_related
@@ -94,18 +95,19 @@ def split_source(
         )
     for split in training:
         _check_names_are_free(split.dataset, source)
-    related = find_related(source, training, reporter)
+    related = find_related([Dataset(source, split) for split in training], reporter)
     _report_related(related, reporter, has_several_datasets=len(training) > 1)
     splitter = _Splitter(training, related)
     held_out = splitter.choose_all(hold_out, reporter)
     splits: list[Split] = []
     roots: dict[str, str] = {}
-    for split in source.manifest.datasets:
+    for dataset in list_datasets(source):
+        split = dataset.split
         parts: Sequence[Split] = [split]
         if split.dataset in held_out:
             parts = _split_dataset(split, held_out[split.dataset], hold_out, reporter)
         splits += parts
-        roots |= {part.dataset: source.of(split).root for part in parts}
+        roots |= {part.dataset: dataset.root for part in parts}
     _warn_if_far_from_fraction(splitter, held_out, hold_out.fraction, format_command, reporter)
     manifest = source.manifest.model_copy(update={"datasets": tuple(splits)})
     return replace(source, manifest=manifest, roots=roots if source.roots else {})

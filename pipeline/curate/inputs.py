@@ -17,9 +17,10 @@ from pathlib import Path
 from vsodpipe.curate.options import ManifestOptions, build_command
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.errors import DataError, UsageError, shell
-from vsodpipe.manifest import build, hashing, subset
-from vsodpipe.manifest.schema import Source, Split, read_outline
+from vsodpipe.manifest import build, subset
+from vsodpipe.manifest.schema import Source, read_outline
 from vsodpipe.resolve import compact, stores
+from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import (
     is_in_data_root,
     open_groups,
@@ -157,9 +158,9 @@ def _keep_other_splits(source: Source, out: Path) -> Source:
     except DataError:  # no readable manifest yet
         return source
     existing_splits = tuple(
-        split
-        for split in old_source.manifest.datasets
-        if _still_exists(old_source.of(split), split)
+        dataset.split
+        for dataset in list_datasets(old_source)
+        if dataset.is_remote or (os.path.exists(dataset.location) and dataset.is_available())
     )
     if not existing_splits:
         return source
@@ -167,12 +168,6 @@ def _keep_other_splits(source: Source, out: Path) -> Source:
         old_source, manifest=old_source.manifest.model_copy(update={"datasets": existing_splits})
     )
     return sort_splits(subset.join_sources([source, old_source], source.manifest.name))
-
-
-def _still_exists(source: Source, split: Split) -> bool:
-    if "://" in source.location:
-        return True
-    return os.path.exists(source.location) and hashing.is_data_available(source, split)
 
 
 def sort_splits(source: Source) -> Source:

@@ -25,10 +25,11 @@ from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.io.text import LIST_SUFFIXES
-from vsodpipe.manifest import build, hashing, mask_encodings, pixels, progress, saving, subset
+from vsodpipe.manifest import build, hashing, pixels, progress, saving, subset
 from vsodpipe.manifest.layouts.read import read_layout
 from vsodpipe.manifest.schema import Source, Split
-from vsodpipe.resolve import compact, stores
+from vsodpipe.resolve import compact
+from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import (
     abbreviate,
     locate_datasets,
@@ -77,7 +78,7 @@ def _write_manifests(options: ManifestOptions, root: Path, reporter: Reporter) -
         files[source.manifest.name] = [str(file) for file in written_files]
         missing_flow += list_missing_flow(source, options)
         saved_source = replace(source, file=written_files[0], is_built=False)
-        next_steps.append(propose_flow_of_lists(source, source.manifest.datasets, options))
+        next_steps.append(propose_flow_of_lists(list_datasets(source), options))
         next_steps.append(
             progress.propose_after(
                 saved_source, command=_format_unrecorded_command(options, saved_source)
@@ -99,7 +100,7 @@ def _save_and_report(
     """Write a manifest with its lists and its preview, and report it; return the files."""
     files = save_source(source, options.out, root, reporter)
     if options.preview is not None:
-        from vsodpipe.manifest import preview
+        from vsodpipe.curate import preview
 
         files.append(options.out / f"{source.manifest.name}.jpg")
         preview.write_preview(files[-1], source, options.preview)
@@ -140,8 +141,8 @@ def _run_check(options: ManifestOptions, root: Path, reporter: Reporter) -> Outc
         open_source(location, reporter, data=root, start=options.start) for location in locations
     ]
     for source in sources:  # one error for a changed store, not one for each of its frames
-        for split in source.manifest.datasets:
-            stores.open_store(source, split)
+        for dataset in list_datasets(source):
+            dataset.open_store()
     verdict = check.check_sources(sources, reporter, quick=options.quick, data=root)
     if not verdict.ok:
         fault = f"{', '.join(locations)}: {verdict.summarise()}."
@@ -239,7 +240,8 @@ def _report_manifest(
 ) -> None:
     """Print a summary of each dataset, and warn of mixed flow, leaks and wrongly paired frames."""
     is_settled = options.masks_as is not None
-    for split in source.manifest.datasets:
+    for dataset in list_datasets(source):
+        split = dataset.split
         flow_text = "no flow"
         if split.flow is not None:
             flow_text = f"flow from {flow_hints.name_engine(split.flow)}"
@@ -248,13 +250,11 @@ def _report_manifest(
         if split.is_still:
             count = counted(split.frames, "image")
         reporter.say(f"{split.dataset}: {count}, {flow_text}{weight}")
-        is_known = not is_settled and mask_encodings.is_encoding_known(source, split)
-        mask_encodings.report_masks(
-            split, source.of(split).root, reporter, is_settled=is_settled, is_known=is_known
-        )
+        is_known = not is_settled and dataset.is_encoding_known()
+        dataset.report_masks(reporter, is_settled=is_settled, is_known=is_known)
     reporter.say(f"wrote {', '.join(files)}")
     if problem := subset.describe_mixed_flow(source.manifest):
         reporter.warn(problem)
     _warn_of_named_leaks(source, reporter)
-    for split in source.manifest.datasets:
-        pixels.warn_of_files(split, source.of(split).root, reporter)
+    for dataset in list_datasets(source):
+        pixels.warn_of_files(dataset.split, dataset.root, reporter)

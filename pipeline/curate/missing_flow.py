@@ -18,6 +18,7 @@ from vsodpipe.errors import shell
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest import progress, saving
 from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -27,15 +28,15 @@ def list_missing_flow(source: Source, options: ManifestOptions) -> list[tuple[Sp
         return []  # a folder that is read in place, into which no flow is written
     root = catalogue.data_root(options.data)
     missing = []
-    for split in source.manifest.datasets:
+    for dataset in list_datasets(source):
+        split = dataset.split
         if split.flow is not None:
             continue
-        dataset = progress.inspect_dataset(source, split)
-        if dataset.has_videos and dataset.flow == "none":
-            split_root = source.of(split).root
-            displayed_root = root if split_root == os.path.realpath(root) else split_root
+        state = progress.inspect_dataset(source, split)
+        if state.has_videos and state.flow == "none":
+            displayed_root = root if dataset.root == os.path.realpath(root) else dataset.root
             remedy = format_flow_remedy(split.original_name, displayed_root)
-            if command := propose_flow_of_lists(source, [split], options):
+            if command := propose_flow_of_lists([dataset], options):
                 remedy = f"Run: {command}"
             missing.append((split, remedy))
     return missing
@@ -67,15 +68,15 @@ def warn_of_missing_flow(
         reporter.warn(f"{split.dataset} has no flow yet. {remedy}".rstrip())
 
 
-def propose_flow_of_lists(source: Source, splits: Sequence[Split], options: ManifestOptions) -> str:
+def propose_flow_of_lists(datasets: Sequence[Dataset], options: ManifestOptions) -> str:
     """Return `vsodpipe flow LIST && vsodpipe manifest ...` for txt lists whose videos lack flow.
 
-    Only the datasets `splits` are considered. Returns "" if none of them is such a list.
+    Returns "" if none of the `datasets`, which share a manifest, is such a list.
     """
     input_lists = {Path(name).stem.lower(): Path(name) for name in options.names if is_list(name)}
-    output_lists = saving.locate_txt_lists(source.manifest, options.out)
+    output_lists = saving.locate_txt_lists(datasets[0].source.manifest, options.out)
     lists = []
-    for split in splits:
+    for split in (dataset.split for dataset in datasets):
         input_list = input_lists.get(split.original_name.lower())
         if split.flow is None and input_list is not None and not split.is_still:
             # `flow` has no --root (`options.start`). If the user's list needs that option, name

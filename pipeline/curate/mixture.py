@@ -19,7 +19,7 @@ from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.errors import DataError, shell
 from vsodpipe.manifest import freshness, subset
 from vsodpipe.manifest.schema import Source, read_outline
-from vsodpipe.resolve import stores
+from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import (
     locate_datasets,
     open_groups,
@@ -47,8 +47,8 @@ def build_mixture(
         if part.is_built:  # just built from the files, so it cannot be outdated
             continue
         freshness.warn_or_raise_if_outdated(part, reporter)
-        for split in part.manifest.datasets:
-            stores.open_store(part, split)  # raises if the store has changed
+        for dataset in list_datasets(part):
+            dataset.open_store()  # raises if the store has changed
     source = subset.join_sources(parts, name)
     if not options.selects_subset and _is_whole_group(source, root):
         return sort_splits(source)  # an ordinary complete manifest, which records no command
@@ -89,11 +89,12 @@ def _is_whole_group(source: Source, root: Path) -> bool:
     if {name for name in groups if groups[name] == source.manifest.name} != set(source.names()):
         return False
     whole = open_groups([source.manifest.name], root, Reporter(quiet=True))[source.manifest.name]
+    pairs = zip(list_datasets(source), list_datasets(whole, source.names()), strict=True)
     return all(
-        source.of(split).root == whole.of(split).root
-        and split.frames == whole.split(split.dataset).frames
-        and split.weight is None
-        for split in source.manifest.datasets
+        part.root == full.root
+        and part.split.frames == full.split.frames
+        and part.split.weight is None
+        for part, full in pairs
     )
 
 

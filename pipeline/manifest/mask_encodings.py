@@ -2,12 +2,9 @@
 
 The encoding says which pixel values are foreground, such as `grey background=0 foreground=255`.
 `choose_encoding` detects it when a manifest is built, and `find_encoding` returns it later.
-`override_encoding` applies `--masks-as` to an existing manifest, and
-`report_masks` shows the user the result.
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
 
@@ -15,13 +12,12 @@ import numpy as np
 
 from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.importing.import_record import is_imported
-from vsodpipe.datasets.masks import cut_outs, mask_survey, survey_report
+from vsodpipe.datasets.masks import cut_outs, mask_survey
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io.text import LIST_SUFFIXES
-from vsodpipe.manifest.schema import Source, Split, Video, full_path
-from vsodpipe.runtime.progress import Reporter
+from vsodpipe.manifest.schema import Frame, Source, Split, Video, full_path
 
 
 def choose_encoding(
@@ -68,16 +64,6 @@ def choose_encoding(
     return str(survey.encoding)
 
 
-def override_encoding(source: Source, choice: str | None) -> Source:
-    """Return `source` with the encoding that `--masks-as CHOICE` gives; unchanged for None."""
-    if choice is None:
-        return source
-    manifest = source.manifest.updated(
-        lambda split: {"masks": choose_encoding(split.videos, source.of(split).root, choice)}
-    )
-    return replace(source, manifest=manifest)
-
-
 def find_encoding(split: Split, root: str) -> MaskEncoding:
     """Return how the masks of `split` are read: by its manifest, else by looking at the files."""
     if split.masks is not None:
@@ -108,40 +94,18 @@ def is_encoding_known(source: Source, split: Split) -> bool:
     return is_as_imported and is_imported(Path(split_source.root, split.original_name))
 
 
-def report_masks(
-    split: Split, root: str, reporter: Reporter, *, is_settled: bool = True, is_known: bool = False
-) -> None:
-    """Report the mask encoding of a dataset, and the share of foreground in a sample of masks.
-
-    Args:
-        split: The dataset.
-        root: The folder or URL of the files.
-        reporter: Receives the report.
-        is_settled: Whether the user or an earlier command chose the encoding. If not, doubts about
-            the encoding are reported too.
-        is_known: Whether the user has seen the report before. Then only warnings are printed.
-    """
-    masks, mask_count = _sample_masks(split, root)
-    if masks:
-        encoding = find_encoding(split, root)
-        survey = mask_survey.measure_masks(masks, encoding, is_settled=is_settled)
-        survey = replace(survey, is_complete=len(masks) == mask_count)
-        survey_report.report_surveys(split.dataset, [survey], reporter, is_known=is_known)
-
-
-def _sample_masks(split: Split, root: str) -> tuple[list[str], int]:
-    """Return the paths of some evenly spaced masks, and the number of all masks.
+def sample_annotated_frames(split: Split) -> tuple[list[Frame], int]:
+    """Return some evenly spaced frames that have a mask, and the number of all masks.
 
     The masks are counted instead of listed, because a store can have millions.
     """
     has_mask = [video.list_present("gt") for video in split.videos]
     masks_before_video = np.cumsum([0, *map(np.count_nonzero, has_mask)])
     mask_count = int(masks_before_video[-1])
-    paths = []
+    frames = []
     for mask_index in images.sample_evenly(range(mask_count), mask_survey.SAMPLE_SIZE):
         video_index = int(np.searchsorted(masks_before_video, mask_index, "right")) - 1
         annotated_positions = np.flatnonzero(has_mask[video_index])
         position = int(annotated_positions[mask_index - masks_before_video[video_index]])
-        frame = split.videos[video_index].frames[position]
-        paths.append(full_path(root, str(frame.gt)))
-    return paths, mask_count
+        frames.append(split.videos[video_index].frames[position])
+    return frames, mask_count

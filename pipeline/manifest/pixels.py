@@ -2,39 +2,25 @@
 
 Frames are ordered and paired with masks by their file names. The pixels show where that went wrong,
 as with shuffled frames or masks of other frames. `warn_of_files` checks a sample of the videos, and
-`find_faults` checks all of them for `manifest --check`.
+`curate.check` checks all of them for `manifest --check`.
 """
 
-from collections.abc import Iterator
 from functools import partial
 
 from vsodpipe.datasets.pixels import pixel_check, sampled_video
 from vsodpipe.manifest import mask_encodings
-from vsodpipe.manifest.faults import Fault
-from vsodpipe.manifest.schema import Source, Split, full_path
+from vsodpipe.manifest.schema import Split, full_path
 from vsodpipe.runtime.progress import Reporter
 
 
 def warn_of_files(split: Split, root: str, reporter: Reporter) -> None:
     """Warn if a sample of a local dataset has frames that seem wrongly ordered or paired."""
     if "://" not in root and not split.is_filtered:
-        open_video = partial(_make_checked_video, split, root)
+        open_video = partial(make_checked_video, split, root)
         pixel_check.warn_of_dataset(split.dataset, len(split.videos), open_video, reporter)
 
 
-def find_faults(source: Source, split: Split) -> Iterator[Fault]:
-    """Yield a fault for each finding of the pixel check, in all videos. Raises DataError."""
-    if split.is_filtered:  # after --where, consecutive frames may be far apart in time
-        return
-    source = source.of(split)
-    open_video = partial(_make_checked_video, split, source.root)
-    for finding in pixel_check.judge_each_video(len(split.videos), open_video):
-        # For frames in a store, show the store's path instead of the internal URL.
-        text = finding.text.replace(source.path(""), source.format_path("")).rstrip(".")
-        yield Fault("pixels", f"{split.dataset}/{finding.videos[0]}", text)
-
-
-def _make_checked_video(split: Split, root: str, video_index: int) -> sampled_video.CheckedVideo:
+def make_checked_video(split: Split, root: str, video_index: int) -> sampled_video.CheckedVideo:
     """Return the image and mask paths of a video in the form that `pixel_check` takes."""
     video = split.videos[video_index]
     frames = list(video.frames)

@@ -29,11 +29,11 @@ from vsodpipe.io.derived import Record
 from vsodpipe.io.files import make_relative, remove
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.io.image_arrays import Image
-from vsodpipe.manifest import freshness, hashing
-from vsodpipe.manifest.schema import Source, Split, require_flow
+from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models import checkpoint, choose, flops, trained
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.models.recipe import FLOW_KEYS
+from vsodpipe.predict import seen_videos
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.predict.flow import stored
 from vsodpipe.predict.inference import frame_predictor, video_pass
@@ -45,6 +45,7 @@ from vsodpipe.predict.predictor import Predictor
 from vsodpipe.provenance import changes, remedies
 from vsodpipe.redaction import redact
 from vsodpipe.resolve import stores
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime import devices, locks
 from vsodpipe.runtime.background import check_cancelled, map_in_threads, run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads, use_cores
@@ -97,7 +98,7 @@ def predict(
     maps of other weights, and for frames that cannot be decoded.
     """
     changes.warn_of_changes(source, datasets, reporter.warn)
-    _check_manifest(saved, source, datasets)
+    _check_manifest(saved, list_datasets(source, datasets))
     if changed_code := models.describe_code_change(saved.model, saved.provenance.get("network")):
         reporter.warn(
             f"{changed_code} has changed since the training, so its weights run through other "
@@ -113,13 +114,13 @@ def predict(
         predictor.stretches = True
     frames = predictors[0].batch * frame_predictor.group_length(saved.stage.data)
     devices.use_threads(frames * math.prod(saved.stage.data.size))
-    readers = {name: _open_dataset(saved, source, source.split(name)) for name in datasets}
+    readers = {name: _open_reader(saved, Dataset.from_name(source, name)) for name in datasets}
     pretrained = predictors[0].pretrained_weights
     out.mkdir(parents=True, exist_ok=True)
     with locks.hold_lock(out, reporter.say):
         todo = {}
         for name, files in readers.items():
-            records = _make_records(predictors[0], source, files, out / name, reporter)
+            records = _make_records(predictors[0], files, out / name, reporter)
             if pretrained:
                 for record in records.values():
                     get_details(record)["pretrained_weights"] = pretrained
@@ -170,24 +171,20 @@ def _report_reuse(split: Split, new_videos: int, reporter: Reporter) -> None:
         )
 
 
-def _check_manifest(saved: checkpoint.Checkpoint, source: Source, datasets: Sequence[str]) -> None:
+def _check_manifest(saved: checkpoint.Checkpoint, datasets: Sequence[Dataset]) -> None:
     """Raise DataError if required flow is missing, or the manifest is outdated."""
-    splits = []
-    for split in map(source.split, datasets):
-        source = source.of(split)
-        if source.store is not None and "://" not in source.location:
+    for dataset in datasets:
+        source, split = dataset.source, dataset.split
+        if source.store is not None and not dataset.is_remote:
             stores.open_unchanged(*source.store, source.local_file)
         if loader.needs_flow(saved.stage, split):
             if split.flow is None and not split.is_still:
                 remedy = _suggest_flow_commands(saved, source, split.original_name)
                 if remedy:
-                    raise DataError(f"{split.dataset} has no flow in its manifest. {remedy}")
-            require_flow(split, source.root, source.local_file)
-            splits.append(split)
-        else:
-            splits.append(split.model_copy(update={"flow": None}))
-    read = source.manifest.model_copy(update={"datasets": tuple(splits)})
-    freshness.check_up_to_date(replace(source, manifest=read))
+                    raise DataError(f"{dataset.name} has no flow in its manifest. {remedy}")
+            dataset.require_flow()
+    for dataset in datasets:
+        dataset.check_up_to_date(with_flow=loader.needs_flow(saved.stage, dataset.split))
 
 
 def _suggest_flow_commands(saved: checkpoint.Checkpoint, source: Source, dataset: str) -> str:
@@ -217,14 +214,15 @@ def _describe_flow_changes(
 
 
 def _make_records(
-    predictor: Predictor, source: Source, files: FileReader, folder: Path, reporter: Reporter
+    predictor: Predictor, files: FileReader, folder: Path, reporter: Reporter
 ) -> dict[str, Record]:
     """Return the record for the maps of each video: weights, settings and source files.
 
     Warns if training is unfinished, or used these videos, which is also recorded.
     """
     saved = predictor.saved
-    split = files.split
+    dataset = files.origin
+    source, split = dataset.source, dataset.split
     settings = predictor.settings.copy()
     inputs = {key.removeprefix("ref_") for key in saved.stage.data.inputs} - {"img"}
     flow: Mapping[str, Any] | None = split.flow if "flow" in inputs else None
@@ -237,10 +235,10 @@ def _make_records(
         settings["engine"] = dict(predictor.flow.engine.fingerprint)
     if saved.stage.data.needs_vectors:
         inputs -= set(FLOW_KEYS)
-    frames = hashing.hash_images_per_frame(source, split)
+    frames = dataset.hash_images_per_frame()
     for array in find_sparse_maps([files], sorted(inputs)).values():
         inputs |= {array.kind, "gt"} if array.origin == "objects" else {array.kind}
-    contents = hashing.fingerprint_videos(source, split, sorted(inputs))
+    contents = dataset.fingerprint_videos(sorted(inputs))
     provenance: MapDetails = {"checkpoint_digest": compute_digests([saved.file])[0]}
     if flow:
         provenance["flow"] = flow["fingerprint"]
@@ -255,7 +253,7 @@ def _make_records(
     if unfinished:
         provenance["unfinished"] = unfinished
         reporter.warn(f"{saved.file}: unfinished training: {unfinished}.")
-    seen, selecting = _find_leaked_videos(saved, source, split, reporter)
+    seen, selecting = _find_leaked_videos(saved, dataset, reporter)
     records = {}
     for video in split.videos:
         other_inputs = {f"{key} pictures": value for key, value in contents[video.name].items()}
@@ -283,16 +281,17 @@ def _make_records(
 
 
 def _find_leaked_videos(
-    saved: checkpoint.Checkpoint, source: Source, split: Split, reporter: Reporter
+    saved: checkpoint.Checkpoint, dataset: Dataset, reporter: Reporter
 ) -> tuple[list[str], list[str]]:
     """Return the videos that a checkpoint was trained on, and those that selected it; and warn."""
-    seen = trained.find_seen_videos(saved, source, split)
+    split = dataset.split
+    seen = seen_videos.find_seen_videos(saved, dataset)
     if seen:
         reporter.warn(
             f"{split.dataset}: the network was trained on {len(seen)} of these {len(split.videos)} "
             f"videos ({few(seen)}), so their scores mean little."
         )
-    selecting = trained.find_selection_videos(saved, source, split)
+    selecting = seen_videos.find_selection_videos(saved, dataset)
     if selecting:
         reporter.warn(
             f"{split.dataset}: this checkpoint was chosen on {len(selecting)} of these "
@@ -473,22 +472,22 @@ def _predict_video(
         record.made.update(predictor.cost())
 
 
-def _open_dataset(saved: checkpoint.Checkpoint, source: Source, split: Split) -> FileReader:
+def _open_reader(saved: checkpoint.Checkpoint, dataset: Dataset) -> FileReader:
     """Return the reader of a dataset, with stored flow vectors if the network reads those.
 
     Raises DataError if there are none, and computing them takes a file of the user.
     """
     data = saved.stage.data
-    if not stored.needs_vectors(split, data) or flow_settings.chooses_own_flow(saved):
-        return FileReader(source, split)
-    vectors = stored.open_vectors(source, split, data)
+    if not stored.needs_vectors(dataset.split, data) or flow_settings.chooses_own_flow(saved):
+        return FileReader(dataset)
+    vectors = stored.open_vectors(dataset, data)
     if vectors is None and flow_settings.needs_own_file(saved):
-        remedy = remedies.propose_vectors(source, split, flow_settings.read_trained_flow(saved))
+        remedy = remedies.propose_vectors(dataset, flow_settings.read_trained_flow(saved))
         raise DataError(
-            f"{split.dataset}: has no store with flow vectors, and those of the training need your "
+            f"{dataset.name}: has no store with flow vectors, and those of the training need your "
             f"file of the engine or its weights. {remedy}"
         )
-    return vectors or FileReader(source, split)
+    return vectors or FileReader(dataset)
 
 
 def _computes_flow(saved: checkpoint.Checkpoint, files: FileReader) -> bool:
@@ -513,11 +512,13 @@ class _ReadFrames:
 def _open_video(files: FileReader, video: int) -> video_source.VideoSource:
     """Return a video of a manifest."""
     frames = files.split.videos[video].frames
-    if "://" in files.source.root:
+    if not files.origin.has_local_files:
         name = VideoFiles(files.videos[video], Path(files.videos[video]))
         rate = video_source.DEFAULT_FPS
         return video_source.VideoSource(name, len(frames), rate, _ReadFrames(files, video))
-    images = tuple(FrameFiles(frame.name, Path(files.source.path(frame.img))) for frame in frames)
+    images = tuple(
+        FrameFiles(frame.name, Path(files.origin.locate_file(frame.img))) for frame in frames
+    )
     return video_source.open_video(
         VideoFiles(files.videos[video], Path(files.videos[video]), frames=images)
     )

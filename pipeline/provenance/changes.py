@@ -25,7 +25,7 @@ from vsodpipe.errors import DataError, few, shell, use_slashes
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import inheritance
-from vsodpipe.manifest.schema import Source, Split, Video
+from vsodpipe.manifest.schema import Source, Video
 from vsodpipe.provenance import dataset_changes, origin_changes, video_changes
 from vsodpipe.provenance.dataset_changes import format_commands
 from vsodpipe.provenance.pack_options import PackOptions
@@ -36,6 +36,7 @@ from vsodpipe.provenance.update_commands import (
     propose_pack_commands,
 )
 from vsodpipe.resolve import source_files
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.time_limit import NO_LIMIT, TimeLimit
 from vsodpipe.store.reader import Store
 
@@ -90,17 +91,14 @@ def find_changes(
     if list_change := find_changed_list(source):
         yield list_change
 
-    splits = source.manifest.datasets if datasets is None else map(source.split, datasets)
-    is_store_by_path: dict[str, bool] = {}  # several splits may share a store or folder
-    for split in splits:
-        split_source = source.of(split)
-        if change := find_stale_flow(split_source, split):
+    is_store_by_path: dict[str, bool] = {}  # several datasets may share a store or folder
+    for dataset in list_datasets(source, None if datasets is None else [*datasets]):
+        if change := find_stale_flow(dataset):
             yield change
-        if split_source.store:
-            store_url, _ = split_source.store
-            is_store_by_path[store_url] = True
+        if dataset.is_stored:
+            is_store_by_path[dataset.location] = True
         else:
-            is_store_by_path[f"{split_source.root}/{split.original_name}"] = False
+            is_store_by_path[f"{dataset.root}/{dataset.split.original_name}"] = False
 
     for path, is_store in is_store_by_path.items():
         if "://" in path:
@@ -125,14 +123,14 @@ def find_dataset_change(folder: Path, on_timeout: Warn | None = None) -> Change 
     return Change(location, reason, commands, removed=removed, has_remedy=not commands)
 
 
-def find_stale_flow(source: Source, split: Split) -> Change | None:
+def find_stale_flow(dataset: Dataset) -> Change | None:
     """Return a Change if a frame was deleted after its flow was computed, else None."""
-    folder = Path(source.root, split.original_name)
-    if split.flow is None or "://" in source.root or not folder.is_dir():
+    folder = Path(dataset.root, dataset.split.original_name)
+    if dataset.split.flow is None or not dataset.has_local_files or not folder.is_dir():
         return None
-    for video in split.videos:
+    for video in dataset.videos:
         with suppress(DataError):  # the reader reports a damaged flow record
-            if _has_deleted_frames(source, video):
+            if _has_deleted_frames(dataset, video):
                 options = flow_hints.propose_options(folder.name, folder.parent)
                 data_option = catalogue.data_option(folder.parent)
                 command = shell("vsodpipe", "flow", folder.name, *options, *data_option)
@@ -141,13 +139,13 @@ def find_stale_flow(source: Source, split: Split) -> Change | None:
     return None
 
 
-def _has_deleted_frames(source: Source, video: Video) -> bool:
+def _has_deleted_frames(dataset: Dataset, video: Video) -> bool:
     """Return whether the `flow.json` of a video lists frames whose image files no longer exist."""
     first_frame = video.frames[0]
     if first_frame.flow is None:
         return False
-    image_file = Path(source.path(first_frame.img))
-    flow_file = Path(source.path(first_frame.flow))
+    image_file = Path(dataset.locate_file(first_frame.img))
+    flow_file = Path(dataset.locate_file(first_frame.flow))
     if flow_file.is_symlink() or not image_file.is_file():
         return False
     record = flow_record.read_metadata_of_image(flow_file) or {}
@@ -165,42 +163,42 @@ def find_changed_list(source: Source) -> Change | None:
     """Return a Change if a manifest was made from a txt or CSV list that has been edited since."""
     for frame_list in source_files.open_lists(source):
         list_file = Path(frame_list.file)
-        for split in source.manifest.datasets:
-            is_in_list = split.original_name in frame_list.names()
-            if is_in_list and not _agrees_with_list(source, split, frame_list):
-                commands = origin_changes.propose_flow(list_file) if split.flow else []
+        for dataset in list_datasets(source):
+            is_in_list = dataset.split.original_name in frame_list.names()
+            if is_in_list and not _agrees_with_list(dataset, frame_list):
+                commands = origin_changes.propose_flow(list_file) if dataset.split.flow else []
                 commands += manifest_commands.list_commands(Path(source.file))
                 return Change(str(source.file), f"{list_file} has changed since", commands)
     return None
 
 
-def _agrees_with_list(source: Source, split: Split, frame_list: Source) -> bool:
-    """Return whether `split` still agrees with the txt or CSV list that it was made from.
+def _agrees_with_list(dataset: Dataset, frame_list: Source) -> bool:
+    """Return whether `dataset` still agrees with the txt or CSV list that it was made from.
 
-    The list must contain every frame of `split`, and have as many rows as it had back then.
+    The list must contain every frame of `dataset`, and have as many rows as it had back then.
     """
-    listed_split = frame_list.split(split.original_name)
+    split = dataset.split
+    listed = Dataset.from_name(frame_list, split.original_name)
     original_length = split.selections[0].of_frames if split.selections else split.frames
     # One side of a hold-out split does not record the length of the whole.
     is_length_known = split.origin is None or bool(split.selections)
-    if is_length_known and original_length != listed_split.frames:
+    if is_length_known and original_length != listed.split.frames:
         return False
-    listed_paths = _collect_frame_paths(frame_list, listed_split)
-    return _collect_frame_paths(source.of(split), split) <= listed_paths
+    return _collect_frame_paths(dataset) <= _collect_frame_paths(listed)
 
 
-def _collect_frame_paths(source: Source, split: Split) -> set[tuple[str | None, str | None]]:
+def _collect_frame_paths(dataset: Dataset) -> set[tuple[str | None, str | None]]:
     """Return the full paths (image, mask) of each frame, without symbolic links to folders."""
     resolve_folder = cache(os.path.realpath)
 
     def resolve_file(relative_path: str | None) -> str | None:
         if not relative_path:
             return None
-        path = source.path(relative_path)
+        path = dataset.locate_file(relative_path)
         folder, name = os.path.split(path)
         return path if "://" in path else os.path.join(resolve_folder(folder), name)
 
-    frames = (frame for video in split.videos for frame in video.frames)
+    frames = (frame for video in dataset.videos for frame in video.frames)
     return {(resolve_file(frame.img), resolve_file(frame.gt)) for frame in frames}
 
 

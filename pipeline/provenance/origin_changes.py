@@ -1,8 +1,8 @@
 """Comparing a store with its origin: the list, manifest or other store that it was packed from.
 
 `pack` records the path from `compute_origin_path` in the store. The entry point
-`compare_with_origin` opens that path again, as a `Source` (an open manifest) in which a `Split` is
-the store's dataset. A store of a dataset folder needs no origin; see `dataset_changes`.
+`compare_with_origin` opens that path again. A store of a dataset folder needs no origin; see
+`dataset_changes`.
 """
 
 import os
@@ -19,7 +19,8 @@ from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.provenance import remedies
 from vsodpipe.provenance.records.store_record import ORIGIN
-from vsodpipe.resolve import names, source_files, store_names
+from vsodpipe.resolve import names, source_files
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import Difference, Kind, StoreRequirements, find_store_differences
 from vsodpipe.store.reader import Store
 
@@ -79,19 +80,18 @@ def compare_with_origin(store: Store) -> OriginComparison | None:
         return None
     with suppress(DataError, UsageError):  # its files may be deleted once they are packed
         source = names.open_source(path)
-        split = source.split(store.attributes["dataset"])
-        split_source = source.of(split)
-        origin_store = _open_store_if_repacked(split_source)
+        dataset = Dataset.from_name(source, store.attributes["dataset"])
+        origin_store = _open_store_if_repacked(dataset.source)
         if origin_store is not None:
             # The origin is the outdated manifest of another store, and has to be rewritten first.
             changed = Difference(Kind.CHANGED_FILES, (shorten_location(origin_store.url),))
             differences = [changed, *_find_removed(store, origin_store.videos)]
             commands_before_pack = manifest_commands.list_commands(path)
         else:
-            differences = _list_differences(store, split_source, split)
+            differences = _list_differences(store, dataset)
             needs_flow = is_list(path) and store.attributes.get("flow")  # for the list's new rows
             commands_before_pack = propose_flow(path) if needs_flow else []
-        pack_command = _format_update(store, source, split, differences)
+        pack_command = _format_update(store, dataset, differences)
         return OriginComparison(source, differences, [*commands_before_pack, pack_command])
     return None
 
@@ -111,24 +111,24 @@ def propose_flow(file: Path) -> list[str]:
     return [shell("vsodpipe", "flow", file, *flow_hints.propose_options(file.stem, file))]
 
 
-def _list_differences(store: Store, source: Source, split: Split) -> list[Difference]:
-    """Return how a store differs from `split`: edited videos first, then removed and added ones."""
+def _list_differences(store: Store, dataset: Dataset) -> list[Difference]:
+    """Return how a store differs from `dataset`: edited videos, then removed and added ones."""
     stored_names = set(store.videos)
-    shared_videos = tuple(video for video in split.videos if video.name in stored_names)
+    shared_videos = tuple(video for video in dataset.videos if video.name in stored_names)
     video_differences = _find_removed(store, [video.name for video in shared_videos])
     # After `--skip-bad`, a store lacks videos on purpose.
-    if len(shared_videos) < len(split.videos) and not store.attributes.get("skipped"):
+    if len(shared_videos) < len(dataset.videos) and not store.attributes.get("skipped"):
         video_differences.append(Difference(Kind.FEWER_FRAMES))
     if not shared_videos:
         return video_differences
-    shared_split = split.model_copy(update={"videos": shared_videos})
-    inputs = source_files.read_inputs(store, source, shared_split)
+    shared = dataset.select_videos(shared_videos)
+    inputs = source_files.read_inputs(store, shared)
     # The store's file may be named differently from the dataset, which is no edit.
-    renamed_split = shared_split.model_copy(update={"dataset": store.dataset})
+    renamed_split = shared.split.model_copy(update={"dataset": store.dataset})
     kinds = set(_EDIT_KINDS)
     if not video_differences:  # then surplus frames were removed from within a video
         kinds.add(Kind.MORE_FRAMES)
-    if source.store is not None:  # the checksums of its frames cover the flow
+    if dataset.is_stored:  # the checksums of its frames cover the flow
         kinds -= {Kind.OTHER_FLOW}
     content_differences = find_store_differences(
         store, renamed_split, is_part=False, inputs=inputs, need=StoreRequirements()
@@ -143,15 +143,12 @@ def _find_removed(store: Store, videos: Iterable[str]) -> list[Difference]:
     return [Difference(Kind.MORE_FRAMES, tuple(removed))] if removed else []
 
 
-def _format_update(
-    store: Store, source: Source, split: Split, differences: Sequence[Difference]
-) -> str:
-    """Return the `pack` command that updates `store` from its origin `source`."""
-    name = source.file
-    if len(source.names()) == 1:
+def _format_update(store: Store, dataset: Dataset, differences: Sequence[Difference]) -> str:
+    """Return the `pack` command that updates `store` from its origin `dataset`."""
+    name = dataset.source.file
+    if len(dataset.source.names()) == 1:
         # Without a default name, the command names the store with --out.
         default_root = catalogue.data_root(None)
         return remedies.format_update(store, differences, name, default_root, default_stem=None)
     # Several datasets cannot share one --out, so their stores have the default paths.
-    default_name = store_names.choose_store_name(source, split)
-    return remedies.format_update(store, differences, name, source.of(split).root, default_name)
+    return remedies.format_update(store, differences, name, dataset.root, dataset.name_store())

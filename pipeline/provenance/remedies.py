@@ -17,14 +17,13 @@ from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import DataError, shell, use_slashes
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest import inheritance
-from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.provenance.records.store_record import has_computed_flow, read_attributes
-from vsodpipe.resolve import store_names
 from vsodpipe.resolve.choice import Candidate, StoreChoice
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import Difference, Kind, is_decoded
 from vsodpipe.resolve.store_inputs import has_vector_files, list_removed_videos
-from vsodpipe.store import filesystem, schema
+from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
 
 
@@ -73,16 +72,16 @@ def format_update(
     return options.format_command()
 
 
-def explain_refusal(refused: Candidate, source: Source, split: Split) -> str:
-    """Return a message with the reason why a store was not chosen for `split`, and a remedy."""
-    source = source.of(split)
+def explain_refusal(refused: Candidate, dataset: Dataset) -> str:
+    """Return a message with the reason why a store was not chosen for a dataset, and a remedy."""
+    split = dataset.split
     main_difference = refused.differences[0]
     store = refused.store
     if store is None:  # it could not be opened
         return str(main_difference)
     stem = Path(store.url).stem
     is_store_of_folder = stem == split.original_name and catalogue.is_dataset(
-        Path(source.root, stem)
+        Path(dataset.root, stem)
     )
     # A store of decoded videos may have been given other masks, or only some of the frames.
     differs_on_purpose = is_decoded(store) and (
@@ -92,15 +91,18 @@ def explain_refusal(refused: Candidate, source: Source, split: Split) -> str:
     if main_difference.kind is Kind.TWIN:  # two stores hold the same frames
         remedy = "Delete the one that you do not need."
     elif main_difference == Difference(Kind.LACKS, ("flow",)):
-        remedy = propose_vectors(source, split)
+        remedy = propose_vectors(dataset)
     elif differs_on_purpose and main_difference.kind is not Kind.CHANGED_FILES:
-        remedy = f"To read it, name it in place of {split.dataset}."
+        remedy = f"To read it, name it in place of {dataset.name}."
     # a manifest may set how masks are read, which packing by name would detect anew
     elif is_store_of_folder and Kind.OTHER_READING not in refused.kinds:
-        differences = _recompute_removed_videos(store, refused.differences, stem, Path(source.root))
-        remedy = f"Run: {format_update(store, differences, stem, source.root, stem)}"
+        differences = _recompute_removed_videos(
+            store, refused.differences, stem, Path(dataset.root)
+        )
+        remedy = f"Run: {format_update(store, differences, stem, dataset.root, stem)}"
     else:
-        remedy = f"Run: {format_update(store, refused.differences, source.file, source.root, stem)}"
+        command = format_update(store, refused.differences, dataset.source.file, dataset.root, stem)
+        remedy = f"Run: {command}"
     return f"{shorten_location(store.url)}: {main_difference}. {remedy}"
 
 
@@ -121,31 +123,31 @@ def _recompute_removed_videos(
     return [*other_differences, surplus]
 
 
-def require_store(choice: StoreChoice, source: Source, split: Split) -> Store:
+def require_store(choice: StoreChoice, dataset: Dataset) -> Store:
     """Return the chosen store of a dataset. Raises DataError with a remedy if there is none."""
     if choice.store is not None:
         return choice.store
     if choice.refused:
-        raise DataError(explain_refusal(choice.refused[0], source, split))
-    url = shorten_location(f"{store_names.locate_stem(source.of(split), split)}.zarr")
-    command = PackOptions(use_slashes(str(source.file))).format_command()
+        raise DataError(explain_refusal(choice.refused[0], dataset))
+    url = shorten_location(f"{dataset.locate_stem()}.zarr")
+    command = PackOptions(use_slashes(str(dataset.source.file))).format_command()
     raise DataError(f"{url}: no such store. Run: {command}")
 
 
-def propose_vectors(source: Source, split: Split, record: Mapping[str, Any] | None = None) -> str:
+def propose_vectors(dataset: Dataset, record: Mapping[str, Any] | None = None) -> str:
     """Return the advice on how to get a store with flow vectors for a dataset.
 
     The commands pack the whole dataset, whose store also serves selections and splits. They compute
     missing vectors with the settings of the flow `record`, or else of the flow in the data root.
     """
-    source = source.of(split)
-    root = Path(source.root)
+    split = dataset.split
+    root = Path(dataset.root)
     name = split.original_name
-    if "://" in source.root or not (root / name).is_dir():
+    if "://" in dataset.root or not (root / name).is_dir():
         remedy = "For vectors, pack its videos with --engine, such as dis or raft_large."
-        if source.store:  # a store from `write_store` gets advice on that function's arguments
+        if dataset.is_stored:  # a store from `write_store` gets advice on that function's arguments
             arguments = schema.WITH_VECTORS if split.flow else schema.WITH_FLOW
-            return filesystem.open_store(*source.store).choose_remedy(remedy, arguments)
+            return dataset.store.choose_remedy(remedy, arguments)
         return remedy
     options = _make_options(name, root, flow="both")
     if (root / f"{name}.zarr").exists():
@@ -153,7 +155,7 @@ def propose_vectors(source: Source, split: Split, record: Mapping[str, Any] | No
     elif (root / f"{name}.h5").exists():
         options = replace(options, container="hdf5", force=True)
     commands = [options.format_command()]
-    if not has_vector_files(split, source.root):
+    if not has_vector_files(split, dataset.root):
         settings = (
             flow_hints.read_options(record) if record else flow_hints.propose_settings(name, root)
         )
@@ -164,14 +166,14 @@ def propose_vectors(source: Source, split: Split, record: Mapping[str, Any] | No
     return f"For vectors, run: {' && '.join(commands)}"
 
 
-def explain_missing_backward_flow(source: Source, split: Split) -> str:
+def explain_missing_backward_flow(dataset: Dataset) -> str:
     """Return the error message for a dataset without backward flow, with the command to add it."""
-    source = source.of(split)
-    if source.store and (store := filesystem.open_store(*source.store)).is_from_arrays:
+    split = dataset.split
+    if dataset.is_stored and (store := dataset.store).is_from_arrays:
         remedy = store.choose_remedy(for_pack="", arguments=schema.WITH_BACKWARD_FLOW)
-        return f"{split.dataset}: has no backward flow. {remedy}"
+        return f"{dataset.name}: has no backward flow. {remedy}"
     name = split.original_name
-    url = source.store.url if source.store else f"{source.root}/{name}.zarr"
+    url = dataset.location if dataset.is_stored else f"{dataset.root}/{name}.zarr"
     path = Path(f"{name}.zarr" if "://" in url else url)
     root = path.parent
     has_folder = catalogue.is_dataset(root / name)
@@ -189,4 +191,4 @@ def explain_missing_backward_flow(source: Source, split: Split) -> str:
             path = root / f"{name}.both.zarr"
     command = options.format_command(direction="both", out=shorten_path(path))
     remedy = f"Pack a store with it, and name that store: {command}"
-    return f"{split.dataset}: has no backward flow. {remedy}"
+    return f"{dataset.name}: has no backward flow. {remedy}"

@@ -1,8 +1,7 @@
 """Reconstruct the shell commands that prepared a manifest's data, for the report.
 
 `build_data_commands` gives `import`, `flow` and `pack`, and `build_manifest_commands` gives
-`manifest`. Paths that were not saved appear as placeholders, such as VIDEOS. A `Source` is an open
-manifest, and a `Split` one of its datasets, which is either in files or in a store.
+`manifest`. Paths that were not saved appear as placeholders, such as VIDEOS.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -18,7 +17,7 @@ from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.pack import plan
 from vsodpipe.provenance.records.store_record import parse_settings
 from vsodpipe.report.runs import locate_manifest
-from vsodpipe.resolve import stores
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.store.settings import FLOW_WORDS, format_size
 
 
@@ -31,20 +30,19 @@ class ShellCommand(NamedTuple):
 
 def build_data_commands(source: Source) -> Iterator[ShellCommand]:
     """Yield the import and the flow of each dataset, or the command that packs its store."""
-    split_by_name = {split.original_name: split for split in source.manifest.datasets}
-    splits_in_files = {
-        name: split for name, split in split_by_name.items() if source.of(split).store is None
-    }
+    datasets = {dataset.split.original_name: dataset for dataset in list_datasets(source)}
+    in_files = {name: dataset for name, dataset in datasets.items() if not dataset.is_stored}
     if "://" not in source.root:
-        yield from _build_import_commands(source, splits_in_files)
-    for name, split in split_by_name.items():
+        yield from _build_import_commands(source, in_files)
+    for name, dataset in datasets.items():
+        split = dataset.split
         has_engine = split.flow is not None and "engine" in split.flow
-        if name not in splits_in_files:
-            location = source.of(split).location
+        if dataset.is_stored:
+            location = dataset.location
             store = location if "://" in location else shorten_path(Path(location))
             engine = _list_flow_options(split, flow_hints.ENGINE_OPTIONS) if has_engine else []
             masks = ["--masks", "MASKS"] if split.masks else []
-            settings = _list_store_options(source, split)
+            settings = _list_store_options(dataset)
             yield ShellCommand(
                 f"store of {name}",
                 ["vsodpipe", "pack", "VIDEOS", *masks, *engine, *settings, "--out", store],
@@ -68,25 +66,27 @@ def build_manifest_commands(source: Source) -> Iterator[ShellCommand]:
         yield ShellCommand(f"manifest {file}", [*words, "--out", str(file.parent), *data_option])
 
 
-def _build_import_commands(source: Source, splits: Mapping[str, Split]) -> Iterator[ShellCommand]:
+def _build_import_commands(
+    source: Source, datasets: Mapping[str, Dataset]
+) -> Iterator[ShellCommand]:
     """Yield the imports of each dataset: of a download, or of the user's own videos."""
     datasets_by_arguments: dict[tuple[object, ...], list[str]] = {}
-    for dataset, split in splits.items():
-        card_match = card.find_card(dataset, catalogue.cards_root(source.root))
-        target = [card_match[0].key] if card_match else ["--own", dataset]
-        masks = ["--masks", "MASKS"] if split.masks else []
+    for name, dataset in datasets.items():
+        card_match = card.find_card(name, catalogue.cards_root(source.root))
+        target = [card_match[0].key] if card_match else ["--own", name]
+        masks = ["--masks", "MASKS"] if dataset.split.masks else []
         placeholders = ["DOWNLOAD"] if card_match else ["VIDEOS", *masks]
-        for call in read_calls(Path(source.of(split).root, dataset)):
+        for call in read_calls(Path(dataset.root, name)):
             arguments = call.list_arguments() if call.sources else placeholders
-            datasets_by_arguments.setdefault((*target, *arguments), []).append(dataset)
-    for words, datasets in datasets_by_arguments.items():
+            datasets_by_arguments.setdefault((*target, *arguments), []).append(name)
+    for words, names in datasets_by_arguments.items():
         command = ["vsodpipe", "import", *words, *_build_data_option(source)]
-        yield ShellCommand(f"import of {few(datasets)}", command)
+        yield ShellCommand(f"import of {few(names)}", command)
 
 
-def _list_store_options(source: Source, split: Split) -> list[str]:
-    """Return the options of `pack` that decide the frames and the flow in the store of `split`."""
-    store = stores.open_store(source, split)
+def _list_store_options(dataset: Dataset) -> list[str]:
+    """Return the options of `pack` that decide the frames and the flow in a dataset's store."""
+    store = dataset.open_store()
     assert store is not None
     settings = parse_settings(store.attributes, store.url)
     values = plan.settings_to_dict(settings, ("stride", "fps", "direction", "occlusion"))

@@ -75,9 +75,9 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         for name, rows in published_scores.read_published_scores(options.quoted, datasets).items():
             datasets[name]["quoted"] = rows
     warnings = _warn_of_older_data(runs, reporter)
-    folder_by_dataset = {folder.split.dataset: folder for folder in folders}
+    folder_by_dataset = {folder.dataset.name: folder for folder in folders}
     for dataset, folder in folder_by_dataset.items():
-        changes.warn_of_changes(folder.source, [dataset], warnings.append)
+        changes.warn_of_changes(folder.dataset.source, [dataset], warnings.append)
 
     title_names = list(evaluation["methods"]) if folders else [str(run) for run in runs]
     # `report.js` renders these keys. "less" means that lower values of a metric are better.
@@ -118,7 +118,7 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
 
 def _has_maps(source: Source, folders: Sequence[Folder]) -> bool:
     """Return whether any of the `folders` of saliency maps is evaluated against this manifest."""
-    return any(folder.source.manifest is source.manifest for folder in folders)
+    return any(folder.dataset.source.manifest is source.manifest for folder in folders)
 
 
 def _find_inputs(

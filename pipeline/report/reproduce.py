@@ -133,7 +133,7 @@ def _find_run_of_checkpoint(weights: Path | str | None) -> Path | None:
 
 def _find_test_manifest(folder: Folder) -> Path | str:
     """Return the manifest that the maps were made with, else the one they are evaluated with."""
-    return _read_recorded_path(folder, "manifest") or locate_manifest(folder.source)
+    return _read_recorded_path(folder, "manifest") or locate_manifest(folder.dataset.source)
 
 
 def _build_train_command(run: Path) -> ShellCommand:
@@ -172,7 +172,7 @@ def _build_test_commands(folders: Sequence[Folder]) -> Iterator[ShellCommand]:
             return
         words = ("vsodpipe", "test", *arguments, "--manifest", _find_test_manifest(folder))
         dataset_options = dataset_options_by_command.setdefault(words, [])
-        dataset_options.extend(["--dataset", folder.split.dataset])
+        dataset_options.extend(["--dataset", folder.dataset.name])
     method_dir = shorten_path(folders[0].root)
     product = f"maps of {find_run_folder(method_dir) or method_dir}"
     for command, dataset_options in dataset_options_by_command.items():

@@ -72,8 +72,8 @@ def build_score_tables(result: EvalResult, folders: Sequence[Folder]) -> list[di
     for dataset, methods in tables.group_by_dataset(result).items():
         first_evaluation = next(iter(methods.values()))
         main_metrics = first_evaluation["protocol"]["headline"]
-        split = next(folder.split for folder in folders if folder.split.dataset == dataset)
-        folder_by_method = {f.method: f for f in folders if f.split.dataset == dataset}
+        split = next(folder.dataset.split for folder in folders if folder.dataset.name == dataset)
+        folder_by_method = {f.method: f for f in folders if f.dataset.name == dataset}
         is_still = all(len(video.frames) == 1 for video in split.videos)
         videos = [] if is_still else _list_videos(methods)
         rows.append(

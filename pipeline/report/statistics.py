@@ -7,7 +7,6 @@ from vsodpipe.errors import DataError, shell
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.match_maps import Folder
 from vsodpipe.stats import findings, summary
-from vsodpipe.stats.readers import open_reader
 from vsodpipe.stats.results import VideoResults
 from vsodpipe.stats.table import assemble_table
 
@@ -30,17 +29,15 @@ def build_statistics_section(
         that explain an omission.
     """
     # A `Folder` is one method's saliency maps on one dataset. Keep one for each dataset.
-    dataset_folders = {f.split.dataset: f for f in folders if not f.split.is_still}.values()
+    dataset_folders = {f.dataset.name: f for f in folders if not f.dataset.split.is_still}.values()
     if not dataset_folders:
         return None, []
-    manifests = dict.fromkeys(folder.source.file for folder in dataset_folders)
+    manifests = dict.fromkeys(folder.dataset.source.file for folder in dataset_folders)
     command = shell("vsodpipe", "stats", *manifests)
-    if sum(len(folder.split.videos) for folder in dataset_folders) > MAX_VIDEOS:
+    if sum(len(folder.dataset.videos) for folder in dataset_folders) > MAX_VIDEOS:
         return None, [f"Statistics of more than {MAX_VIDEOS} videos are not shown. See: {command}"]
     try:
-        results = VideoResults(
-            [open_reader(folder.source, folder.split) for folder in dataset_folders]
-        )
+        results = VideoResults([folder.dataset for folder in dataset_folders])
         if results.missing_frames > MAX_UNMEASURED_FRAMES:
             return None, [f"To add the statistics of the videos, first run: {command}"]
         table = assemble_table(results, results.complete(reporter))

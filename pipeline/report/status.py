@@ -22,13 +22,14 @@ from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.io.files import shorten_path
-from vsodpipe.manifest import freshness, hashing, schema
+from vsodpipe.manifest import freshness, schema
 from vsodpipe.pack.maintenance import ledger
 from vsodpipe.provenance import changes, dataset_changes, origin_changes
 from vsodpipe.report.runs import read_run_record
 from vsodpipe.report.trace import Step
 from vsodpipe.report.training_data import inspect_run_data
-from vsodpipe.resolve import compact, source_files, store_names, stores
+from vsodpipe.resolve import compact, source_files, store_names
+from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.differences import Difference, Kind, is_decoded
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved
@@ -207,9 +208,10 @@ def _has_current_flow(folder: Path) -> bool:
     """Return whether a dataset's flow was computed from its present frames; False on errors."""
     with suppress(VsodpipeError):
         source = open_source(folder.name, data=folder.parent)
-        (split,) = source.manifest.datasets
+        (dataset,) = list_datasets(source)
         return not (
-            freshness.find_flow_fault(split, source.root) or changes.find_stale_flow(source, split)
+            freshness.find_flow_fault(dataset.split, dataset.root)
+            or changes.find_stale_flow(dataset)
         )
     return False
 
@@ -267,15 +269,13 @@ def _add_manifest(status: Status, file: Path) -> None:
         if change := changes.find_changed_list(source):
             status.add("manifest", file, summary, change.reason, change.commands)
             return
-        local_splits = [s for s in source.manifest.datasets if "://" not in source.of(s).location]
-        for split in local_splits:
-            if stores.open_store(source, split) is None:
-                sources.append(Path(source.of(split).root, split.original_name))
-        file_splits = [split for split in local_splits if hashing.is_data_available(source, split)]
-        fault = freshness.describe_outdated(source, [split.dataset for split in file_splits])
-        if fault and any(
-            freshness.find_flow_fault(s, source.of(s).root, source) for s in file_splits
-        ):
+        local_datasets = [dataset for dataset in list_datasets(source) if not dataset.is_remote]
+        for dataset in local_datasets:
+            if dataset.open_store() is None:
+                sources.append(Path(dataset.root, dataset.split.original_name))
+        available = [dataset for dataset in local_datasets if dataset.is_available()]
+        fault = freshness.describe_outdated(source, [dataset.name for dataset in available])
+        if fault and any(freshness.find_flow_fault(d.split, d.root, source) for d in available):
             # `_add_dataset` proposes new flow for folders. For txt lists, that is done here.
             for frame_list in source_files.open_lists(source):
                 flow_commands += origin_changes.propose_flow(Path(frame_list.file))

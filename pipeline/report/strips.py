@@ -20,7 +20,6 @@ from PIL import Image as PILImage
 from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.io import images
 from vsodpipe.io.image_arrays import Image
-from vsodpipe.manifest import mask_encodings
 from vsodpipe.report.scores import collect_video_scores, rank_videos
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, tables
@@ -86,7 +85,7 @@ def build_strips(
         notes.append(f"{omitted_videos} more videos are not shown (limit: {MAX_STRIPS} per page).")
     folders_by_dataset: dict[str, list[match_maps.Folder]] = {}
     for folder in folders:
-        folders_by_dataset.setdefault(folder.split.dataset, []).append(folder)
+        folders_by_dataset.setdefault(folder.dataset.name, []).append(folder)
     omitted_methods = max(map(len, folders_by_dataset.values()), default=0) - MAX_METHODS
     if omitted_methods > 0:
         notes.append(
@@ -175,11 +174,9 @@ class _VideoReader:
     def __init__(
         self, choice: ChosenVideo, folders: Sequence[match_maps.Folder], methods: ResultsByMethod
     ) -> None:
-        source = folders[0].source
-        split = folders[0].split
-        (video,) = (video for video in split.videos if video.name == choice.video)
+        self._dataset = folders[0].dataset
+        (video,) = (video for video in self._dataset.videos if video.name == choice.video)
         frames = [frame for frame in video.frames if frame.gt is not None]
-        self._source = source
         self._choice = choice
         self._maps = [folder.matched.files for folder in folders]
         skips_first_and_last = methods[folders[0].method]["protocol"]["frames"] == "trim"
@@ -189,20 +186,19 @@ class _VideoReader:
             frames = [frame for frame in frames if (video.name, frame.name) in map_files]
         self.frames = frames
         self.has_flow = any(frame.flow is not None for frame in self.frames)
-        mask_encoding = mask_encodings.find_encoding(split, source.root)
         map_surveys = (
             mask_survey.survey_masks(list(files.values()), maps=True) for files in self._maps
         )
-        self._rules = [
-            Rules(resize=True, masks=mask_encoding, maps=survey.encoding) for survey in map_surveys
-        ]
+        self._rules = [Rules(resize=True, maps=survey.encoding) for survey in map_surveys]
 
     def read_pair(self, method_index: int, frame_index: int) -> tuple[Image, NDArray[np.bool_]]:
         """Return a method's saliency map and the ground truth of a frame, at the same size."""
         frame = self.frames[frame_index]
         video = self._choice.video
-        files = self._source.path(str(frame.gt)), str(self._maps[method_index][video, frame.name])
-        prediction, gt = read_pair(FrameToScore(video, *files, self._rules[method_index]))
+        file = str(self._maps[method_index][video, frame.name])
+        prediction, gt = read_pair(
+            FrameToScore(self._dataset, video, frame, file, self._rules[method_index])
+        )
         return resize_map(prediction, gt.shape), gt
 
     def compute_j(self, method_index: int, frame_index: int) -> float:
@@ -213,13 +209,12 @@ class _VideoReader:
     def encode_layers(self, frame_index: int) -> Iterator[str]:
         """Yield frame, mask, flow if there is any, and map and errors of each method."""
         frame = self.frames[frame_index]
-        image = images.read_image(self._source.path(frame.img))
+        image = self._dataset.read_image(frame)
         yield _encode_thumbnail(image)
         prediction, gt = self.read_pair(0, frame_index)
         yield _encode_thumbnail(gt.astype(np.uint8) * 255)
         if self.has_flow:
-            flow = self._source.path(frame.flow) if frame.flow else None
-            yield _encode_thumbnail(images.read_image(flow)) if flow else ""
+            yield _encode_thumbnail(self._dataset.read_image(frame, "flow")) if frame.flow else ""
         for method_index in range(len(self._maps)):
             prediction, gt = self.read_pair(method_index, frame_index)
             yield _encode_thumbnail(prediction)

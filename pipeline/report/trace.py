@@ -25,10 +25,11 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.files import read_bytes, shorten_path
 from vsodpipe.manifest import freshness, hashing
-from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source, Split
+from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.provenance import changes
 from vsodpipe.report.training_data import inspect_stage_data
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved, tables
 from vsodpipe.score.map_records import get_details, get_settings
@@ -72,8 +73,8 @@ def _trace_path(path: Path) -> Iterator[Step]:
         yield from _trace_store(path)
     elif suffix in MANIFEST_SUFFIXES:
         source = open_source(path)
-        for split in source.manifest.datasets:
-            yield from _trace_dataset(source, split)
+        for dataset in list_datasets(source):
+            yield from _trace_dataset(dataset)
     elif (path / record_files.RUN).is_file():
         # A run: start from its most derived result.
         results = (path / record_files.SCORES, path / "maps", checkpoint.locate(path))
@@ -83,7 +84,7 @@ def _trace_path(path: Path) -> Iterator[Step]:
     elif import_record.is_imported(path):
         folder = Path(os.path.abspath(path))
         source = open_source(folder.name, data=folder.parent)
-        yield from _trace_dataset(source, source.split(folder.name))
+        yield from _trace_dataset(Dataset.from_name(source, folder.name))
     elif path.is_dir():
         yield from _trace_maps(path)
     elif folders.has_record(path.parent):  # a single file within an output folder
@@ -118,7 +119,7 @@ def _trace_scores(result: EvalResult, file: Path) -> Iterator[Step]:
         value = tables.format_metric(evaluation["total"][main_metric])
         headline = f"{METRICS[main_metric].heading} {value}"
         details = [
-            f"{method} on {folder.split.dataset}: {headline}",
+            f"{method} on {folder.dataset.name}: {headline}",
             f"protocol {evaluation['protocol']['name']}",
             *tables.list_notes(evaluation),
         ]
@@ -126,7 +127,7 @@ def _trace_scores(result: EvalResult, file: Path) -> Iterator[Step]:
         fault = f"{few(changed)} have changed: run vsodpipe eval again" if changed else None
         yield Step("scores", str(file), about, fault)
         yield from _trace_maps(folder.path)
-        yield from _trace_dataset(folder.source, folder.split)
+        yield from _trace_dataset(folder.dataset)
 
 
 def _trace_maps(path: Path) -> Iterator[Step]:
@@ -168,7 +169,7 @@ def _trace_map_group(dataset_dir: Path, records: Mapping[Path, derived.Record]) 
         weights_file = shorten_path(video_dir / checkpoint_path)
         yield from _trace_weights(weights_file, settings["weights_sha256"])
     if source is not None and dataset in source.names():
-        yield from _trace_dataset(source, source.split(dataset))
+        yield from _trace_dataset(Dataset.from_name(source, dataset))
 
 
 def _find_changed_videos(
@@ -220,14 +221,14 @@ def _trace_weights(file: Path, expected_sha256: str | None = None) -> Iterator[S
         yield Step("training", *inspect_stage_data(saved_weights.provenance, stages, file))
 
 
-def _trace_dataset(source: Source, split: Split) -> Iterator[Step]:
+def _trace_dataset(dataset: Dataset) -> Iterator[Step]:
     """Yield the manifest, flow and frames of a dataset."""
+    source, split = dataset.source, dataset.split
     fault = freshness.describe_outdated(source, [split.dataset])
     about = f"{split.dataset}: {counted(len(split.videos), 'video')}"
     yield Step("manifest", str(source.file), about, fault)
     if split.flow is not None:
         yield Step("flow", split.dataset, flow_record.describe_metadata(split.flow))
-    source = source.of(split)
     root = source.location if "://" in source.location else shorten_path(Path(source.location))
     location = str(root) if source.store else f"{root}/{split.original_name}"
     faults = map(str, changes.find_changes(source, [split.dataset]))
@@ -243,7 +244,7 @@ def _trace_store(path: Path) -> Iterator[Step]:
     change = changes.find_store_change(store) if has_folder else None
     fault = None if change is None else str(change)
     yield Step("store", str(path), f"{store.dataset}: {counted(len(store), 'frame')}", fault)
-    yield from _trace_dataset(source, split)
+    yield from _trace_dataset(Dataset(source, split))
 
 
 def _trace_flow(folder: Path) -> Step:

@@ -6,7 +6,7 @@ A dataset can have several stores:
 - *Sized* stores that `train` packs for a stage: `NAME.352x352.zarr`, or the *exact* store
   `NAME.exact.zarr`, which has the unchanged pixels of the files.
 
-`open_dataset` compares each store with the caller's `StoreRequirements` (arrays, size, tolerated
+`choose_store` compares each store with the caller's `StoreRequirements` (arrays, size, tolerated
 differences), and returns the first that fits. `derive_requirements` builds the `StoreRequirements`
 of a training stage.
 """
@@ -18,9 +18,10 @@ from typing import NamedTuple
 
 from vsodpipe.errors import DataError
 from vsodpipe.manifest import maps
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.resolve import source_files, store_names, stores
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import (
     INEXACT,
     OUTDATED,
@@ -50,7 +51,7 @@ class Candidate(NamedTuple):
 
 
 class StoreChoice(NamedTuple):
-    """The result of `open_dataset`. `store` is None if none fits, and may have extra frames."""
+    """The result of `choose_store`. `store` is None if none fits, and may have extra frames."""
 
     store: Store | None
     accepted: list[Difference]
@@ -59,26 +60,20 @@ class StoreChoice(NamedTuple):
     """If no store fits: the stores packed by the user, with their unacceptable differences."""
 
 
-def open_dataset(
-    source: Source, split: Split, need: StoreRequirements, open_url: Callable[[str], Store] = Store
+def choose_store(
+    dataset: Dataset, need: StoreRequirements, open_url: Callable[[str], Store] = Store
 ) -> StoreChoice:
     """Open the best store that is up to date with a dataset and meets the caller's requirements.
 
-    Args:
-        source: The manifest.
-        split: The dataset to read.
-        need: The required arrays and size, and the differences that are tolerated.
-        open_url: Opens a store, given its path or URL.
-
     Raises DataError if the manifest itself refers to a store, and that store has changed.
     """
-    source = source.of(split)
-    is_part = store_names.is_part(source, split)
+    source, split = dataset.source, dataset.split
+    is_part = dataset.is_part()
 
     def inspect(url: str) -> Candidate:
         try:
             store = open_url(url)
-            inputs = source_files.read_inputs(store, source, split)
+            inputs = source_files.read_inputs(store, dataset)
         except DataError as error:
             return Candidate(url, None, [Difference(Kind.UNREADABLE, (str(error),))])
         return Candidate(url, store, find_store_differences(store, split, is_part, inputs, need))
@@ -90,7 +85,7 @@ def open_dataset(
             yield Candidate(
                 manifest_store.url, manifest_store, list(compare_arrays(manifest_store, need))
             )
-        yield from map(inspect, _list_store_urls(source, split, is_part, need))
+        yield from map(inspect, _list_store_urls(dataset, is_part, need))
 
     # Acceptable stores that must wait: a later store may have the right size, or be their twin.
     fallbacks = []
@@ -174,14 +169,13 @@ def _read_settings(candidate: Candidate) -> dict[str, object]:
     return {**candidate.store.attributes["packed_from"]["settings"], "container": None}
 
 
-def _list_store_urls(
-    source: Source, split: Split, is_part: bool, need: StoreRequirements
-) -> list[str]:
+def _list_store_urls(dataset: Dataset, is_part: bool, need: StoreRequirements) -> list[str]:
     """Return the paths or URLs of a dataset's stores, in order of preference.
 
     A training stage prefers sized stores. Other callers take sized stores last, and only for arrays
     that the files cannot provide.
     """
+    source, split = dataset.source, dataset.split
     folder = store_names.locate_store_folder(source)
     is_remote = "://" in folder
     must_find_store = need.features or (need.is_required and source.store is None)
@@ -189,7 +183,7 @@ def _list_store_urls(
         return []  # looking would cost network requests
     names = [split.dataset]
     if is_part:  # a subset can also be read from the store of the whole dataset
-        names = [store_names.choose_store_name(source, split), split.dataset, split.original_name]
+        names = [dataset.name_store(), split.dataset, split.original_name]
     is_stage = need.size is not None or need.prefers_exact
     if not is_stage and not need.is_required:
         names.reverse()  # the store of the whole dataset first

@@ -21,6 +21,7 @@ from pathlib import Path
 from vsodpipe.datasets import card, catalogue, lookup_errors
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.importing import repair
+from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io import images
@@ -28,9 +29,10 @@ from vsodpipe.io.text import LIST_SUFFIXES, make_name_key
 from vsodpipe.manifest import build, inheritance, mask_encodings, saving, subset
 from vsodpipe.manifest import txt as manifest_txt
 from vsodpipe.manifest.layouts import read as layouts_read
-from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source
+from vsodpipe.manifest.schema import MANIFEST_SUFFIXES, Source, Split
 from vsodpipe.resolve import stores
 from vsodpipe.resolve.compact import load_manifest
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime import hints
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.containers import detect_container
@@ -86,7 +88,7 @@ def open_source(
             )
         return _describe_store(store, root, masks_as)
     if "://" in location:
-        return mask_encodings.override_encoding(load_manifest(location), masks_as)
+        return _override_encoding(load_manifest(location), masks_as)
     _refuse_video_files(location, root)
     if location and path.is_dir():
         manifest = layouts_read.read_layout(path, None, reporter, root, masks_as)
@@ -99,7 +101,25 @@ def open_source(
         if not os.path.isfile(path):
             raise lookup_errors.make_not_found_error(location, root, locate_datasets(root))
     check_manifest_exists(str(path), data)
-    return mask_encodings.override_encoding(load_manifest(path), masks_as)
+    return _override_encoding(load_manifest(path), masks_as)
+
+
+def _override_encoding(source: Source, choice: str | None) -> Source:
+    """Return `source` with the encoding that `--masks-as CHOICE` gives; unchanged for None."""
+
+    def choose_encoding(split: Split) -> dict[str, str | None]:
+        dataset = Dataset(source, split)
+        if not (dataset.is_stored and split.has_any("gt")):
+            return {"masks": mask_encodings.choose_encoding(split.videos, dataset.root, choice)}
+        frames = {dataset.locate_file(f.gt): f for v in split.videos for f in v.frames if f.gt}
+        survey = mask_survey.survey_masks(
+            [*frames], choice=choice, read_stats=lambda file: dataset.summarise_mask(frames[file])
+        )
+        return {"masks": str(survey.encoding)}
+
+    if choice is None:
+        return source
+    return replace(source, manifest=source.manifest.updated(choose_encoding))
 
 
 def find_selection(file: Path) -> Path | None:

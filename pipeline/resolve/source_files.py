@@ -2,8 +2,8 @@
 
 A store's metadata has one hash per video and kind of file, under keys such as `bear/img` and
 `bear/gt`. These are its *inputs*. `read_inputs` returns the recorded and the current hashes, which
-`differences.py` compares. A `Source` is an open manifest, and a `Split` one of its datasets. A
-*decoded* store was packed by decoding videos, with flow computed on the way.
+`differences.py` compares. A *decoded* store was packed by decoding videos, with flow
+computed on the way.
 """
 
 from collections.abc import Container, Iterator, Mapping
@@ -20,53 +20,54 @@ from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.manifest import hashing, maps, mask_encodings
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.resolve import names, store_inputs
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import InputHashes, is_decoded
 from vsodpipe.resolve.store_inputs import FLOW_KIND, MASK_READING, get_input_kind
-from vsodpipe.store import filesystem, schema, view
+from vsodpipe.store import schema, view
 from vsodpipe.store.reader import Store
 
 Files = dict[str, dict[str, Mapping[str, Path | str]]]
 """Video -> frame -> kind -> its file."""
 
 
-def read_inputs(store: Store, source: Source, split: Split) -> InputHashes:
+def read_inputs(store: Store, dataset: Dataset) -> InputHashes:
     """Return the hashes of a dataset's files when `store` was packed, and their hashes now.
 
     If the dataset is itself a store, its frame checksums are used. If its files are remote or
     deleted, both mappings are empty, so that nothing counts as changed.
     """
-    if source.store is not None:
-        return _read_copied_inputs(store, filesystem.open_store(*source.store), split)
-    if "://" in source.root or not hashing.is_data_available(source, split):
+    split = dataset.split
+    if dataset.is_stored:
+        return _read_copied_inputs(store, dataset.store, split)
+    if dataset.is_remote or not dataset.is_available():
         return InputHashes({}, {})
-    files = list_files(source, split)
+    files = list_files(dataset)
     if _has_more_frames(store, files):
         # A hash covers all stored frames of a video, including frames that `split` leaves out.
-        all_files = _list_whole_dataset_files(source, split)
+        all_files = _list_whole_dataset_files(dataset)
         files = {video: all_files.get(video, {}) | frames for video, frames in files.items()}
-    file_hashes = fingerprint_files(store, files, split, source.root)
+    file_hashes = fingerprint_files(store, files, split, dataset.root)
     packed_hashes = dict(file_hashes.packed)
     current_hashes = dict(file_hashes.current)
 
     # How mask values are interpreted, and the settings of the flow, count as inputs too.
-    mask_encoding = mask_encodings.find_encoding(split, source.root)
+    mask_encoding = dataset.mask_encoding
     if not is_decoded(store):
         current_hashes[MASK_READING] = str(mask_encoding)
         current_hashes[FLOW_KIND] = str((split.flow or {}).get("fingerprint"))
         packed_hashes |= {
             key: _read_recorded_hashes(store).get(key, "") for key in (MASK_READING, FLOW_KIND)
         }
-    elif split.masks is not None and catalogue.is_dataset(Path(source.root, store.dataset)):
+    elif split.masks is not None and catalogue.is_dataset(Path(dataset.root, store.dataset)):
         # For a decoded store, assume the encoding that is detected in the dataset's folder.
         with suppress(DataError, UsageError):  # a broken video need not be part of `split`
-            dataset = names.open_source(store.dataset, data=Path(source.root))
-            packed_hashes[MASK_READING] = str(dataset.split(store.dataset).masks)
+            folder = names.open_source(store.dataset, data=Path(dataset.root))
+            packed_hashes[MASK_READING] = str(folder.split(store.dataset).masks)
             current_hashes[MASK_READING] = split.masks
     # Earlier versions stored colour maps in grey. An extra key makes such a store differ.
-    for array in maps.list_maps(split, mask_encoding).values():
+    for array in dataset.maps.values():
         expected_array = array_files.choose_stored_array(array, _iterate_paths(files, array.kind))
         if array.key in store.maps and expected_array.channels > store.maps[array.key].channels:
             current_hashes[expected_array.name] = "in colour"
@@ -127,14 +128,14 @@ def list_dataset_files(dataset: catalogue.Dataset) -> Files:
     return {video.name: {f.name: f.files() for f in video.frames} for video in dataset.videos}
 
 
-def list_files(source: Source, split: Split) -> Files:
+def list_files(dataset: Dataset) -> Files:
     """Return the files of a dataset of a manifest."""
     return {
         video.name: {
-            frame.name: {kind: source.path(path) for kind, path in frame.files().items()}
+            frame.name: {kind: dataset.locate_file(path) for kind, path in frame.files().items()}
             for frame in video.frames
         }
-        for video in split.videos
+        for video in dataset.videos
     }
 
 
@@ -153,14 +154,15 @@ def open_lists(source: Source) -> Iterator[Source]:
                 yield names.open_source(file, start=root_option)
 
 
-def _list_whole_dataset_files(source: Source, split: Split) -> Files:
-    """Return all files of the folder or txt list that `split` was selected from; empty if gone."""
+def _list_whole_dataset_files(dataset: Dataset) -> Files:
+    """Return all files of the folder or txt list that `dataset` is a part of; empty if gone."""
+    name = dataset.split.original_name
     with suppress(DataError, UsageError):
-        if catalogue.is_dataset(Path(source.root, split.original_name)):
-            return list_dataset_files(catalogue.find(split.original_name, Path(source.root)))
-        for frame_list in open_lists(source):
-            if split.original_name in frame_list.names():
-                return list_files(frame_list, frame_list.split(split.original_name))
+        if catalogue.is_dataset(Path(dataset.root, name)):
+            return list_dataset_files(catalogue.find(name, Path(dataset.root)))
+        for frame_list in open_lists(dataset.source):
+            if name in frame_list.names():
+                return list_files(Dataset.from_name(frame_list, name))
     return {}
 
 

@@ -7,8 +7,9 @@ of flow vectors, which manifests do not list.
 
 import hashlib
 import os
-from collections.abc import Container, Mapping
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -20,13 +21,17 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.lists.rows import Row as ListRow
 from vsodpipe.datasets.lists.videos import group_rows
 from vsodpipe.errors import DataError
+from vsodpipe.flows.files import STEPS, read_flo, read_kitti
 from vsodpipe.flows.flow_options import get_display_name
+from vsodpipe.flows.output import raw as flow_raw
 from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.remedy import format_flow_remedy
-from vsodpipe.manifest.schema import REWRITE, Split
+from vsodpipe.io import images
+from vsodpipe.io.files import read_bytes
+from vsodpipe.manifest.schema import REWRITE, Split, Video
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.store import schema
+from vsodpipe.store import schema, shards
 from vsodpipe.store.reader import Store
 
 VECTOR_FORMATS = ("raw", "flo", "kitti")
@@ -75,6 +80,58 @@ class VectorFolders:
     """The metadata that the flow.json files of all videos share."""
     folders: Mapping[str, str]
     """Video name -> absolute path of its folder of vectors."""
+
+    def read_flow(self, video: Video, frame: str) -> NDArray[np.float32]:
+        """Return the flow (H, W, 2) of the frame with this name. Raises DataError."""
+        folder = Path(self.folders[video.name])
+        suffix = FLOW_FORMATS[self.format_name].extension
+        file = folder / f"{frame}{suffix}" if suffix else folder
+        flow, _ = _open_vectors(folder, folder.stat().st_mtime_ns).read_flow(str(file), frame)
+        remedy = f"Give all files of the video one size. {REWRITE}"
+        images.check_size(file, flow.shape[:2], video.size, f"like the video {video.name}", remedy)
+        return flow
+
+
+class VectorFiles:
+    """Reads the flow vectors of one video, together with their checksums.
+
+    Args:
+        files: The flow source of each frame. Either each frame has a `.flo` or KITTI file, or all
+            entries name the same zarr folder ("raw flow"), which is opened only once.
+    """
+
+    def __init__(self, files: Sequence[object]) -> None:
+        paths = (file for file in files if isinstance(file, str))
+        self._zarr_folder = Path(next(paths, ""))  # only used for raw flow
+
+    @cached_property
+    def _raw_flow(self) -> tuple[dict[str, int], Any]:
+        """The opened zarr folder: (frame name -> index, the array of all frames)."""
+        names, array = flow_raw.open_raw_flow(self._zarr_folder)
+        return {name: number for number, name in enumerate(names)}, array
+
+    def read_flow(self, file: str, name: str) -> tuple[NDArray[np.float32], int]:
+        """Return the flow (H, W, 2) of the frame `name`, and the CRC-32C of its source."""
+        if not Path(file).is_dir():
+            crc = shards.crc32c(read_bytes(file))
+            if file.endswith(".flo"):
+                return read_flo(file), crc
+            kitti_flow, _is_valid = read_kitti(file)
+            return kitti_flow, crc
+        index_by_name, array = self._raw_flow
+        if name not in index_by_name:
+            raise DataError(f"{file}: frame {name} has no flow. Run vsodpipe flow again.")
+        # Raw flow is stored as integers (2, H, W), in units of 1 / STEPS pixels.
+        quantised = np.ascontiguousarray(
+            flow_raw.read_entry(Path(file), array, index_by_name[name])
+        )
+        flow = np.stack([quantised[0], quantised[1]], axis=-1) / np.float32(STEPS)
+        return flow.astype(np.float32, copy=False), shards.crc32c(quantised)
+
+
+@lru_cache(maxsize=2)
+def _open_vectors(folder: Path, _mtime_ns: int) -> VectorFiles:
+    return VectorFiles([str(folder)])
 
 
 def index_folder_files(folder: str) -> dict[str, Path]:

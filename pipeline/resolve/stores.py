@@ -1,8 +1,7 @@
 """Use a store as a dataset, without the files that it was packed from.
 
 `open_stores` finds such stores in the data root, and `open_named_store` opens a store by its path.
-`describe_store` builds a manifest from a store. `open_store` goes the other way, from a dataset of
-a manifest (a `Split`) to the store that holds its frames.
+`describe_store` builds a manifest from a store.
 """
 
 import hashlib
@@ -26,7 +25,7 @@ from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import inheritance, schema
 from vsodpipe.manifest.schema import Manifest, Source, Split, Video
 from vsodpipe.resolve import store_names
-from vsodpipe.store import filesystem, view
+from vsodpipe.store import view
 from vsodpipe.store.reader import Store
 from vsodpipe.store.spare_metadata import DamagedMetadataError
 from vsodpipe.store.stored_frames import StoredFrames
@@ -224,5 +223,5 @@ def open_unchanged(
     if store.fingerprint != fingerprint and manifest is not None:
         if command := manifest_commands.format_rewrite(manifest):
             raise DataError(f"{url}: has changed since {manifest} was written. Run: {command}")
-    filesystem.check_fingerprint(store, fingerprint)
+    view.check_fingerprint(store, fingerprint)
     return store

@@ -7,11 +7,12 @@ from pathlib import Path
 
 from vsodpipe.curate import hold_out
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.catalogue import Dataset, FrameFiles, VideoFiles, get_group_and_split
+from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, get_group_and_split
 from vsodpipe.errors import DataError, UsageError, shell, unknown
 from vsodpipe.io.text import make_name_key
-from vsodpipe.manifest.schema import Source, Split, require_flow
+from vsodpipe.manifest.schema import Source, require_flow
 from vsodpipe.resolve import names
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.run.options import RunOptions
 from vsodpipe.runtime.progress import Reporter
 
@@ -23,13 +24,13 @@ HELD_OUT = 0.2
 class BenchmarkSplit:
     """A dataset as the user has it, before any hold-out."""
 
-    dataset: Dataset
+    dataset: catalogue.Dataset
     """Its videos. The files of a store or manifest are only names."""
     split: str | None
     place: str
     """As `vsodpipe manifest` takes it."""
-    source: Source | None = None
-    """Its manifest, unless it is a folder of the data root."""
+    listed: Dataset | None = None
+    """The dataset as its store or manifest has it, unless it is a folder of the data root."""
 
 
 @dataclass(frozen=True)
@@ -38,11 +39,11 @@ class Splits:
 
     group: str
     """The common name of the benchmark's splits, such as davis."""
-    own: tuple[Dataset, ...]
+    own: tuple[catalogue.Dataset, ...]
     """All splits of the benchmark."""
-    extra: tuple[Dataset, ...]
+    extra: tuple[catalogue.Dataset, ...]
     """Training splits of other datasets."""
-    test: tuple[Dataset, ...]
+    test: tuple[catalogue.Dataset, ...]
     """The splits of the benchmark that are evaluated."""
     members: tuple[BenchmarkSplit, ...]
     """Where all of these come from."""
@@ -50,14 +51,14 @@ class Splits:
     """The dataset that was split into `own`, as it had no test data."""
 
     @property
-    def datasets(self) -> tuple[Dataset, ...]:
+    def datasets(self) -> tuple[catalogue.Dataset, ...]:
         """All datasets of the manifest."""
         return *self.own, *self.extra
 
     @property
-    def folders(self) -> tuple[Dataset, ...]:
+    def folders(self) -> tuple[catalogue.Dataset, ...]:
         """The whole datasets that are folders of the data root, and so can be given flow."""
-        return tuple(member.dataset for member in self.members if member.source is None)
+        return tuple(member.dataset for member in self.members if member.listed is None)
 
     @property
     def test_names(self) -> list[str]:
@@ -71,13 +72,13 @@ class Splits:
 
     def follow(self, source: Source) -> "Splits":
         """Return the splits with the videos that their manifest has on each side."""
-        own = {d.name: _list_videos(source, source.split(d.name)) for d in self.own}
+        own = {d.name: _list_videos(Dataset.from_name(source, d.name)) for d in self.own}
         return replace(
             self, own=tuple(own.values()), test=tuple(map(own.__getitem__, self.test_names))
         )
 
 
-def has_videos(dataset: Dataset) -> bool:
+def has_videos(dataset: catalogue.Dataset) -> bool:
     """Return whether `dataset` has videos, not only still images."""
     return any(len(video.frames) > 1 for video in dataset.videos)
 
@@ -127,8 +128,9 @@ def _find_own(name: str, root: Path) -> tuple[str, list[BenchmarkSplit]]:
         if is_card or not (os.path.exists(name) or (names.MANIFESTS / f"{name}.json").is_file()):
             raise _explain_missing(name, root, "run")
     source = names.open_source(name, data=root)
-    splits = source.manifest.datasets
-    return group, [BenchmarkSplit(_list_videos(source, s), s.split, name, source) for s in splits]
+    return group, [
+        BenchmarkSplit(_list_videos(d), d.split.split, name, d) for d in list_datasets(source)
+    ]
 
 
 def _open_member(name: str, root: Path) -> BenchmarkSplit:
@@ -137,48 +139,51 @@ def _open_member(name: str, root: Path) -> BenchmarkSplit:
         split = get_group_and_split(catalogue.load_cards(root), name)[1]
         return BenchmarkSplit(catalogue.find(name, root), split, name)
     source = names.open_source(names.locate_datasets(root)[name], data=root)
-    (stored,) = source.manifest.datasets
-    return BenchmarkSplit(_list_videos(source, stored), stored.split, name, source)
+    (stored,) = list_datasets(source)
+    return BenchmarkSplit(_list_videos(stored), stored.split.split, name, stored)
 
 
-def _list_videos(source: Source, split: Split) -> Dataset:
+def _list_videos(dataset: Dataset) -> catalogue.Dataset:
     """Return a dataset of a manifest in the form of a folder; its paths are relative."""
     videos = []
-    for video in split.videos:
+    for video in dataset.videos:
         frames = (
             FrameFiles.from_files(frame.name, {kind: Path(p) for kind, p in frame.files().items()})
             for frame in video.frames
         )
         videos.append(VideoFiles(video.name, Path(), frames=tuple(frames)))
-    return Dataset(split.dataset, Path(source.of(split).location), tuple(videos))
+    return catalogue.Dataset(dataset.name, Path(dataset.location), tuple(videos))
 
 
 def _check_flow(members: Sequence[BenchmarkSplit], options: RunOptions) -> None:
     """Raise an error if flow is missing or to be computed where `run` cannot write any."""
     for member in members:
-        if member.source is None or not has_videos(member.dataset):
+        if member.listed is None or not has_videos(member.dataset):
             continue
-        split = member.source.split(member.dataset.name)
-        require_flow(split, member.source.of(split).root)
-        if options.engine_arguments and all(other.source for other in members):
+        require_flow(member.listed.split, member.listed.root)
+        if options.engine_arguments and all(other.listed for other in members):
             raise UsageError(
                 f"{member.place} comes with its flow, so no engine runs. Remove its options."
             )
 
 
-def _hold_out(dataset: Dataset) -> tuple[Dataset, Dataset]:
+def _hold_out(dataset: catalogue.Dataset) -> tuple[catalogue.Dataset, catalogue.Dataset]:
     """Return the training and validation part of `dataset`, for the plan."""
     has_masks = {video.name: any(frame.gt for frame in video.frames) for video in dataset.videos}
     settings = hold_out.HoldOut(HELD_OUT)
     held_out = hold_out.choose_videos(dataset.name, has_masks, settings, (), Reporter(quiet=True))
     train, val = hold_out.name_train_and_val(dataset.name)
     return (
-        Dataset(train, dataset.root, tuple(v for v in dataset.videos if v.name not in held_out)),
-        Dataset(val, dataset.root, tuple(v for v in dataset.videos if v.name in held_out)),
+        catalogue.Dataset(
+            train, dataset.root, tuple(v for v in dataset.videos if v.name not in held_out)
+        ),
+        catalogue.Dataset(
+            val, dataset.root, tuple(v for v in dataset.videos if v.name in held_out)
+        ),
     )
 
 
-def _has_masks(dataset: Dataset) -> bool:
+def _has_masks(dataset: catalogue.Dataset) -> bool:
     return any(frame.gt is not None for video in dataset.videos for frame in video.frames)
 
 

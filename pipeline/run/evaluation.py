@@ -58,7 +58,7 @@ def evaluate_maps(
     write_bytes(locate_scores(method, options), json.dumps(result, indent=1).encode() + b"\n")
     (scores,) = result["methods"].values()
     return [
-        Evaluation(method, folder, scores["datasets"][folder.split.dataset])
+        Evaluation(method, folder, scores["datasets"][folder.dataset.name])
         for folder in match_maps.find_folders(places, [source])
     ]
 
@@ -69,7 +69,7 @@ def _load_scores(file: Path, folder: Folder, reporter: Reporter) -> DatasetResul
     scores = None
     with suppress(DataError, KeyError, TypeError, ValueError, AttributeError):  # missing or corrupt
         (method,) = saved.read_result(file)["methods"].values()
-        candidate = method["datasets"][folder.split.dataset]
+        candidate = method["datasets"][folder.dataset.name]
         record = saved.build_record(folder)  # without inputs, a change would not show
         if candidate["protocol"] == protocol and candidate["record"] == record and record["inputs"]:
             scores = candidate

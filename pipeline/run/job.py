@@ -20,6 +20,7 @@ from vsodpipe.flows import job as flow_job
 from vsodpipe.io.files import remove, write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.report import job as report_job
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.run import baselines, inference, manifests, papers, plan, table, training
 from vsodpipe.run.datasets import Splits, find_splits
 from vsodpipe.run.evaluation import Evaluation, evaluate_maps
@@ -127,7 +128,7 @@ def _run_baselines(
     for baseline in baselines.choose_baselines(has_flow=splits.tests_videos):
         maps = baseline.locate_maps(options.folder)
         for name in splits.test_names:
-            baselines.write_maps(baseline, source, source.split(name), maps, reporter)
+            baselines.write_maps(baseline, Dataset.from_name(source, name), maps, reporter)
         places = [maps / name for name in splits.test_names]
         evaluations += evaluate_maps(baseline.name, places, source, options, silent)
     return evaluations

@@ -12,6 +12,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest import freshness
 from vsodpipe.manifest.schema import Source, read_outline
 from vsodpipe.resolve.compact import load_manifest
+from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import is_in_data_root
 from vsodpipe.run import training
 from vsodpipe.run.datasets import HELD_OUT, BenchmarkSplit, Splits
@@ -34,7 +35,8 @@ def name_manifest(options: RunOptions, splits: Splits) -> Path:
 
 def _find_named_manifest(splits: Splits) -> Source | None:
     """Return the manifest file that the user has named, if it needs no change."""
-    source = splits.members[0].source
+    listed = splits.members[0].listed
+    source = listed.source if listed else None
     if source is None or source.is_built or splits.extra or splits.held_out_of:
         return None
     return source
@@ -110,15 +112,15 @@ def _is_complete(source: Source, member: BenchmarkSplit, splits: Splits, root: P
     """Return whether `source` has all videos of `member` and their flow, without a weight."""
     dataset = member.dataset
     names = [d.name for d in splits.own] if dataset.name == splits.held_out_of else [dataset.name]
-    parts = [source.split(name) for name in names]
+    parts = list_datasets(source, names)
     frames = [frame for video in dataset.videos for frame in video.frames]
     has_flow = any(frame.flow for frame in frames)
     expected_root = os.path.realpath(root)
-    if member.source is not None:  # that of a store has its fingerprint
-        expected_root = member.source.of(member.source.split(dataset.name)).root
-    return sum(part.frames for part in parts) == len(frames) and all(
-        source.of(part).root == expected_root
-        and part.weight is None
-        and has_flow == (part.flow is not None)
+    if member.listed is not None:  # that of a store has its fingerprint
+        expected_root = member.listed.root
+    return sum(part.split.frames for part in parts) == len(frames) and all(
+        part.root == expected_root
+        and part.split.weight is None
+        and has_flow == (part.split.flow is not None)
         for part in parts
     )

@@ -62,7 +62,7 @@ def describe_baseline(evaluation: Evaluation) -> ResultRow:
         scores.setdefault("adaptive_f", scores["mean_f"])
     return ResultRow(
         method=evaluation.method,
-        dataset=evaluation.folder.split.dataset,
+        dataset=evaluation.folder.dataset.name,
         protocol=protocol,
         scores=scores,
         notes=tuple(tables.list_notes(evaluation.scores)),
@@ -86,7 +86,7 @@ def describe_network(network: Network, evaluation: Evaluation) -> ResultRow:
         training_seconds=training.sum_training_seconds(network),
         frames_per_second=cost.get("fps"),
         device=cost.get("device"),
-        paper=papers.find_quote(network, evaluation.folder.split.dataset),
+        paper=papers.find_quote(network, evaluation.folder.dataset.name),
     )
 
 

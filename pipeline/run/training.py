@@ -13,7 +13,8 @@ from vsodpipe.models import checkpoint, choose, own_file
 from vsodpipe.models.provenance import RunRecord, read_run_json
 from vsodpipe.pack import for_stage
 from vsodpipe.pack import job as pack_job
-from vsodpipe.resolve.choice import derive_requirements, open_dataset
+from vsodpipe.resolve.choice import choose_store, derive_requirements
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.run.datasets import Splits
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime import devices, own_code
@@ -195,11 +196,11 @@ def pack_stores(network: Network, source: Source, options: RunOptions, reporter:
             continue
         splits = [s for s in source.manifest.datasets if s.dataset in stage.data.datasets]
         for split in splits or for_stage.select_training_splits(source.manifest.datasets):
-            source = source.of(split)
-            if open_dataset(source, split, derive_requirements(split, stage.data)).store is None:
+            dataset = Dataset(source, split)
+            if choose_store(dataset, derive_requirements(split, stage.data)).store is None:
                 how = for_stage.choose_options(stage.data, split)
-                target = for_stage.choose_target(source, split, stage.data, how)
-                pack_job.pack(split, source.root, target, how, reporter, where=options.cluster)
+                target = for_stage.choose_target(dataset.source, split, stage.data, how)
+                pack_job.pack(split, dataset.root, target, how, reporter, where=options.cluster)
 
 
 def train(network: Network, source: Source, options: RunOptions, reporter: Reporter) -> None:

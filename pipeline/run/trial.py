@@ -15,14 +15,16 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from vsodpipe.arrays import get_file_array
+from vsodpipe.datasets import array_files, catalogue
 from vsodpipe.datasets.card import PRIVATE_FOLDER, load_cards
-from vsodpipe.datasets.catalogue import Dataset, get_group_and_split
+from vsodpipe.datasets.catalogue import get_group_and_split
 from vsodpipe.errors import DataError, Interrupted, UsageError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.io.files import link_or_copy, read_bytes, write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Stage
 from vsodpipe.predict import default
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.run import inference, manifests, training
 from vsodpipe.run.datasets import BenchmarkSplit, Splits, find_splits, has_videos
 from vsodpipe.run.failures import describe_failure
@@ -110,12 +112,13 @@ def _is_measurable(network: Network) -> bool:
     return bool(network.stages) or training.is_trained(network)
 
 
-def _link_frames(dataset: Dataset, member: BenchmarkSplit, count: int, target: Path) -> None:
+def _link_frames(
+    dataset: catalogue.Dataset, member: BenchmarkSplit, count: int, target: Path
+) -> None:
     """Link about `count` frames of the first videos of `dataset` into the folder `target`.
 
     `dataset` is `member`, or a part of it. The frames of a store or manifest are copied.
     """
-    source = member.source and member.source.of(member.source.split(member.dataset.name))
     whole_videos = {video.name: video for video in member.dataset.videos}
     for video in dataset.videos:
         frames = whole_videos[video.name].frames[: max(count, FRAMES)]
@@ -124,9 +127,9 @@ def _link_frames(dataset: Dataset, member: BenchmarkSplit, count: int, target: P
                 if kind == "flow":
                     continue
                 folder = get_file_array(kind).folder
-                if source is not None:
+                if member.listed is not None:
                     copy = target / video.name / folder / f"{frame.name}{file.suffix}"
-                    write_bytes(copy, read_bytes(source.path(file.as_posix())))
+                    write_bytes(copy, _read_as_file(member.listed, kind, file.as_posix()))
                     continue
                 link = target / os.path.relpath(file, member.dataset.root)
                 link.parent.mkdir(parents=True, exist_ok=True)
@@ -134,6 +137,12 @@ def _link_frames(dataset: Dataset, member: BenchmarkSplit, count: int, target: P
         count -= len(frames)
         if count <= 0:
             return
+
+
+def _read_as_file(dataset: Dataset, kind: str, relative: str) -> bytes:
+    if dataset.is_stored:
+        return array_files.encode_array(get_file_array(kind), dataset.read_stored(relative))[1]
+    return read_bytes(dataset.locate_file(relative))
 
 
 def _prepare_sample(options: RunOptions) -> Source:
@@ -175,7 +184,7 @@ def _shorten_stage(stage: Stage) -> Stage:
     return replace(stage, epochs=STEPS, steps_per_epoch=1, validate=validate)
 
 
-def _count_steps(stage: Stage, datasets: Sequence[Dataset]) -> int:
+def _count_steps(stage: Stage, datasets: Sequence[catalogue.Dataset]) -> int:
     """Return about how many steps `stage` takes on the whole of its `datasets`."""
     samples = 0
     for dataset in datasets:

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from vsodpipe.datasets import card, catalogue
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.resolve.dataset import Dataset
 
 ALIASES: Mapping[str, tuple[str, ...]] = {
     "davis": ("davis16", "davis2016"),
@@ -20,17 +20,14 @@ ALIASES: Mapping[str, tuple[str, ...]] = {
 NON_TEST_SPLITS = ("train", "train2985", "val", "valid", "all")
 """Splits that a bare dataset name does not stand for, as published maps are of test splits."""
 
-SourceSplit = tuple[Source, Split]
-"""A dataset with its manifest."""
 
-
-def index_by_folder_name(splits: Sequence[SourceSplit]) -> dict[str, SourceSplit]:
+def index_by_folder_name(datasets: Sequence[Dataset]) -> dict[str, Dataset]:
     """Return each dataset by the possible names of its folder, normalised."""
-    full = {normalise_dataset_name(split.dataset): (source, split) for source, split in splits}
-    short: dict[str, SourceSplit] = {}
-    for source, split in splits:
-        for name in _list_aliases(split.dataset, catalogue.cards_root(source.root)):
-            short.setdefault(normalise_dataset_name(name), (source, split))
+    full = {normalise_dataset_name(dataset.name): dataset for dataset in datasets}
+    short: dict[str, Dataset] = {}
+    for dataset in datasets:
+        for name in _list_aliases(dataset.name, catalogue.cards_root(dataset.root)):
+            short.setdefault(normalise_dataset_name(name), dataset)
     return {**short, **full}
 
 

@@ -17,8 +17,7 @@ from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks import mask_survey, survey_report
 from vsodpipe.errors import DataError, few, use_slashes
-from vsodpipe.manifest import mask_encodings
-from vsodpipe.manifest.schema import Video
+from vsodpipe.manifest.schema import Frame, Video
 from vsodpipe.provenance import changes
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.cores import choose_processes
@@ -71,7 +70,7 @@ class EvalOptions:
 
     def of(self, folder: Folder) -> Protocol:
         """Return the protocol for a `folder` of maps. Raises UsageError for an unknown one."""
-        protocol = self.protocol or protocols.of(folder.split.original_name, folder.cards)
+        protocol = self.protocol or protocols.of(folder.dataset.split.original_name, folder.cards)
         protocol = protocols.get(protocol) if isinstance(protocol, str) else protocol
         sizes = "bilinear" if self.resize else protocol.sizes
         return replace(protocol, frames=self.frames or protocol.frames, sizes=sizes)
@@ -92,20 +91,20 @@ def collected(
     folders: Sequence[Folder], scored: Mapping[Path, DatasetResult], reporter: Reporter
 ) -> EvalResult:
     """Return the result of `evaluate` from `scored`, the result of `by_folder` for `folders`."""
-    manifests = (redact(use_slashes(str(folder.source.file))) for folder in folders)
+    manifests = (redact(use_slashes(str(folder.dataset.source.file))) for folder in folders)
     result: EvalResult = {"manifests": list(dict.fromkeys(manifests)), "methods": {}}
     for folder in folders:
         empty: MethodResult = {"maps": folder.root.as_posix(), "datasets": {}}
         method = result["methods"].setdefault(folder.method, empty)
-        method["datasets"][folder.split.dataset] = scored[folder.path]
-    for folder in {folder.split.dataset: folder for folder in folders}.values():
-        changes.warn_of_changes(folder.source, [folder.split.dataset], reporter.warn)
+        method["datasets"][folder.dataset.name] = scored[folder.path]
+    for folder in {folder.dataset.name: folder for folder in folders}.values():
+        changes.warn_of_changes(folder.dataset.source, [folder.dataset.name], reporter.warn)
         if count := saved.count_official_videos(folder):
-            dataset = folder.split.dataset
-            is_manifest = Path(folder.source.file).name != dataset
-            holder = f"{dataset}: {folder.source.file}" if is_manifest else dataset
-            items = "images" if folder.split.is_still else "videos"
-            reporter.warn(f"{holder} has {len(folder.split.videos)} of its {count} {items}.")
+            dataset = folder.dataset.name
+            is_manifest = Path(folder.dataset.source.file).name != dataset
+            holder = f"{dataset}: {folder.dataset.source.file}" if is_manifest else dataset
+            items = "images" if folder.dataset.split.is_still else "videos"
+            reporter.warn(f"{holder} has {len(folder.dataset.videos)} of its {count} {items}.")
     return result
 
 
@@ -118,11 +117,10 @@ def by_folder(
     for folder in folders:
         frames, details[folder.path] = _list_frames(folder, options, reporter)
         queue += [(folder.path, frame) for frame in frames]
-    for folder in {folder.split.dataset: folder for folder in folders}.values():
-        is_known = mask_encodings.is_encoding_known(folder.source, folder.split)
-        mask_encodings.report_masks(folder.split, folder.source.root, reporter, is_known=is_known)
+    for folder in {folder.dataset.name: folder for folder in folders}.values():
+        folder.dataset.report_masks(reporter, is_known=folder.dataset.is_encoding_known())
     totals = _sum_videos(folders, queue, options.workers or _choose_workers(folders), reporter)
-    for dataset, path in {folder.split.dataset: folder.path for folder in folders}.items():
+    for dataset, path in {folder.dataset.name: folder.path for folder in folders}.items():
         empty = [name for name, part in totals[path].items() if part.scored and not part.full]
         if empty:
             reporter.warn(
@@ -140,7 +138,7 @@ def by_folder(
 
 def _choose_workers(folders: Sequence[Folder]) -> int:
     """Return one process per core, as far as the memory allows for the largest frames."""
-    sizes = (video.size for folder in folders for video in folder.split.videos)
+    sizes = (video.size for folder in folders for video in folder.dataset.videos)
     pixels = max((height * width for height, width in sizes), default=0)
     return choose_processes(PROCESS_BYTES + PROCESS_BYTES_PER_PIXEL * pixels)
 
@@ -153,7 +151,7 @@ def _sum_videos(
 ) -> dict[Path, dict[str, FrameTotals]]:
     """Evaluate the frames in `queue`; return the path of their folder -> video -> totals."""
     totals: dict[Path, dict[str, FrameTotals]] = {folder.path: {} for folder in folders}
-    title = "eval " + (folders[0].split.dataset if len(folders) == 1 else f"{len(folders)} folders")
+    title = "eval " + (folders[0].dataset.name if len(folders) == 1 else f"{len(folders)} folders")
     scored = score_frames.run([frame for _, frame in queue], workers)
     with reporter.task(title, len(queue), "frame") as counter:
         for (path, frame), part in zip(queue, scored, strict=True):
@@ -169,13 +167,13 @@ def _list_frames(
 
     Raises DataError if maps are missing, unless `options.partial`.
     """
-    split = folder.split
-    source = folder.source
+    split = folder.dataset.split
+    source = folder.dataset.source
     protocol = options.of(folder)
     masks = {
-        title: gt
+        title: frame
         for video in split.videos
-        for title, gt in _list_counted_masks(folder, video, protocol.frames)
+        for title, frame in _list_counted_masks(folder, video, protocol.frames)
     }
     if not masks and any(video.ends for video in split.videos):
         raise DataError(
@@ -191,7 +189,8 @@ def _list_frames(
     masks = _select_masks_with_maps(folder, masks, options.partial, reporter)
     _report_matching(folder, reporter)
     matched = folder.matched
-    rules = Rules.from_protocol(protocol, mask_encodings.find_encoding(split, source.root))
+    rules = Rules.from_protocol(protocol)
+    dataset = folder.dataset.extract(())
     if protocol.is_by_object:
         rules = object_files.choose_rules(folder, rules, reporter)
     else:
@@ -200,11 +199,9 @@ def _list_frames(
         survey_report.report_saliency_maps(str(folder.path), maps, reporter, are_ours=are_ours)
         rules = replace(rules, maps=maps.encoding)
     frames = [
-        FrameToScore(title[0], source.path(gt), str(matched.files[title]), rules)
-        for title, gt in masks.items()
+        FrameToScore(dataset, title[0], frame, str(matched.files[title]), rules)
+        for title, frame in masks.items()
     ]
-    if protocol.is_by_object:
-        frames = object_files.attach_files(folder, frames)
     _refuse_ground_truth(folder, frames)
     return frames, _collect_details(folder, protocol, masks, reporter)
 
@@ -213,7 +210,7 @@ def _collect_details(
     folder: Folder, protocol: Protocol, scored_frames: Collection[Title], reporter: Reporter
 ) -> DatasetDetails:
     """Return the remarks on the evaluation of a folder, and the provenance of its metrics."""
-    split = folder.split
+    split = folder.dataset.split
     card_protocol = protocols.of(split.original_name, folder.cards).name
     remarks: DatasetRemarks = {}
     if coverage := saved.measure_coverage(folder, protocol.frames, scored_frames):
@@ -234,23 +231,24 @@ def _collect_details(
 
 def _warn_of_unknown_ends(folder: Folder, reporter: Reporter) -> None:
     """Warn if a selection is of a version that did not record where its videos begin and end."""
-    if all(video.ends is None for video in folder.split.videos):
-        command = manifest_commands.format_rewrite(Path(folder.source.file))
+    if all(video.ends is None for video in folder.dataset.videos):
+        file = folder.dataset.source.file
+        command = manifest_commands.format_rewrite(Path(file))
         reporter.warn(
-            f"{folder.source.file}: does not say where its videos begin and end, so the first and "
+            f"{file}: does not say where its videos begin and end, so the first and "
             f"last selected frames are skipped. {f'Run: {command}' if command else 'Select again.'}"
         )
 
 
 def _select_masks_with_maps(
-    folder: Folder, masks: dict[Title, str], partial: bool, reporter: Reporter
-) -> dict[Title, str]:
+    folder: Folder, masks: dict[Title, Frame], partial: bool, reporter: Reporter
+) -> dict[Title, Frame]:
     """Return the `masks` that have a map. Raises DataError if some have none, unless `partial`."""
     matched = folder.matched
     lacking = match_maps.describe_missing(matched, masks)
     if not lacking:
         return masks
-    present = {title: gt for title, gt in masks.items() if title in matched.files}
+    present = {title: frame for title, frame in masks.items() if title in matched.files}
     if partial and present:
         reporter.warn(f"{folder.path}: {lacking}. They are not included in the scores.")
         return present
@@ -259,7 +257,7 @@ def _select_masks_with_maps(
     elif matched.extra:
         usual = "/".join(next(iter(masks)))
         remedy = f"Found {matched.extra[0]}, expected names such as {usual}.png."
-        remedy += match_maps.propose_pattern(folder.path, [folder.split])
+        remedy += match_maps.propose_pattern(folder.path, [folder.dataset.split])
     elif present:
         remedy = "Create them, or evaluate only the existing ones with --partial."
     else:
@@ -272,26 +270,26 @@ def _report_matching(folder: Folder, reporter: Reporter) -> None:
     matched = folder.matched
     if matched.assumed:
         reporter.say(f"note: {folder.path}: {matched.assumed}")
-    if late := match_maps.find_shifted_videos(matched, folder.split):
+    if late := match_maps.find_shifted_videos(matched, folder.dataset.split):
         reporter.warn(
             f"{folder.path}: {few(late)}: only the first frame has no map. If the maps "
             "are numbered from 1 and the frames from 0, these scores are wrong."
         )
-    if matched.extra and not folder.split.selections:
+    if matched.extra and not folder.dataset.split.selections:
         names = few(matched.extra)
         reporter.warn(f"{folder.path}: {len(matched.extra)} maps have no frame: {names}.")
 
 
 def _list_counted_masks(
     folder: Folder, video: Video, frames: Frames
-) -> Iterator[tuple[Title, str]]:
-    """Yield name and mask of the annotated frames that the protocol counts."""
-    annotated = [((video.name, f.name), f.gt) for f in video.frames if f.gt is not None]
+) -> Iterator[tuple[Title, Frame]]:
+    """Yield name and entry of the annotated frames that the protocol counts."""
+    annotated = [((video.name, f.name), f) for f in video.frames if f.gt is not None]
     ends = video.list_ends() if frames == "trim" else ()
-    counted = [(title, gt) for title, gt in annotated if title[1] not in ends]
+    counted = [(title, frame) for title, frame in annotated if title[1] not in ends]
     if annotated and not counted and video.ends is None:
         raise DataError(
-            f"{folder.split.dataset}/{video.name}: has only {len(annotated)} annotated frames, and "
+            f"{folder.dataset.name}/{video.name}: has only {len(annotated)} annotated frames, and "
             "the protocol skips the first and the last. Use --frames all."
         )
     yield from counted
@@ -303,7 +301,7 @@ def _refuse_ground_truth(folder: Folder, frames: Sequence[FrameToScore]) -> None
     if next(judged, False) and all(judged):
         raise DataError(
             f"{folder.path}: all maps equal their masks, so these are the ground truth of "
-            f"{folder.split.dataset}, not predictions. Choose the folder of the maps."
+            f"{folder.dataset.name}, not predictions. Choose the folder of the maps."
         )
 
 
@@ -333,9 +331,9 @@ def _summarise_folder(
     """Return the result of one folder from `parts`, the totals of its videos."""
     skipped = [video for video, part in parts.items() if not part.scored]
     if len(skipped) == len(parts):
-        raise DataError(f"{folder.split.dataset}: every mask is empty. Use --frames all.")
+        raise DataError(f"{folder.dataset.name}: every mask is empty. Use --frames all.")
     if skipped:
-        reporter.warn(f"{folder.split.dataset}: skipped videos without foreground: {few(skipped)}.")
+        reporter.warn(f"{folder.dataset.name}: skipped videos without foreground: {few(skipped)}.")
     scored = {video: part for video, part in parts.items() if part.scored}
     has_classes = folder.card is not None and folder.card.key == "ytobj"
     if protocol.is_by_object:

@@ -65,7 +65,7 @@ def find_experiments(folders: Sequence[Folder], reporter: Reporter) -> dict[str,
 def _read_test(folder: Folder) -> tuple[Path | None, Facts]:
     """Return the run whose weights have made a folder of maps, and the settings of that test."""
     run = find_run_folder(folder.root)
-    for video in folder.split.videos:
+    for video in folder.dataset.videos:
         record = derived.read_record(folder.path / video.name / record_files.MAPS)
         if record is None:
             continue
@@ -81,7 +81,7 @@ def _read_test(folder: Folder) -> tuple[Path | None, Facts]:
             ("recipe", "CRF of the test"): _format_value(settings.get("crf")),
         }
         if flow := made.get("flow"):
-            details["flow", f"in the test on {folder.split.dataset}"] = str(flow)[:HASH_DIGITS]
+            details["flow", f"in the test on {folder.dataset.name}"] = str(flow)[:HASH_DIGITS]
         return weights.parent.parent if is_in_run else run, details
     return run, {}
 

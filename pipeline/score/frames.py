@@ -22,6 +22,8 @@ from vsodpipe.datasets.masks import objects
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.images import check_size
+from vsodpipe.manifest.schema import Frame
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.opencv import use_one_thread
 from vsodpipe.runtime.signals import end_with_parent, ignore_interrupt
 from vsodpipe.score.metrics.boundary import binarise
@@ -47,8 +49,6 @@ class Rules:
     resize: bool = False
     a2s: bool = False
     """Whether to use the definitions of the A2S-v2 script."""
-    masks: MaskEncoding = WHITE_ON_BLACK
-    """How mask files are read."""
     maps: MaskEncoding = WHITE_ON_BLACK
     """How the files of saliency maps are read."""
     is_by_object: bool = False
@@ -57,19 +57,12 @@ class Rules:
     """By object: whether predictions are saliency maps, whose foreground is the object 1."""
 
     @classmethod
-    def from_protocol(
-        cls,
-        protocol: Protocol,
-        masks: MaskEncoding = WHITE_ON_BLACK,
-        maps: MaskEncoding = WHITE_ON_BLACK,
-    ) -> Self:
+    def from_protocol(cls, protocol: Protocol) -> Self:
         """Return the rules of a protocol."""
         return cls(
             skip_empty=protocol.frames == "non-empty",
             resize=protocol.sizes == "bilinear",
             a2s=protocol.flavour == "a2s",
-            masks=masks,
-            maps=maps,
             is_by_object=protocol.is_by_object,
             assigns_proposals=protocol.assigns_proposals,
         )
@@ -77,15 +70,14 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class FrameToScore:
-    """A frame to evaluate: the name of its video, and the paths of its mask and map."""
+    """A frame to evaluate, with the name of its video and the path of its saliency map."""
 
+    dataset: Dataset
+    """Reads the ground truth. It is sent to the workers, so it should list no videos."""
     video: str
-    gt: str
+    entry: Frame
     map: str
     rules: Rules = Rules()
-    object_ids: str | None = None
-    ignore: str | None = None
-    """The files of these two arrays, if they do not follow from the mask."""
 
 
 @dataclass(slots=True)
@@ -151,7 +143,8 @@ def _init_worker() -> None:
 def evaluate_frame(frame: FrameToScore) -> FrameTotals:
     """Return the metrics of `frame`. Raises DataError if its files are unsuitable."""
     if frame.rules.is_by_object:
-        proposals, truth = _read_proposals(frame), read_objects(frame)
+        proposals = _read_proposals(frame)
+        truth = read_objects(frame.dataset, frame.entry, with_void=frame.rules.assigns_proposals)
         _check_map_size(frame, proposals.shape, truth.object_ids.shape)
         return evaluate_objects(proposals, truth, frame.rules)
     return evaluate_map(*read_pair(frame), frame.rules)
@@ -219,16 +212,16 @@ def evaluate_objects(proposals: NDArray[Any], truth: objects.Objects, rules: Rul
     )
 
 
-def read_objects(frame: FrameToScore) -> objects.Objects:
-    """Return the ground truth of a frame by object. Raises DataError."""
-    if frame.object_ids is None:
-        truth = objects.read_objects(frame.gt, frame.rules.masks)
+def read_objects(dataset: Dataset, frame: Frame, *, with_void: bool = False) -> objects.Objects:
+    """Return the ground truth of a frame by object. Only `with_void` is its `ignore` map read."""
+    if frame.get_file("object_ids") is None:
+        truth = dataset.read_objects(frame)
     else:
-        ids = array_files.read_array(arrays.TABLE["object_ids"], frame.object_ids)
+        ids = np.asarray(dataset.read_map(frame, arrays.TABLE["object_ids"]))
         truth = objects.Objects(ids, np.zeros(ids.shape, np.uint8))
-    if frame.ignore is None or not frame.rules.assigns_proposals:
+    if frame.get_file("ignore") is None or not with_void:
         return truth
-    return truth._replace(ignore=array_files.read_array(arrays.TABLE["ignore"], frame.ignore))
+    return truth._replace(ignore=np.asarray(dataset.read_map(frame, arrays.TABLE["ignore"])))
 
 
 def _read_proposals(frame: FrameToScore) -> NDArray[np.uint16]:
@@ -247,7 +240,7 @@ def read_pair(frame: FrameToScore) -> tuple[NDArray[np.uint8], NDArray[np.bool_]
     """Return map and mask. Raises DataError if their sizes differ, unless maps are resized."""
     rules = frame.rules
     prediction = masks.read_soft_mask(frame.map, rules.maps)
-    gt = masks.read_mask(frame.gt, rules.masks)
+    gt = frame.dataset.read_mask(frame.entry)
     _check_map_size(frame, prediction.shape, gt.shape)
     return prediction, gt
 

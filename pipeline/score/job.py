@@ -95,7 +95,7 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
         open_source(manifest, reporter, masks_as=options.masks_as) for manifest in options.manifest
     ]
     folders = match_maps.find_folders(options.folders, sources, reporter)
-    if options.compare and len({folder.split.dataset for folder in folders}) == len(folders):
+    if options.compare and len({folder.dataset.name for folder in folders}) == len(folders):
         raise UsageError("--compare needs maps of at least two methods for the same dataset.")
     used = [options.of(folder) for folder in folders]
     if options.curves is not None and any(protocol.is_by_object for protocol in used):

@@ -29,9 +29,10 @@ from vsodpipe.datasets.naming.file_tree import Tree
 from vsodpipe.errors import DataError, few, shell
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import archives, map_names, object_maps
-from vsodpipe.score.dataset_names import SourceSplit, index_by_folder_name, normalise_dataset_name
+from vsodpipe.score.dataset_names import index_by_folder_name, normalise_dataset_name
 from vsodpipe.score.map_names import Title as Title
 from vsodpipe.score.map_names import normalise_name
 
@@ -45,26 +46,25 @@ class Folder:
     """Folder of the method, or its pattern."""
     path: Path
     """Folder of its maps for the dataset, or their pattern."""
-    source: Source
-    split: Split
+    dataset: Dataset
 
     @property
     def cards(self) -> Path:
         """Data root with the user's own cards."""
-        return catalogue.cards_root(self.source.root)
+        return catalogue.cards_root(self.dataset.root)
 
     @cached_property
     def card(self) -> Card | None:
         """The card of the dataset, None if it has none."""
-        owner = card.find_card(self.split.original_name, self.cards)
+        owner = card.find_card(self.dataset.split.original_name, self.cards)
         return owner[0] if owner else None
 
     @cached_property
     def matched(self) -> "Matched":
         """The maps, matched to frames."""
         if patterns.is_pattern(self.path):
-            return _match_pattern(patterns.PathPattern(self.path), self.split)
-        return match_frames(self.path, self.split, self.cards)
+            return _match_pattern(patterns.PathPattern(self.path), self.dataset.split)
+        return match_frames(self.path, self.dataset.split, card.load_cards(self.cards))
 
 
 @dataclass(frozen=True)
@@ -87,41 +87,41 @@ def find_folders(
     that of the run) or archive, with parent folders if needed to distinguish them. Raises DataError
     for no maps, or two folders for a dataset.
     """
-    splits = [(source.of(split), split) for source in sources for split in source.manifest.datasets]
-    ((dataset, count),) = Counter(split.dataset for _, split in splits).most_common(1)
+    datasets = [dataset for source in sources for dataset in list_datasets(source)]
+    ((name, count),) = Counter(dataset.name for dataset in datasets).most_common(1)
     if count > 1:
-        raise DataError(f"{dataset} is in {count} manifests. Choose one with --manifest.")
-    names = index_by_folder_name(splits)
+        raise DataError(f"{name} is in {count} manifests. Choose one with --manifest.")
+    names = index_by_folder_name(datasets)
     by_place: dict[tuple[Path, str], Folder] = {}
     for path in paths:
         if patterns.is_pattern(path):
-            folder = _choose_dataset(path, splits)
-            by_place[folder.root, folder.split.dataset] = folder
+            folder = _choose_dataset(path, datasets)
+            by_place[folder.root, folder.dataset.name] = folder
             continue
         if not path.exists():
             raise DataError(f"{path}: no such folder or archive. Create maps with vsodpipe test.")
         top = path if path.is_dir() else archives.unpack(path, reporter or Reporter(quiet=True))
-        below = list(_find_map_folders(top, splits, names))
+        below = list(_find_map_folders(top, datasets, names))
         while not below and top != path:
             inner = _list_subfolders(top)
             if len(inner) != 1:
                 break
             top = inner[0]  # most archives have all in one folder
-            below = list(_find_map_folders(top, splits, names))
+            below = list(_find_map_folders(top, datasets, names))
         if not below:
-            datasets = ", ".join(split.dataset for _, split in splits)
+            expected = ", ".join(dataset.name for dataset in datasets)
             raise DataError(
-                f"{path}: expected maps for one of the datasets {datasets} of "
+                f"{path}: expected maps for one of the datasets {expected} of "
                 f"{sources[0].file}. Create them with vsodpipe test."
-                f"{propose_pattern(top, [split for _, split in splits])}"
+                f"{propose_pattern(top, [dataset.split for dataset in datasets])}"
             )
         for folder in below:
             _check_no_frames(folder)
-            first = by_place.setdefault((folder.root, folder.split.dataset), folder)
+            first = by_place.setdefault((folder.root, folder.dataset.name), folder)
             if not os.path.samefile(first.path, folder.path):
                 raise DataError(
                     f"{folder.root}: {first.path.name} and {folder.path.name} both hold maps of "
-                    f"{folder.split.dataset}. Move one of them away."
+                    f"{folder.dataset.name}. Move one of them away."
                 )
     methods = _name_methods({root for root, _ in by_place})
     return [replace(folder, method=methods[folder.root]) for folder in by_place.values()]
@@ -135,20 +135,20 @@ def propose_pattern(folder: Path, splits: Sequence[Split]) -> str:
     return f" A pattern can name other files: {pattern}" if is_usable else ""
 
 
-def _choose_dataset(path: Path, splits: Sequence[SourceSplit]) -> Folder:
+def _choose_dataset(path: Path, datasets: Sequence[Dataset]) -> Folder:
     """Return the maps of the pattern `path`. Raises DataError unless they are of one dataset."""
     pattern = patterns.PathPattern(path)
-    possible = [pair for pair in splits if pattern.has("video") or _needs_no_video(pair[1])]
-    fitting = [pair for pair in possible or splits if _assign_maps(pattern, pair[1]).files]
+    possible = [d for d in datasets if pattern.has("video") or _needs_no_video(d.split)]
+    fitting = [d for d in possible or datasets if _assign_maps(pattern, d.split).files]
     if not fitting:
-        raise pattern.make_no_video_error([v.name for _, split in splits for v in split.videos])
+        raise pattern.make_no_video_error([video.name for d in datasets for video in d.videos])
     if len(fitting) > 1:
-        datasets = [split.dataset for _, split in fitting]
+        names = [dataset.name for dataset in fitting]
         raise DataError(
-            f"{pattern}: has maps of {few(datasets)}. Evaluate one at a time, as with "
-            f"{shell('--manifest', datasets[-1])}."
+            f"{pattern}: has maps of {few(names)}. Evaluate one at a time, as with "
+            f"{shell('--manifest', names[-1])}."
         )
-    return Folder("", Path(pattern.text), path, *fitting[0])
+    return Folder("", Path(pattern.text), path, fitting[0])
 
 
 def _needs_no_video(split: Split) -> bool:
@@ -186,23 +186,22 @@ def _match_pattern(pattern: patterns.PathPattern, split: Split) -> Matched:
 
 def _check_no_frames(folder: Folder) -> None:
     """Raise DataError if a folder is the dataset itself, not maps of it."""
-    source = folder.source
-    split = folder.split
-    frame = Path(os.path.abspath(source.path(split.videos[0].frames[0].img)))
+    dataset = folder.dataset
+    frame = Path(os.path.abspath(dataset.source.path(dataset.videos[0].frames[0].img)))
     if Path(os.path.abspath(folder.path)) in frame.parents:
         raise DataError(
-            f"{folder.path}: holds the frames of {split.dataset}, not saliency maps. Name the "
+            f"{folder.path}: holds the frames of {dataset.name}, not saliency maps. Name the "
             "folder of the maps, such as RUN/maps."
         )
 
 
-def match_frames(folder: Path, split: Split, root: Path | None = None) -> Matched:
-    """Match the maps below `folder` to frames; `root` is the data root with the user's own cards.
+def match_frames(folder: Path, split: Split, cards: Mapping[str, Card] | None = None) -> Matched:
+    """Match the maps below `folder` to frames. The `cards` are by default the built-in ones.
 
     Raises DataError if several maps match a frame, such as a .png and a .jpg, and if maps are
     numbered from 1 but frames from 0.
     """
-    described = card.find_card(split.dataset, root)
+    described = card.find_card_among(split.dataset, cards or card.load_cards(None))
     official = described[0].get_official_name if described else str
     videos = {normalise_name(video.name) for video in split.videos}
 
@@ -294,21 +293,21 @@ def find_shifted_videos(matched: Matched, split: Split) -> list[str]:
 
 
 def _find_map_folders(
-    path: Path, splits: Sequence[SourceSplit], names: Mapping[str, SourceSplit]
+    path: Path, datasets: Sequence[Dataset], names: Mapping[str, Dataset]
 ) -> Iterator[Folder]:
     """Yield the folders of maps in `path`, still without the names of their methods."""
 
-    def find_dataset(folder: Path) -> SourceSplit | None:
+    def find_dataset(folder: Path) -> Dataset | None:
         return names.get(normalise_dataset_name(folder.absolute().name))
 
     def find_dataset_folders(root: Path) -> list[Folder]:
         pairs = ((below, find_dataset(below)) for below in _list_subfolders(root))
-        return [Folder("", root.absolute(), below, *hit) for below, hit in pairs if hit]
+        return [Folder("", root.absolute(), below, hit) for below, hit in pairs if hit]
 
     if hits := find_dataset_folders(path):
         yield from hits
     elif hit := find_dataset(path):
-        yield Folder("", path.absolute().parent, path, *hit)
+        yield Folder("", path.absolute().parent, path, hit)
     elif hits := [
         folder for below in _list_subfolders(path) for folder in find_dataset_folders(below)
     ]:
@@ -316,10 +315,10 @@ def _find_map_folders(
     else:  # a folder with the videos of a dataset
         inside = {normalise_name(below.name) for below in _list_subfolders(path)}
         fits = [
-            hit for hit in splits if any(normalise_name(v.name) in inside for v in hit[1].videos)
+            hit for hit in datasets if any(normalise_name(v.name) in inside for v in hit.videos)
         ]
         if len(fits) == 1:
-            yield Folder("", path.absolute(), path, *fits[0])
+            yield Folder("", path.absolute(), path, fits[0])
 
 
 def _list_subfolders(folder: Path) -> list[Path]:

@@ -18,7 +18,6 @@ from vsodpipe.errors import DataError, VsodpipeError, few
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import read_json, write_bytes
-from vsodpipe.manifest import hashing
 from vsodpipe.resolve import stores
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
@@ -58,7 +57,7 @@ def load(folder: Folder, protocol: Protocol, reporter: Reporter) -> DatasetResul
         return None
     try:
         (of_method,) = read_result(file)["methods"].values()
-        scores = of_method["datasets"][folder.split.dataset]
+        scores = of_method["datasets"][folder.dataset.name]
         is_same_protocol = scores["protocol"] == json.loads(json.dumps(protocol.facts()))
         details = scores["objects"] if protocol.is_by_object else scores["curves"]
         is_complete = all((scores["total"], scores["videos"], details, scores["record"]["inputs"]))
@@ -81,7 +80,7 @@ def compare_with_files(
     for dataset, methods in tables.group_by_dataset(result).items():
         for method, scored in methods.items():
             folders = match_maps.find_folders([resolve_path(scored["maps"], file)], sources)
-            (folder,) = (candidate for candidate in folders if candidate.split.dataset == dataset)
+            (folder,) = (candidate for candidate in folders if candidate.dataset.name == dataset)
             inputs = build_record(folder)["inputs"]
             yield (
                 method,
@@ -98,7 +97,7 @@ def find_outdated(file: Path) -> dict[tuple[str, str], str]:
     """
     outdated = {}
     for method, _, folder, changed in compare_with_files(read_result(file), file):
-        key = method, folder.split.dataset
+        key = method, folder.dataset.name
         if changed:
             outdated[key] = f"{' and '.join(changed)} have changed: run vsodpipe eval again"
             continue
@@ -121,29 +120,29 @@ def build_record(folder: Folder) -> EvalRecord:
     Mask files at a URL are not read, so these metrics are always computed again.
     """
     masks = {
-        f"{video.name}/{frame.name}": folder.source.path(frame.gt)
-        for video in folder.split.videos
+        f"{video.name}/{frame.name}": folder.dataset.locate_file(frame.gt)
+        for video in folder.dataset.videos
         for frame in video.frames
         if frame.gt is not None
     }
     masks |= {
-        f"{video.name}/{frame.name}/{kind}": folder.source.path(file)
-        for video in folder.split.videos
+        f"{video.name}/{frame.name}/{kind}": folder.dataset.locate_file(file)
+        for video in folder.dataset.videos
         for frame in video.frames
         for kind, file in (frame.maps or {}).items()
         if get_file_array(kind).origin == "objects"
     }
     inputs: dict[str, str] = {}
     maps = {"/".join(title): file for title, file in folder.matched.files.items()}
-    if folder.source.store is not None:  # whose fingerprint covers its masks
+    if folder.dataset.source.store is not None:  # whose fingerprint covers its masks
         (maps_digest,) = fingerprints.compute_fingerprints([maps])
-        inputs = {"maps": maps_digest, "masks": folder.source.store.fingerprint}
-    elif "://" not in folder.source.root:
+        inputs = {"maps": maps_digest, "masks": folder.dataset.source.store.fingerprint}
+    elif folder.dataset.has_local_files:
         groups = [maps, {name: Path(file) for name, file in masks.items()}]
         inputs = dict(
             zip(("maps", "masks"), fingerprints.compute_fingerprints(groups), strict=True)
         )
-    settings = {"version": __version__, "masks": folder.split.masks}
+    settings = {"version": __version__, "masks": folder.dataset.split.masks}
     return cast(EvalRecord, asdict(Record("vsodpipe eval", settings, inputs)))
 
 
@@ -154,7 +153,7 @@ def measure_coverage(folder: Folder, rule: Frames, scored: Collection[Title]) ->
     """
     sparse = folder.card is not None and folder.card.annotation != "dense"
     sizes = []
-    for video in folder.split.videos:
+    for video in folder.dataset.videos:
         masked = sum(frame.gt is not None for frame in video.frames)
         count = masked if sparse else len(video.frames)
         if masked or folder.card is None or not folder.card.masked_only:
@@ -167,28 +166,28 @@ def measure_coverage(folder: Folder, rule: Frames, scored: Collection[Title]) ->
         "of_frames": sum(sizes),
     }
     # a selection may have only frames of a video that the protocol skips
-    expected = len(sizes) - (sizes.count(0) if folder.split.selections else 0)
+    expected = len(sizes) - (sizes.count(0) if folder.dataset.split.selections else 0)
     complete = counts["videos"] >= expected and counts["frames"] >= counts["of_frames"]
     return None if complete else counts
 
 
 def count_official_videos(folder: Folder) -> int | None:
     """Return the number of videos on the card, None if none is missing here."""
-    described = card.find_card(folder.split.dataset, folder.cards)
+    described = card.find_card(folder.dataset.name, folder.cards)
     count = described[0].splits[described[1]].count if described else None
-    return count if count and count > len(folder.split.videos) else None
+    return count if count and count > len(folder.dataset.videos) else None
 
 
 def read_records(folder: Folder) -> dict[str, Record]:
     """Return the records of the maps, by video."""
-    names = [video.name for video in folder.split.videos]
+    names = [video.name for video in folder.dataset.videos]
     by_video = {name: derived.read_record(folder.path / name / record_files.MAPS) for name in names}
     return {name: entry for name, entry in by_video.items() if entry is not None}
 
 
 def read_variant(folder: Folder) -> str | None:
     """Return `cpu` if the maps are of the small variant of a network, else None."""
-    first = derived.read_record(folder.path / folder.split.videos[0].name / record_files.MAPS)
+    first = derived.read_record(folder.path / folder.dataset.videos[0].name / record_files.MAPS)
     return "cpu" if first is not None and get_details(first).get("variant") == "cpu" else None
 
 
@@ -218,19 +217,21 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
     remarks = [escape_unprintable(str(part)) for part in unfinished if part]
     seen = [name for name, entry in details.items() if entry.get("trained_on")]
     if seen:
-        remarks.append(f"trained on {len(seen)} of these {len(folder.split.videos)} videos")
+        remarks.append(f"trained on {len(seen)} of these {len(folder.dataset.videos)} videos")
         reporter.warn(f"{folder.path}: the network was trained on {few(seen)}.")
     if selecting := [name for name, entry in details.items() if entry.get("chosen_on")]:
-        count = f"{len(selecting)} of these {len(folder.split.videos)} videos"
+        count = f"{len(selecting)} of these {len(folder.dataset.videos)} videos"
         remarks.append(f"checkpoint chosen on {count}, so optimistic")
         reporter.warn(
             f"{folder.path}: the checkpoint was chosen on {count}: scores are optimistic."
         )
     remarks += _describe_resizing(folder)
-    flow = (folder.split.flow or {}).get("fingerprint")
+    flow = (folder.dataset.split.flow or {}).get("fingerprint")
     if flow and any(entry.get("flow", flow) != flow for entry in details.values()):
         remarks.append("made with other flow")
-        reporter.warn(f"{folder.path}: made with another flow than that in {folder.source.file}.")
+        reporter.warn(
+            f"{folder.path}: made with another flow than that in {folder.dataset.source.file}."
+        )
     if file := _find_newer_weights(folder, by_video):
         remarks.append("made by earlier weights")
         reporter.warn(
@@ -242,10 +243,10 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
 
 def _describe_resizing(folder: Folder) -> list[str]:
     """Return a remark if the masks come from a store that has resized them."""
-    store = stores.open_store(folder.source, folder.split)
+    store = stores.open_store(folder.dataset.source, folder.dataset.split)
     if store is None:
         return []
-    sizes = {v.size for n, v in enumerate(folder.split.videos) if v.size != store.size(n)}
+    sizes = {v.size for n, v in enumerate(folder.dataset.videos) if v.size != store.size(n)}
     return [f"at the store's {height}x{width} px" for height, width in sorted(sizes)]
 
 
@@ -273,17 +274,19 @@ def _find_newer_weights(folder: Folder, by_video: Mapping[str, Record]) -> Path 
 
 def _find_changed_videos(folder: Folder, by_video: Mapping[str, Record]) -> list[str]:
     """Return the videos whose frames have changed since the maps were made."""
-    is_store = folder.source.store is not None
-    if "://" in folder.source.root and not is_store:
+    is_store = folder.dataset.is_stored
+    if folder.dataset.is_remote and not is_store:
         return []
-    videos = tuple(video for video in folder.split.videos if video.name in by_video)
-    present = [v for v in videos if is_store or Path(folder.source.path(v.frames[0].img)).is_file()]
+    videos = tuple(video for video in folder.dataset.videos if video.name in by_video)
+    present = [
+        v for v in videos if is_store or Path(folder.dataset.locate_file(v.frames[0].img)).is_file()
+    ]
     if not present:  # masks are enough for evaluation
         return []
-    part = folder.split.model_copy(update={"videos": tuple(present)})
+    part = folder.dataset.select_videos(present)
     return [
         name
-        for name, frames in hashing.hash_images_per_frame(folder.source, part).items()
+        for name, frames in part.hash_images_per_frame().items()
         if any(
             by_video[name].inputs.get(frame, digest) != digest for frame, digest in frames.items()
         )

@@ -5,11 +5,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from vsodpipe.manifest import hashing
-from vsodpipe.manifest.schema import Source, Split, Video
+from vsodpipe.manifest.schema import Split, Video
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import duplicates, recordings
-from vsodpipe.stats.readers import DatasetReader, open_reader
 from vsodpipe.stats.results import VideoResults
 from vsodpipe.stats.table import format_ranges
 from vsodpipe.stats.thumbnails import Thumbnails
@@ -62,12 +61,11 @@ class LeakSearch:
     Creating it reads no image, so that a caller can weigh `unread_frames` first.
     """
 
-    def __init__(
-        self, training: Sequence[DatasetReader], evaluated: Sequence[DatasetReader]
-    ) -> None:
+    def __init__(self, training: Sequence[Dataset], evaluated: Sequence[Dataset]) -> None:
         self._results = VideoResults([*training, *evaluated], frames_only=True)
-        self._splits = [[reader.split for reader in side] for side in (training, evaluated)]
-        self._training_videos = sum(len(reader.split.videos) for reader in training)
+        splits = [dataset.split for dataset in self._results.datasets]
+        self._splits = splits[: len(training)], splits[len(training) :]
+        self._training_videos = sum(len(dataset.videos) for dataset in training)
 
     @property
     def unread_frames(self) -> int:
@@ -87,8 +85,8 @@ class LeakSearch:
         sides = [int(number >= self._training_videos) for number in range(len(videos))]
 
         def describe_side(number: int, frames: duplicates.FrameNumbers) -> SharedFrames:
-            reader, video = videos[number]
-            return SharedFrames(reader.split, video.name, format_ranges(video, frames))
+            dataset, video = videos[number]
+            return SharedFrames(dataset.split, video.name, format_ranges(video, frames))
 
         overlaps = duplicates.find_overlaps(thumbnails, sides)
         lengths = [len(frames) for frames in thumbnails]
@@ -162,29 +160,28 @@ class RelatedVideos:
     """Frames that many videos share, such as an intro. They relate no videos."""
 
 
-def _find_identical(source: Source, splits: Sequence[Split]) -> Iterator[tuple[VideoKey, VideoKey]]:
+def _find_identical(datasets: Sequence[Dataset]) -> Iterator[tuple[VideoKey, VideoKey]]:
     """Yield the pairs of videos with the same fingerprint, for which a store reads no frame."""
     firsts: dict[str, VideoKey] = {}
-    for split in splits:
-        for video, contents in hashing.fingerprint_videos(source, split, ("img",)).items():
-            key = split.dataset, video
+    for dataset in datasets:
+        for video, contents in dataset.fingerprint_videos(("img",)).items():
+            key = dataset.name, video
             if (first := firsts.setdefault(contents["img"], key)) != key:
                 yield first, key
 
 
-def find_related(source: Source, splits: Sequence[Split], reporter: Reporter) -> RelatedVideos:
-    """Return the related videos among those of `splits`, within and across these datasets."""
-    if (count := sum(split.frames for split in splits)) > MAX_COMPARED_FRAMES:
+def find_related(datasets: Sequence[Dataset], reporter: Reporter) -> RelatedVideos:
+    """Return the related videos within and across `datasets`."""
+    if (count := sum(dataset.split.frames for dataset in datasets)) > MAX_COMPARED_FRAMES:
         reporter.warn(
             f"{count} frames are too many to search for near-duplicates (the limit is "
             f"{MAX_COMPARED_FRAMES}). Only identical videos, and those named as pieces of one "
             "recording, stay on one side."
         )
-        return RelatedVideos(list(_find_identical(source, splits)), [], [])
-    readers = [open_reader(source, split, frames_only=True) for split in splits]
-    results = VideoResults(readers, frames_only=True)
+        return RelatedVideos(list(_find_identical(datasets)), [], [])
+    results = VideoResults(datasets, frames_only=True)
     thumbnails: list[Thumbnails] = [arrays["thumbnails"] for arrays in results.complete(reporter)]
-    videos = [(reader.split, video) for reader, video in results.videos]
+    videos = [(dataset.split, video) for dataset, video in results.videos]
     keys = [(split.dataset, video.name) for split, video in videos]
     overlaps = duplicates.find_overlaps(thumbnails)
     common = duplicates.find_common_frames(overlaps, [len(frames) for frames in thumbnails])

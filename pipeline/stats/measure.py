@@ -17,8 +17,8 @@ from vsodpipe.flows.engines.dis import MIN_SIDE
 from vsodpipe.io import images
 from vsodpipe.io.video import bars
 from vsodpipe.manifest.schema import Video
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.stats.columns import EVIDENCE, MEASURES
-from vsodpipe.stats.readers import DatasetReader
 
 VERSION = 2
 """Changes whenever the same frames would give other values; kept results are then made again."""
@@ -67,11 +67,11 @@ Grey = NDArray[np.uint8]
 class SceneView:
     """Crops the bars from the frames, masks and flow of a video, and resizes them."""
 
-    def __init__(self, reader: DatasetReader, video: Video) -> None:
-        first = reader.read_image(video, len(video.frames) // 2)
+    def __init__(self, dataset: Dataset, video: Video) -> None:
+        first = dataset.read_image(video.frames[len(video.frames) // 2], size=video.size)
         colour = bars.find_bar_colour(first)
         frames = images.sample_evenly(range(len(video.frames)), BAR_SAMPLES)
-        samples = (reader.read_image(video, frame) for frame in frames)
+        samples = (dataset.read_image(video.frames[frame], size=video.size) for frame in frames)
         self._bars = None if colour is None else bars.find_bars(samples, colour)
         shares = np.divide(self.crop(first).shape[:2], first.shape[:2])
         native = shares * video.size
@@ -108,31 +108,34 @@ class _ScaledFrame(NamedTuple):
     mask: Grey | None
 
 
-def make_thumbnails(reader: DatasetReader, video: Video, advance: Callable[[], None]) -> Arrays:
+def make_thumbnails(dataset: Dataset, video: Video, advance: Callable[[], None]) -> Arrays:
     """Return only the `thumbnails` of `measure_video`, which takes less time."""
-    view = SceneView(reader, video)
+    view = SceneView(dataset, video)
     thumbnails = np.empty((len(video.frames), *shots.THUMBNAIL), np.uint8)
-    for number in range(len(video.frames)):
-        _, grey = view.scale_image(reader.read_image(video, number, luma=True))
+    for number, entry in enumerate(video.frames):
+        _, grey = view.scale_image(dataset.read_image(entry, size=video.size, luma=True))
         thumbnails[number] = resize_array(grey, shots.THUMBNAIL)
         advance()
     return {"thumbnails": thumbnails}
 
 
-def measure_video(reader: DatasetReader, video: Video, advance: Callable[[], None]) -> Arrays:
+def measure_video(
+    dataset: Dataset, video: Video, advance: Callable[[], None], *, has_vectors: bool = False
+) -> Arrays:
     """Return the measures and grey `thumbnails` of all frames; NaN where one is undefined.
 
     Those of two frames belong to the first, and ignore cuts. `advance` is called for each frame.
+    Unless the dataset `has_vectors` that fit, a quick DIS flow is computed.
     """
-    view = SceneView(reader, video)
+    view = SceneView(dataset, video)
     count = len(video.frames)
     columns = {name: np.full(count, np.nan, np.float32) for name in (*MEASURES, *EVIDENCE, "union")}
     thumbnails = np.empty((count, *shots.THUMBNAIL), np.uint8)
     dis = _create_dis()
     previous = None
     first = None
-    for number in range(count):
-        detailed, grey = view.scale_image(reader.read_image(video, number, luma=True))
+    for number, entry in enumerate(video.frames):
+        detailed, grey = view.scale_image(dataset.read_image(entry, size=video.size, luma=True))
         thumbnails[number] = resize_array(grey, shots.THUMBNAIL)
         columns["brightness"][number] = cv2.mean(grey)[0]
         inner = detailed[2 * BORDER : -2 * BORDER, 2 * BORDER : -2 * BORDER]
@@ -140,15 +143,15 @@ def measure_video(reader: DatasetReader, video: Video, advance: Callable[[], Non
         levels = cv2.GaussianBlur(detailed.astype(np.float32), (0, 0), 2 * SMOOTHING)
         first = levels if first is None else first
         columns["change_from_first"][number] = _measure_change(first, levels)
-        mask = reader.read_mask(video, number)
+        mask = dataset.read_mask(entry, size=video.size) if entry.gt else None
         if mask is not None:
             mask = view.crop(mask)
             columns["mask_area"][number] = np.count_nonzero(mask) / mask.size
         smooth = np.asarray(cv2.GaussianBlur(grey, (0, 0), SMOOTHING), np.uint8)
         frame = _ScaledFrame(smooth, None if mask is None else view.scale_mask(mask))
         if previous is not None:
-            if reader.flow.is_stored:
-                flow = view.scale_flow(reader.read_flow(video, number - 1))
+            if has_vectors:
+                flow = view.scale_flow(dataset.read_vectors(video, video.frames[number - 1]))
             else:
                 flow = dis.calc(previous.grey, frame.grey, None)
             for name, value in _compare_frames(previous, frame, flow, view).items():

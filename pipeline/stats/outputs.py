@@ -127,15 +127,16 @@ def write_preview(file: Path, table: FrameTable, notes: Sequence[tuple[int, str]
 
 def _draw_frame(table: FrameTable, number: int, frame: int) -> contact_sheet.Cell:
     """Return a frame with its mask, in the aspect ratio of its video; None outside the video."""
-    reader, video = table.videos[number]
+    dataset, video = table.videos[number]
     if not 0 <= frame < len(video.frames):
         return None
     height = 2 * PREVIEW_HEIGHT
     size = (height, int(np.clip(height * video.size[1] / video.size[0], 1, 4 * height)))
-    image = resize_array(reader.read_image(video, frame), size)
-    mask = reader.read_mask(video, frame)
-    if mask is None:
+    entry = video.frames[frame]
+    image = resize_array(dataset.read_image(entry, size=video.size), size)
+    if entry.gt is None:
         return image
+    mask = dataset.read_mask(entry, size=video.size)
     return preview.overlay_mask(image, resize_array(mask.view(np.uint8), size) > 0)
 
 

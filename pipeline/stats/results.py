@@ -9,6 +9,7 @@ import hashlib
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import cv2
@@ -21,13 +22,20 @@ from vsodpipe.io import derived
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.fingerprints import locate_cache
 from vsodpipe.manifest.schema import Video
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime import cluster as clusters
 from vsodpipe.runtime.cores import choose_threads
 from vsodpipe.runtime.opencv import use_one_thread
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import measure
+from vsodpipe.stats.inputs import (
+    FlowChoice,
+    choose_flow,
+    fingerprint_inputs,
+    list_arrays,
+    restore_native_sizes,
+)
 from vsodpipe.stats.measure import Arrays
-from vsodpipe.stats.readers import DatasetReader
 
 BATCH_FRAMES = 128
 """Short videos are joined to tasks of at least this many frames."""
@@ -41,9 +49,11 @@ _FRAME_INPUTS = ("img", "size", "location")
 class _Batch:
     """Videos of one dataset to measure in one task."""
 
-    reader: DatasetReader
+    dataset: Dataset
     numbers: list[int]
     """Their positions among the videos of all datasets."""
+    arrays: list[str]
+    """The arrays that are read."""
     frames_only: bool
 
 
@@ -56,20 +66,21 @@ class VideoResults:
 
     def __init__(
         self,
-        readers: Sequence[DatasetReader],
+        datasets: Sequence[Dataset],
         *,
         frames_only: bool = False,
         force: bool = False,
         has_thumbnails: bool = True,
     ) -> None:
-        self.readers = readers
+        self.datasets = datasets = [restore_native_sizes(dataset) for dataset in datasets]
+        self.flows = {d: FlowChoice() if frames_only else choose_flow(d) for d in datasets}
         self.has_thumbnails = has_thumbnails
-        self.videos = [(reader, video) for reader in readers for video in reader.split.videos]
+        self.videos = [(dataset, video) for dataset in datasets for video in dataset.videos]
         self._frames_only = frames_only
         self._inputs = [
             inputs
-            for reader in readers
-            for inputs in reader.fingerprint_videos(frames_only=frames_only)
+            for dataset in datasets
+            for inputs in fingerprint_inputs(dataset, self._list_arrays(dataset))
         ]
         self._arrays = [None if force else self._load(number) for number in range(len(self.videos))]
         self.missing = [number for number, arrays in enumerate(self._arrays) if arrays is None]
@@ -83,8 +94,8 @@ class VideoResults:
     def compute_fingerprint(self) -> str:
         """Return a hash of the names, the cuts and the content of all videos."""
         names = [
-            (reader.split.dataset, video.name, video.cuts, video.list_names())
-            for reader, video in self.videos
+            (dataset.name, video.name, video.cuts, video.list_names())
+            for dataset, video in self.videos
         ]
         return hashlib.sha256(ascii((names, self._inputs)).encode()).hexdigest()[:16]
 
@@ -95,7 +106,7 @@ class VideoResults:
         return [arrays for arrays in self._arrays if arrays is not None]
 
     def _measure_missing(self, reporter: Reporter, cluster: str | None) -> None:
-        total = sum(reader.split.frames for reader in self.readers)
+        total = sum(dataset.split.frames for dataset in self.datasets)
         title = "read thumbnails" if self._frames_only else "compute frame statistics"
         is_writable = True
         with (
@@ -118,26 +129,30 @@ class VideoResults:
                     self._arrays[number] = self._drop_unneeded(number, arrays)
                     is_writable = is_writable and self.save(number, arrays, reporter)
 
+    def _list_arrays(self, dataset: Dataset) -> list[str]:
+        return list_arrays(dataset, self.flows[dataset], frames_only=self._frames_only)
+
     def _form_batches(self) -> Iterator[_Batch]:
         numbers: list[int] = []
         frames = 0
         for number, following in zip(self.missing, [*self.missing[1:], None], strict=True):
-            reader, video = self.videos[number]
+            dataset, video = self.videos[number]
             numbers.append(number)
             frames += len(video.frames)
-            is_last = following is None or self.videos[following][0] is not reader
+            is_last = following is None or self.videos[following][0] is not dataset
             if is_last or frames >= BATCH_FRAMES:
-                part = reader.select([self.videos[number][1] for number in numbers])
-                yield _Batch(part, numbers, self._frames_only)
+                videos = [self.videos[number][1] for number in numbers]
+                part = dataset.extract(videos, with_masks=not self._frames_only)
+                yield _Batch(part, numbers, self._list_arrays(dataset), self._frames_only)
                 numbers = []
                 frames = 0
 
     def _check_unchanged(self, batch: _Batch) -> None:
-        latest = batch.reader.fingerprint_videos(frames_only=self._frames_only)
+        latest = fingerprint_inputs(batch.dataset, batch.arrays)
         for number, inputs in zip(batch.numbers, latest, strict=True):
-            reader, video = self.videos[number]
+            dataset, video = self.videos[number]
             record = derived.Record("vsodpipe stats", {}, self._inputs[number])
-            derived.check_unchanged(f"{reader.split.dataset}/{video.name}", record, inputs.copy)
+            derived.check_unchanged(f"{dataset.name}/{video.name}", record, inputs.copy)
 
     def _make_records(self, number: int) -> dict[str, derived.Record]:
         """Return the provenance of the `thumbnails` of a video, and of its `measures`."""
@@ -183,16 +198,14 @@ class VideoResults:
         return True
 
 
-def keep_part(
-    reader: DatasetReader, video: Video, positions: Sequence[int], reporter: Reporter
-) -> bool:
+def keep_part(dataset: Dataset, video: Video, positions: Sequence[int], reporter: Reporter) -> bool:
     """Keep the thumbnails of some frames of `video` as those of a video, if all are kept.
 
     Warns and returns False if they cannot be written.
     """
     part = video.keep_frames(positions)
     whole_results, part_results = (
-        VideoResults([reader.select([v])], frames_only=True) for v in (video, part)
+        VideoResults([dataset.select_videos([v])], frames_only=True) for v in (video, part)
     )
     if whole_results.missing or not part_results.missing:
         return True
@@ -211,7 +224,8 @@ def _locate_file(record: derived.Record) -> Path:
 
 
 def _measure_batch(batch: _Batch, advance: Callable[[], None]) -> tuple[_Batch, list[Arrays]]:
-    function = measure.make_thumbnails if batch.frames_only else measure.measure_video
-    reader = batch.reader.read_ahead(frames_only=batch.frames_only)
+    measure_video = partial(measure.measure_video, has_vectors="flow" in batch.arrays)
+    function = measure.make_thumbnails if batch.frames_only else measure_video
+    dataset = batch.dataset.read_ahead(batch.arrays)
     with use_one_thread():  # on images this small, more threads only cost time
-        return batch, [function(reader, video, advance) for video in reader.split.videos]
+        return batch, [function(dataset, video, advance) for video in dataset.videos]

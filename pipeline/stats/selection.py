@@ -57,10 +57,10 @@ def select_frames(source: Source, expression: where.Expression, reporter: Report
 
 def _keep_thumbnails(table: FrameTable, is_selected: where.Rows, reporter: Reporter) -> None:
     """Keep the thumbnails of videos that lose some frames, so that splitting reads none again."""
-    for number, (reader, video) in enumerate(table.videos):
+    for number, (dataset, video) in enumerate(table.videos):
         positions = np.flatnonzero(is_selected[table.get_rows(number)])
         if 0 < len(positions) < len(video.frames):
-            if not keep_part(reader, video, positions.tolist(), reporter):
+            if not keep_part(dataset, video, positions.tolist(), reporter):
                 return
 
 

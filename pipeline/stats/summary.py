@@ -77,14 +77,14 @@ def _summarise_videos(table: FrameTable) -> list[dict[str, Any]]:
     medians = {name: table.compute_medians(name) for name in MEASURES}
     largest_jumps = table.compute_maxima("mask_jump")
     summaries = []
-    for number, (reader, video) in enumerate(table.videos):
+    for number, (dataset, video) in enumerate(table.videos):
         rows = table.get_rows(number)
         originals = table.originals[rows]
         originals = originals[originals >= 0]
         original = int(np.bincount(originals).argmax()) if len(originals) else None
         summaries.append(
             {
-                "dataset": reader.split.dataset,
+                "dataset": dataset.name,
                 "video": video.name,
                 "frames": len(video.frames),
                 "cuts": int(table.columns["cut"][rows].sum()),
@@ -111,9 +111,9 @@ def _shorten_series(values: NDArray[Any]) -> list[float | None]:
 
 def _describe_overlap(table: FrameTable, overlap: Overlap) -> dict[str, Any]:
     def describe_side(video: int, frames: NDArray[Any]) -> dict[str, Any]:
-        reader, entry = table.videos[video]
+        dataset, entry = table.videos[video]
         return {
-            "dataset": reader.split.dataset,
+            "dataset": dataset.name,
             "video": entry.name,
             "first": entry.frames[frames[0]].name,
             "last": entry.frames[frames[-1]].name,

@@ -1,7 +1,7 @@
 """The table with a row for each frame of some datasets."""
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import pairwise
 from typing import Any
@@ -13,12 +13,13 @@ from vsodpipe.errors import counted
 from vsodpipe.flows import shots
 from vsodpipe.io.video.thumbnails import compare_thumbnails
 from vsodpipe.manifest.schema import Source, Video
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats import duplicates
 from vsodpipe.stats.columns import EVIDENCE, MEASURES
 from vsodpipe.stats.duplicates import Overlap
+from vsodpipe.stats.inputs import FlowChoice
 from vsodpipe.stats.measure import Arrays
-from vsodpipe.stats.readers import DatasetReader, open_readers
 from vsodpipe.stats.results import VideoResults
 
 _OF_PAIRS = (
@@ -32,7 +33,7 @@ _OF_PAIRS = (
 class FrameTable:
     """The frames of all videos, in order. In the methods, `video` is a position in `videos`."""
 
-    videos: Sequence[tuple[DatasetReader, Video]]
+    videos: Sequence[tuple[Dataset, Video]]
     offsets: NDArray[Any]
     """Video v has the rows `offsets[v]` to `offsets[v + 1] - 1`."""
     columns: dict[str, NDArray[Any]]
@@ -42,6 +43,7 @@ class FrameTable:
     overlaps: Sequence[Overlap]
     measured: int
     """Number of videos whose results were not kept from an earlier run."""
+    flows: Mapping[Dataset, FlowChoice] = field(default_factory=dict)
 
     def __len__(self) -> int:
         return int(self.offsets[-1])
@@ -62,16 +64,16 @@ class FrameTable:
 
     def name_video(self, video: int, seen_from: int | None = None) -> str:
         """Return DATASET/VIDEO, or only VIDEO if it is in the dataset of the video `seen_from`."""
-        reader, entry = self.videos[video]
-        is_local = seen_from is not None and self.videos[seen_from][0] is reader
-        return entry.name if is_local else f"{reader.split.dataset}/{entry.name}"
+        dataset, entry = self.videos[video]
+        is_local = seen_from is not None and self.videos[seen_from][0] is dataset
+        return entry.name if is_local else f"{dataset.name}/{entry.name}"
 
     def name_row(self, row: int) -> dict[str, str]:
         """Return the `dataset`, `video` and `frame` of a row."""
         video, frame = self.locate_row(row)
-        reader, entry = self.videos[video]
+        dataset, entry = self.videos[video]
         name = entry.frames[frame].name
-        return {"dataset": reader.split.dataset, "video": entry.name, "frame": name}
+        return {"dataset": dataset.name, "video": entry.name, "frame": name}
 
     def list_texts(self, column: str) -> list[str]:
         """Return a column of names; an empty one is undefined."""
@@ -80,7 +82,7 @@ class FrameTable:
             return ["" if first < 0 else self.name_video(first, video) for first, video in pairs]
         if column == "frame":
             return [name for _, video in self.videos for name in video.list_names()]
-        names = [r.split.dataset if column == "dataset" else v.name for r, v in self.videos]
+        names = [d.name if column == "dataset" else v.name for d, v in self.videos]
         return [names[video] for video in self.video_of_row.tolist()]
 
     def compute_maxima(self, column: str) -> NDArray[Any]:
@@ -107,7 +109,7 @@ class FrameTable:
 
     def describe_flow(self) -> dict[str, str]:
         """Return which flow the statistics of each dataset use."""
-        return {reader.split.dataset: reader.flow.description for reader, _ in self.videos}
+        return {dataset.name: flow.description for dataset, flow in self.flows.items()}
 
 
 def compute_table(
@@ -123,11 +125,10 @@ def compute_table(
     Only `with_duplicates` are videos compared, which takes most of the memory. Raises DataError
     for data that cannot be read.
     """
-    readers = open_readers(source)
-    results = VideoResults(readers, force=force, has_thumbnails=with_duplicates)
-    for reader in readers:
-        if any(len(video.frames) > 1 for video in reader.split.videos):
-            reporter.say(f"{reader.split.dataset}: motion from {reader.flow.description}")
+    results = VideoResults(list_datasets(source), force=force, has_thumbnails=with_duplicates)
+    for dataset, flow in results.flows.items():
+        if any(len(video.frames) > 1 for video in dataset.videos):
+            reporter.say(f"{dataset.name}: motion from {flow.description}")
     if reused := len(results.videos) - len(results.missing):
         new = f", measuring {len(results.missing)} more" if results.missing else ""
         reporter.say(f"reusing the statistics of {counted(reused, 'video')}{new}")
@@ -136,7 +137,7 @@ def compute_table(
 
 def list_frames(source: Source) -> FrameTable:
     """Return a table with only the names and the listed cuts, for which no frame is read."""
-    videos = [(reader, video) for reader in open_readers(source) for video in reader.split.videos]
+    videos = [(dataset, video) for dataset in list_datasets(source) for video in dataset.videos]
     offsets = np.cumsum([0, *(len(video.frames) for _, video in videos)])
     is_cut = np.zeros(offsets[-1], bool)
     for start, (_, video) in zip(offsets, videos, strict=False):
@@ -158,11 +159,15 @@ def assemble_table(results: VideoResults, arrays: Sequence[Arrays]) -> FrameTabl
     _end_shots(columns, offsets)
     if not results.has_thumbnails:
         originals = np.broadcast_to(-1, offsets[-1])
-        return FrameTable(results.videos, offsets, columns, originals, (), len(results.missing))
+        return FrameTable(
+            results.videos, offsets, columns, originals, (), len(results.missing), results.flows
+        )
     overlaps = duplicates.find_overlaps([video_arrays["thumbnails"] for video_arrays in arrays])
     originals = _find_originals(overlaps, offsets)
     columns["duplicate"] = originals >= 0
-    return FrameTable(results.videos, offsets, columns, originals, overlaps, len(results.missing))
+    return FrameTable(
+        results.videos, offsets, columns, originals, overlaps, len(results.missing), results.flows
+    )
 
 
 def _detect_cuts(thumbnails: NDArray[Any]) -> list[int]:

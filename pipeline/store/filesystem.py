@@ -2,13 +2,12 @@
 
     vsodpipe-store://FINGERPRINT@QUOTED_URL/VIDEO/KIND/FRAME.png
 
-KIND is as in a manifest, such as img, gt or flow; floats are a TIFF file under such a name. With
-this, every command that reads the files of a manifest reads a store too. Training opens the store
-directly instead.
+KIND is as in a manifest, such as img, gt or flow; floats are a TIFF file under such a name. This
+serves programs that read `Source.path(frame.img)` of any manifest. Commands read the pixels
+directly, through `resolve.dataset.Dataset`.
 """
 
 import io
-from functools import lru_cache
 from typing import Any
 from urllib.parse import unquote
 
@@ -21,24 +20,8 @@ from vsodpipe import arrays
 from vsodpipe.datasets import array_files
 from vsodpipe.errors import DataError
 from vsodpipe.io.remote import STORE_SCHEME
-from vsodpipe.store.reader import Store
-
-
-@lru_cache(maxsize=8)
-def open_store(url: str, fingerprint: str) -> Store:
-    """Open the store of a manifest. Raises DataError if it has changed since that was written."""
-    store = Store(url)
-    check_fingerprint(store, fingerprint)
-    return store
-
-
-def check_fingerprint(store: Store, fingerprint: str) -> None:
-    """Raise DataError unless `store` is the one that a manifest was written for."""
-    if store.fingerprint != fingerprint:
-        raise DataError(
-            f"{store.url}: has changed since its manifest was written. Write that again, with the "
-            "same vsodpipe manifest or vsodpipe pack command."
-        )
+from vsodpipe.store import view
+from vsodpipe.store.view import open_shared as open_store  # noqa: F401  # FORWARD
 
 
 class StoreFiles(AbstractFileSystem):
@@ -69,24 +52,12 @@ class StoreFiles(AbstractFileSystem):
         return io.BytesIO(self.cat_file(path))
 
 
-@lru_cache(maxsize=8)
-def _number_videos(store: Store) -> dict[str, int]:
-    return {name: number for number, name in enumerate(store.videos)}
-
-
-@lru_cache(maxsize=8)
-def _number_frames(store: Store, video: int) -> dict[str, int]:
-    return {name: number for number, name in enumerate(store.frames(video))}
-
-
 def _read_frame(path: str) -> tuple[arrays.Array, NDArray[Any]]:
+    root, _, relative = path.partition("/")
+    fingerprint, _, url = root.partition("@")
+    store = view.open_shared(unquote(url), fingerprint)
     try:
-        root, video_name, kind, file = path.split("/")
-        fingerprint, _, url = root.partition("@")
-        store = open_store(unquote(url), fingerprint)
-        video = _number_videos(store)[video_name]
-        frame = _number_frames(store, video)[file.removesuffix(".png")]
-        array = arrays.get_file_array(kind)
-    except (ValueError, KeyError) as error:
+        video, frame, name = view.locate_listed(store, relative)
+    except DataError as error:
         raise FileNotFoundError(path) from error
-    return array, store.read(video, frame, array.name)
+    return arrays.get_array(name), store.read(video, frame, name)

@@ -1,11 +1,13 @@
-"""The part of a store that a manifest lists, read like a store of its own."""
+"""Finding in a store what a manifest lists: a part, read like a store of its own, or one frame."""
 
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.arrays import get_file_array
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import REWRITE, Split, Video
 from vsodpipe.store.frame_names import FrameNames
@@ -118,3 +120,62 @@ class StoreView(Store):
     def prefetch(self, indices: Sequence[int], keys: Sequence[str]) -> None:
         """Download the shards with these frames to the cache, if there is one."""
         self.whole.prefetch(self._indices[list(indices)].tolist(), keys)
+
+
+@lru_cache(maxsize=8)
+def open_shared(url: str, fingerprint: str) -> Store:
+    """Open the store of a manifest, once in each process. Raises DataError if it has changed."""
+    store = Store(url)
+    check_fingerprint(store, fingerprint)
+    return store
+
+
+def check_fingerprint(store: Store, fingerprint: str) -> None:
+    """Raise DataError unless `store` is the one that a manifest was written for."""
+    if store.fingerprint != fingerprint:
+        raise DataError(
+            f"{store.url}: has changed since its manifest was written. Write that again, with the "
+            "same vsodpipe manifest or vsodpipe pack command."
+        )
+
+
+def locate_listed(store: Store, relative: str) -> tuple[int, int, str]:
+    """Return video, frame and array of what a manifest lists as VIDEO/KIND/FRAME.png."""
+    try:
+        video_name, kind, file = relative.split("/")
+        array = get_file_array(kind)
+    except (ValueError, KeyError) as error:
+        raise _make_missing_error(store, relative) from error
+    video, (position,) = locate_names(store, video_name, [file.removesuffix(".png")])
+    return video, position, array.name
+
+
+def locate_names(store: Store, video_name: str, names: Sequence[str]) -> tuple[int, list[int]]:
+    """Return the number of a video in a store, and the positions of some of its frames."""
+    video = locate_video(store, video_name)
+    positions = _number_frames(store, video)
+    try:
+        return video, [positions[name] for name in names]
+    except KeyError as error:
+        raise _make_missing_error(store, f"{video_name}/{error.args[0]}") from error
+
+
+def locate_video(store: Store, name: str) -> int:
+    number = _number_videos(store).get(name)
+    if number is None:
+        raise _make_missing_error(store, name)
+    return number
+
+
+@lru_cache(maxsize=8)
+def _number_videos(store: Store) -> dict[str, int]:
+    return {name: number for number, name in enumerate(store.videos)}
+
+
+@lru_cache(maxsize=8)
+def _number_frames(store: Store, video: int) -> dict[str, int]:
+    return {name: number for number, name in enumerate(store.frames(video))}
+
+
+def _make_missing_error(store: Store, name: str) -> DataError:
+    return DataError(f"{store.url}: has no {name}. {REWRITE}")

@@ -116,6 +116,8 @@ import numpy as np
 from pathlib import Path
 from vsodpipe.io.files import write_bytes
 from vsodpipe.io.images import encode_png
+from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.score import frames
 
 if __name__ == "__main__":
@@ -124,7 +126,10 @@ if __name__ == "__main__":
     mask[:, :9] = 255
     for name, picture in (("gt", mask), ("map", 255 - mask)):
         write_bytes(folder / f"{name}.png", encode_png(picture))
-    item = frames.FrameToScore("v", str(folder / "gt.png"), str(folder / "map.png"))
+    entry = Frame(name="0", img="map.png", gt="gt.png")
+    split = Split(dataset="d", videos=[Video(name="v", size=mask.shape, frames=[entry])])
+    source = Source(Manifest(name="d", root=".", datasets=[split]), "d", str(folder))
+    item = frames.FrameToScore(Dataset(source, split), "v", entry, str(folder / "map.png"))
     for _ in frames.run([item] * 50_000, 1 + 1):
         print("scored", flush=True)
 """

@@ -13,12 +13,14 @@ import pytest
 
 from vsodpipe import flows
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.flows import job as flow_job
-from vsodpipe.manifest.schema import Source
+from vsodpipe.manifest.schema import Manifest, Source, Split
 from vsodpipe.pack.job import pack
 from vsodpipe.pack.writer.request import PackResult
 from vsodpipe.provenance import remedies
-from vsodpipe.resolve.choice import open_dataset
+from vsodpipe.resolve.choice import choose_store
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import StoreRequirements
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader, view
@@ -58,11 +60,15 @@ def open_reader(source: Source, dataset: str, kind: str, **cache: Any) -> Any:
 
     split = source.split(dataset)
     if kind == "store":
-        choice = open_dataset(
-            source, split, StoreRequirements(is_required=True), partial(reader.Store, **cache)
+        choice = choose_store(
+            Dataset(source, split),
+            StoreRequirements(is_required=True),
+            partial(reader.Store, **cache),
         )
-        return StoreReader(view.select_frames(remedies.require_store(choice, source, split), split))
-    return FileReader(source, split)
+        return StoreReader(
+            view.select_frames(remedies.require_store(choice, Dataset(source, split)), split)
+        )
+    return FileReader(Dataset(source, split))
 
 
 def add_vectors(root: Path, form: str = "raw") -> None:
@@ -157,3 +163,10 @@ def serve_folder(
         running.shutdown()
         thread.join()
         running.server_close()
+
+
+def make_dataset(name, videos, root="."):
+    """Return a dataset whose files lie below `root`, with masks in white on black."""
+    split = Split(dataset=name, videos=videos, masks=str(WHITE_ON_BLACK))
+    manifest = Manifest(name=name, root=root, datasets=(split,))
+    return Dataset(Source(manifest, name, root, is_built=True), split)

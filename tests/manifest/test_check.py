@@ -11,12 +11,12 @@ import pytest
 
 from helpers.systems import needs_links, needs_posix
 from vsodpipe.curate.check import check_sources
+from vsodpipe.curate.faults import PROBLEMS, WARNINGS
+from vsodpipe.curate.file_check import Verdict
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_manifests
-from vsodpipe.manifest.check import Verdict
-from vsodpipe.manifest.faults import PROBLEMS, WARNINGS
 from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Frame, Source, read_manifest
 from vsodpipe.runtime.progress import Reporter

@@ -14,9 +14,9 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from helpers.systems import needs_links
+from vsodpipe.curate import file_check
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.files import read_bytes
-from vsodpipe.manifest import check as manifest_check
 from vsodpipe.manifest import schema as manifest_schema
 from vsodpipe.manifest.saving import make_root_relative, write_manifest
 from vsodpipe.manifest.schema import Frame, Manifest, Split, Video, read_manifest
@@ -201,7 +201,7 @@ def test_links_may_lead_outside_but_paths_may_not(tmp_path: Path) -> None:
     os.symlink("round", tmp_path / "round")
     values = json.loads(file.read_text())
     file.write_text(json.dumps({**values, "root": "round"}))
-    verdict = manifest_check.check_manifests([read_manifest(file)], Reporter(quiet=True))
+    verdict = file_check.check_manifests([read_manifest(file)], Reporter(quiet=True))
     assert verdict.problems["missing"] == 1
     with pytest.raises(VsodpipeError, match="cannot be written"):
         write_manifest(made, tmp_path / "round", tmp_path)

@@ -30,6 +30,7 @@ from vsodpipe.models.recipe import Maps
 from vsodpipe.predict import crf, manifest_maps
 from vsodpipe.predict.inference import frame_predictor
 from vsodpipe.predict.inference.frame_predictor import FramePredictor
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream.reading.file_reader import FileReader
 from vsodpipe.stream.sampling import clip_frames as stream_sampling
@@ -159,7 +160,7 @@ def test_references_are_encoded_once_per_video(
         if isinstance(module, nn.Conv2d):
             nn.init.kaiming_normal_(module.weight)
     kept = Counting(network.to(device))
-    files = FileReader(source, source.split("TINY_train"))
+    files = FileReader(Dataset.from_name(source, "TINY_train"))
 
     def maps(asked: nn.Module, batch: int) -> list[NDArray[np.float32]]:
         given = FramePredictor("dpa", asked, stage, device, batch, None, threading.Event(), print)

@@ -17,6 +17,7 @@ from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.predict.flow import stored
 from vsodpipe.report.trace import trace_provenance
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train.inputs import stores
@@ -146,7 +147,7 @@ def train(name, data, **changes):
 
 def validate(name):
     source = open_source(name)
-    reader = stored.open_vectors(source, source.manifest.datasets[0], VECTORS)
+    reader = stored.open_vectors(Dataset(source, source.manifest.datasets[0]), VECTORS)
     return reader and reader.store.url
 
 

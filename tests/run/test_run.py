@@ -15,6 +15,7 @@ from vsodpipe.flows import colour
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source
 from vsodpipe.report.published_scores import read_published_scores
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.run import baselines, papers, training
 from vsodpipe.run.datasets import find_splits
 from vsodpipe.run.options import Network, RunOptions
@@ -220,7 +221,9 @@ def test_the_flow_baseline_is_the_magnitude_of_the_flow(source: Source, tmp_path
     flow = np.stack([x - 20, y - 30], axis=-1).astype(np.float32)
     frame = video.frames[0]
     Path(source.path(str(frame.flow))).write_bytes(images.encode_jpeg(colour.flow_to_picture(flow)))
-    baselines.write_maps(baselines.BASELINES[2], source, split, tmp_path / "maps", Reporter(True))
+    baselines.write_maps(
+        baselines.BASELINES[2], Dataset(source, split), tmp_path / "maps", Reporter(True)
+    )
     saliency = images.read_map(tmp_path / "maps/TINY_test" / video.name / f"{frame.name}.png")
     magnitude = np.hypot(flow[..., 0], flow[..., 1])
     assert np.abs(saliency / 255 - magnitude / magnitude.max()).mean() < 0.02

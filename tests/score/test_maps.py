@@ -155,7 +155,7 @@ def test_methods_and_runs(tmp_path: Path) -> None:
     write(tmp_path / "r" / "notes" / "x.png", columns(1))
     (tmp_path / "run1" / "run.json").write_text("{}")
     found = match_maps.find_folders([tmp_path / "r", tmp_path / "run1" / "maps"], [source])
-    assert [(f.method, f.split.dataset) for f in found] == [
+    assert [(f.method, f.dataset.name) for f in found] == [
         ("A", "DAVIS_test"),
         ("B", "DAVIS_train"),
         ("B", "DAVIS_test"),

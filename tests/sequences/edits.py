@@ -26,7 +26,7 @@ from sequences import seen, shell
 from sequences.model import require
 from sequences.project import NAME, Project, make_footage
 from vsodpipe.runtime import hints, plugins
-from vsodpipe.store import filesystem
+from vsodpipe.store import view
 from vsodpipe.stream.reading import store_choice
 
 EDITS_PER_SEQUENCE = 3
@@ -58,7 +58,7 @@ class User:
         """Run a command as a new process would, and return its value; None if it stops."""
         self.log.append(f"vsodpipe {line}")
         sys.modules.pop("layers", None)
-        filesystem.open_store.cache_clear()
+        view.open_shared.cache_clear()
         with mock.patch.object(vp.models, "_registered", {}):
             result = shell.run_command(shlex.split(line))
         self.log += re.findall("^(?:warning|error): .*", result.text, re.MULTILINE)

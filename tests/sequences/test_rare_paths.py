@@ -9,6 +9,7 @@ import numpy as np
 import pytest
 import torch
 
+from helpers.stores import make_dataset
 from sequences import files, footage
 from sequences.journey import SHORT
 from sequences.model import Video
@@ -25,6 +26,7 @@ from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.compute.pairs import FrameFlow
 from vsodpipe.flows.engines.raft import stream
 from vsodpipe.flows.foreign import adoption
+from vsodpipe.manifest import schema
 from vsodpipe.pack.sources.decoded.decode import DecodedRows
 from vsodpipe.score import flow_folders
 from vsodpipe.score.frames import FrameToScore, Rules, evaluate_frame
@@ -148,7 +150,9 @@ def test_one_file_of_floats_makes_a_map_of_floats():
 def test_object_ids_of_another_size_are_refused():
     files.save_image(Path("gt.png"), np.ones((8, 8), np.uint8))
     files.save_image(Path("map.png"), np.ones((4, 4), np.uint8))
-    frame = FrameToScore("a", "gt.png", "map.png", Rules(is_by_object=True))
+    entry = schema.Frame(name="0", img="0.png", gt="gt.png")
+    dataset = make_dataset("toy", [schema.Video(name="a", size=(8, 8), frames=[entry])])
+    frame = FrameToScore(dataset, "a", entry, "map.png", Rules(is_by_object=True))
     with pytest.raises(DataError, match="--resize"):
         evaluate_frame(frame)
 

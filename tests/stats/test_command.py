@@ -169,10 +169,10 @@ def test_only_new_and_changed_videos_are_measured(clips, stats, monkeypatch, tmp
         shutil.rmtree(clips / name)
     measure_video = measure.measure_video
 
-    def interrupt_at_last(reader, video, advance):
+    def interrupt_at_last(dataset, video, advance, **options):
         if video.name == "e_swapped":
             raise KeyboardInterrupt
-        return measure_video(reader, video, advance)
+        return measure_video(dataset, video, advance, **options)
 
     with monkeypatch.context() as patch, pytest.raises(AssertionError, match="interrupted"):
         patch.setattr("vsodpipe.stats.results.BATCH_FRAMES", 1)

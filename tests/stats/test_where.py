@@ -3,10 +3,10 @@
 import numpy as np
 import pytest
 
+from helpers.stores import make_dataset
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.manifest.schema import Frame, Split, Video
+from vsodpipe.manifest.schema import Frame, Video
 from vsodpipe.stats import where
-from vsodpipe.stats.readers import FilesReader, FlowChoice
 from vsodpipe.stats.table import FrameTable
 
 NAN = np.nan
@@ -16,7 +16,7 @@ NAN = np.nan
 def table():
     frames = tuple(Frame(name=f"{t:05d}", img="-") for t in (10, 11, 12))
     videos = tuple(Video(name=name, size=(8, 8), frames=frames) for name in ("bär", "p1.5"))
-    reader = FilesReader(Split(dataset="clips", videos=videos), FlowChoice(), "")
+    dataset = make_dataset("clips", videos)
     originals = np.array([-1, -1, -1, 0, 0, -1])
     columns = {
         "motion": np.array([1, 2, NAN, 3, 5, NAN], np.float32),
@@ -24,7 +24,7 @@ def table():
         "mask_jump": np.full(6, NAN, np.float32),
         "duplicate": originals >= 0,
     }
-    pairs = [(reader, video) for video in videos]
+    pairs = [(dataset, video) for video in videos]
     return FrameTable(pairs, np.array([0, 3, 6]), columns, originals, (), 0)
 
 

@@ -19,6 +19,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import Source, dump
 from vsodpipe.models.recipe import override
 from vsodpipe.pack import job as pack_job
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings
@@ -107,7 +108,7 @@ def test_a_recipe_gives_the_batches_of_its_training(source, model):
     settings = ["data.size=[32,32]", "batch=4", "seed=5"]
     stage = override(models.stages(model)["finetune"], settings)
     data = VideoDataset.from_recipe(model, file, stage="finetune", settings=settings)
-    files = [FileReader(source, source.split(name)) for name in ("TINY_train", "TINY_test")]
+    files = [FileReader(Dataset.from_name(source, name)) for name in ("TINY_train", "TINY_test")]
     clips = loader.Clips(files, stage, [1, 1.6])
     own = VideoLoader(data, 4, shuffle=True, seed=5, drop_last=True)
     own.set_epoch(2)

@@ -18,6 +18,7 @@ from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.pack import job as pack_job
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream import loader
@@ -143,7 +144,7 @@ def test_frames_without_a_mask_are_not_valid(source: Source) -> None:
         )
         for v in split.videos
     ]
-    reader = FileReader(source, split.model_copy(update={"videos": tuple(sparse)}))
+    reader = FileReader(Dataset(source, split.model_copy(update={"videos": tuple(sparse)})))
     found = loader.Clips([reader], STAGE)
     assert len(found.anchors) == 2
     for position in range(8):
@@ -158,7 +159,7 @@ def test_nothing_to_train_on(source: Source) -> None:
     frames = tuple(replace(f, gt=None) for f in video.frames)
     bare = split.model_copy(update={"videos": (video.model_copy(update={"frames": frames}),)})
     with pytest.raises(DataError, match="no frame has ground truth"):
-        loader.Clips([FileReader(source, bare)], STAGE)
+        loader.Clips([FileReader(Dataset(source, bare))], STAGE)
 
 
 def test_a_file_of_another_size_than_the_manifest_says(source: Source) -> None:
@@ -166,7 +167,7 @@ def test_a_file_of_another_size_than_the_manifest_says(source: Source) -> None:
     file.write_bytes((Path(source.root) / "TINY_train/ball/RGB/00001.jpg").read_bytes())
     split = source.split("TINY_train")
     video = split.videos[0].model_copy(update={"size": (50, 64)})
-    reader = FileReader(source, split.model_copy(update={"videos": (video,)}))
+    reader = FileReader(Dataset(source, split.model_copy(update={"videos": (video,)})))
     with pytest.raises(DataError, match="expected 64x50.*got 64x48"):
         reader.read(0, 0, "img")
 

@@ -1,14 +1,15 @@
 """Survey a dataset's masks: find their encoding and their share of foreground from a few files.
 
-The entry point is `survey_masks`; `measure_masks` is for an encoding that is already known. An
+The entry point is `survey_masks`; `measure_sample` is for an encoding that is already known. An
 ambiguous encoding raises an error that names the option to decide. The rules are in
 `encoding_detection`, and `survey_report` prints the result. A histogram's `codes` are the distinct
 pixel values, and void pixels are unlabelled.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
@@ -76,6 +77,7 @@ def survey_masks(
     maps: bool = False,
     sample_size: int = SAMPLE_SIZE,
     image_files: Sequence[str | Path] = (),
+    read_stats: Callable[[Any], MaskStats] = compute_stats,
 ) -> Survey:
     """Detect how the masks of one dataset or video are encoded.
 
@@ -87,6 +89,7 @@ def survey_masks(
         maps: Whether the files are saliency maps, with probabilities as grey levels and no void.
         sample_size: The number of files to examine; four times as many if these are all empty.
         image_files: The frame of each mask, if known, to detect masks that are cut-outs of frames.
+        read_stats: Reads one of `files`.
 
     Raises DataError if the encoding is ambiguous or differs between files, and for images that are
     not masks.
@@ -94,9 +97,9 @@ def survey_masks(
     check_choice(choice)
     if not files:
         return Survey(WHITE_ON_BLACK, 0.0, 0, True)
-    stats = [compute_stats(file) for file in images.sample_evenly(files, sample_size)]
+    stats = [read_stats(file) for file in images.sample_evenly(files, sample_size)]
     if len(stats) < len(files) and all(len(file.values.codes) == 1 for file in stats):
-        stats = [compute_stats(file) for file in images.sample_evenly(files, 4 * sample_size)]
+        stats = [read_stats(file) for file in images.sample_evenly(files, 4 * sample_size)]
     expected_fits = (
         expected is not None and choice is None and not _find_missed_files(stats, expected)
     )
@@ -139,18 +142,17 @@ def _check_one_encoding(stats: Sequence[MaskStats], encoding: MaskEncoding) -> N
         )
 
 
-def measure_masks(
-    files: Sequence[str | Path], encoding: MaskEncoding, *, is_settled: bool = True
+def measure_sample(
+    stats: Sequence[MaskStats], file_count: int, encoding: MaskEncoding, *, is_settled: bool = True
 ) -> Survey:
-    """Return the survey of `files` with a known `encoding`.
+    """Return the survey of `file_count` masks with a known `encoding`, from a sample of them.
 
     Unless the encoding `is_settled`, the survey also lists grey levels that may not be objects.
     """
-    stats = [compute_stats(file) for file in images.sample_evenly(files, SAMPLE_SIZE)]
     codes = merge_histograms([file.get_histogram(encoding.by) for file in stats]).codes
     is_foreground = mask_decoding.values_to_levels(codes, encoding) > mask_decoding.THRESHOLD
     object_count = int(is_foreground.sum()) if encoding.foreground is None else 0
-    return _summarise_survey(encoding, stats, len(files), object_count, is_settled)
+    return _summarise_survey(encoding, stats, file_count, object_count, is_settled)
 
 
 def _summarise_survey(
@@ -160,7 +162,7 @@ def _summarise_survey(
     object_count: int,
     is_settled: bool,
 ) -> Survey:
-    """Build the Survey from the `stats` of a sample of `file_count` files; see `measure_masks`."""
+    """Build the Survey from the `stats` of a sample of `file_count` files; see `measure_sample`."""
     share = float(np.mean([file.measure_foreground(encoding) for file in stats]))
     doubtful = () if is_settled else _list_doubtful_levels(encoding, stats)
     return Survey(encoding, share, len(stats), len(stats) == file_count, object_count, doubtful)

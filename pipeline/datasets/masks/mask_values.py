@@ -106,7 +106,10 @@ class MaskStats:
 
 def compute_stats(file: str | Path) -> MaskStats:
     """Read a mask file and return its statistics."""
-    pixels = mask_decoding.decode_pixels(file, read_bytes(file))
+    return summarise_pixels(file, mask_decoding.decode_pixels(file, read_bytes(file)))
+
+
+def summarise_pixels(file: str | Path, pixels: mask_decoding.Pixels) -> MaskStats:
     is_coloured = _is_coloured(pixels)
     index_image, codes = _index_values(pixels, is_coloured)
     if is_coloured and pixels.index is None:  # compression adds noise to a colour image

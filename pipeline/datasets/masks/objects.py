@@ -76,7 +76,12 @@ def read_objects(path: str | Path, encoding: MaskEncoding) -> Objects:
 
 def decode_objects(path: str | Path, data: bytes, encoding: MaskEncoding) -> Objects:
     """Return the objects in `data`, the content of `path`. A binary mask has the object 1."""
-    pixels = mask_decoding.decode_pixels(path, data)
+    return pixels_to_objects(path, mask_decoding.decode_pixels(path, data), encoding)
+
+
+def pixels_to_objects(
+    path: str | Path, pixels: mask_decoding.Pixels, encoding: MaskEncoding
+) -> Objects:
     if encoding.foreground is not None:
         mask = mask_decoding.pixels_to_levels(pixels, encoding) > mask_decoding.THRESHOLD
         return Objects(mask.astype(np.uint16), np.zeros(mask.shape, np.uint8))

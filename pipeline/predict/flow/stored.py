@@ -3,8 +3,9 @@
 from collections.abc import Sequence
 
 from vsodpipe.flows.records.cuts import FlowAtCuts
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Data
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.reading import store_choice
@@ -17,12 +18,12 @@ from vsodpipe.stream.transforms import ClipTensors
 class StoredVectors(FileReader):
     """A dataset whose clips come from `store`. Sizes and masks stay those of its manifest."""
 
-    def __init__(self, source: Source, split: Split, store: Store) -> None:
-        super().__init__(source, split)
+    def __init__(self, dataset: Dataset, store: Store) -> None:
+        super().__init__(dataset)
         self.store = store
         self.record = store.attributes["flow_vectors"]["record"] or {}
         """How the vectors were computed."""
-        self._clips = StoreReader(view.select_frames(store, split))
+        self._clips = StoreReader(view.select_frames(store, dataset.split))
 
     def load_clip(
         self,
@@ -46,7 +47,7 @@ def needs_vectors(split: Split, data: Data) -> bool:
     return data.needs_vectors and not is_zero_flow("flow", split, data)
 
 
-def open_vectors(source: Source, split: Split, data: Data) -> StoredVectors | None:
-    """Return a reader of `split` with the flow vectors of a store; None if no store has them."""
-    store = store_choice.find_vectors(source, split, data)
-    return None if store is None else StoredVectors(source.of(split), split, store)
+def open_vectors(dataset: Dataset, data: Data) -> StoredVectors | None:
+    """Return a reader of `dataset` with the flow vectors of a store; None if no store has them."""
+    store = store_choice.find_vectors(dataset, data)
+    return None if store is None else StoredVectors(dataset, store)

@@ -18,6 +18,7 @@ from typing import Any
 
 import cv2
 import numpy as np
+from numpy.typing import NDArray
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
@@ -29,13 +30,13 @@ from vsodpipe.io import images
 from vsodpipe.manifest import preview
 from vsodpipe.manifest.schema import Video
 from vsodpipe.resolve import names
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.service.data.inventory import Inventory
 from vsodpipe.service.data.stores import JPEG_QUALITY, locate_metadata, open_store
 from vsodpipe.service.server.settings import Settings
 from vsodpipe.stats import findings, summary, where
 from vsodpipe.stats.distributions import BinnedValues
-from vsodpipe.stats.readers import DatasetReader, StoreReader, open_readers
 from vsodpipe.stats.results import VideoResults
 from vsodpipe.stats.table import FrameTable, assemble_table
 
@@ -60,39 +61,37 @@ class _Statistics:
     summary: dict[str, Any]
 
 
-class _Dataset:
+class _Snapshot:
     """The videos of a dataset at one time, and their statistics once they are measured."""
 
-    def __init__(self, name: str, stamp: str | None, readers: list[DatasetReader]) -> None:
+    def __init__(self, name: str, stamp: str | None, datasets: list[Dataset]) -> None:
         self.name = name
         self.stamp = stamp
         self.statistics: _Statistics | None = None
-        self._readers = readers
-        dataset_readers = [reader for reader in readers if reader.split.dataset == name]
-        self._videos = {
-            v.name: (reader, v) for reader in dataset_readers for v in reader.split.videos
-        }
+        self._datasets = datasets
+        named_datasets = [dataset for dataset in datasets if dataset.name == name]
+        self._videos = {v.name: (dataset, v) for dataset in named_datasets for v in dataset.videos}
         self._loading = threading.Lock()
 
-    def find_video(self, video: str) -> tuple[DatasetReader, Video]:
-        """Return a video with its reader."""
+    def find_video(self, video: str) -> tuple[Dataset, Video]:
+        """Return a video with its dataset."""
         if video not in self._videos:
             raise HTTPException(404, f"{self.name}: no such video.")
         return self._videos[video]
 
-    def find_frame(self, video: str, frame: str) -> tuple[DatasetReader, Video, int]:
-        """Return the reader of a frame, its video, and its position; a still image has no video."""
+    def find_frame(self, video: str, frame: str) -> tuple[Dataset, Video, int]:
+        """Return the dataset, video and position of a frame; a still image has no video."""
         if (video or frame) in self._videos:
-            reader, entry = self._videos[video or frame]
+            dataset, entry = self._videos[video or frame]
             frames = [each.name for each in entry.frames]
             if frame in frames:
-                return reader, entry, frames.index(frame)
+                return dataset, entry, frames.index(frame)
         raise HTTPException(404, f"{self.name}: no such frame.")
 
     def load_statistics(self) -> _Statistics | None:
         """Return the statistics; None if some videos are not measured."""
         with self._loading:
-            if self.statistics is None and not (results := VideoResults(self._readers)).missing:
+            if self.statistics is None and not (results := VideoResults(self._datasets)).missing:
                 table = assemble_table(results, results.complete(Reporter(quiet=True)))
                 operands = summary.list_operands(table)
                 histograms = {
@@ -153,22 +152,22 @@ class _OpenDatasets:
     def __init__(self, settings: Settings, inventory: Inventory) -> None:
         self._settings = settings
         self._inventory = inventory
-        self._datasets: dict[str, _Dataset] = {}
+        self._datasets: dict[str, _Snapshot] = {}
         self._opening = threading.Lock()
         """Requests for one dataset wait for the same work."""
 
-    def get_latest(self, name: str) -> _Dataset:
+    def get_latest(self, name: str) -> _Snapshot:
         """Return a dataset as it was opened last."""
         return self._datasets.get(name) or self.open_dataset(name)
 
-    def render_image(self, name: str, render: Callable[[_Dataset], bytes]) -> bytes:
+    def render_image(self, name: str, render: Callable[[_Snapshot], bytes]) -> bytes:
         """Return an image of a dataset, whose files are only checked again if that fails."""
         try:
             return render(self.get_latest(name))
         except (VsodpipeError, HTTPException):  # it may have changed since it was opened
             return render(self.open_dataset(name))
 
-    def open_dataset(self, name: str) -> _Dataset:
+    def open_dataset(self, name: str) -> _Snapshot:
         """Return a dataset as it is now. It is only read again if one of its files has changed."""
         path = self._inventory.locate_dataset(name)
         if path is None:
@@ -178,8 +177,8 @@ class _OpenDatasets:
             stamp = _stamp_files(metadata_file, self._settings.data / card.PRIVATE_FOLDER)
             dataset = self._datasets.get(name)
             if dataset is None or stamp is None or dataset.stamp != stamp:
-                readers = open_readers(names.open_source(name, data=self._settings.data))
-                dataset = _Dataset(name, stamp, readers)
+                datasets = list_datasets(names.open_source(name, data=self._settings.data))
+                dataset = _Snapshot(name, stamp, datasets)
             others = [(key, entry) for key, entry in self._datasets.items() if key != name]
             self._datasets = dict([*others, (name, dataset)][-OPEN_DATASETS:])
             return dataset
@@ -244,25 +243,31 @@ def _describe_selection(statistics: _Statistics, expression: where.Expression) -
     }
 
 
-def _render_overlay(dataset: _Dataset, video_name: str, frame_name: str) -> bytes:
-    reader, video, frame = dataset.find_frame(video_name, frame_name)
-    image = reader.read_image(video, frame)
-    mask = reader.read_mask(video, frame)
-    shown = image if mask is None else preview.overlay_mask(image, mask, CLOSEUP_HEIGHT)
-    return images.encode_jpeg(shown, JPEG_QUALITY)
+def _render_overlay(snapshot: _Snapshot, video_name: str, frame_name: str) -> bytes:
+    image = _draw_frame(*snapshot.find_frame(video_name, frame_name), CLOSEUP_HEIGHT)
+    return images.encode_jpeg(image, JPEG_QUALITY)
 
 
-def _render_thumbnail(dataset: _Dataset, video_name: str) -> bytes:
-    reader, video = dataset.find_video(video_name)
-    frame = int(np.argmax(video.list_present("gt")))
-    image = reader.read_image(video, frame)
-    if (mask := reader.read_mask(video, frame)) is not None:
-        image = preview.overlay_mask(image, mask)
+def _draw_frame(
+    dataset: Dataset, video: Video, position: int, shown_height: int
+) -> NDArray[np.uint8]:
+    """Return a frame, with its mask laid over it if it has one."""
+    frame = video.frames[position]
+    image = dataset.read_image(frame, size=video.size)
+    if frame.gt is None:
+        return image
+    return preview.overlay_mask(image, dataset.read_mask(frame, size=video.size), shown_height)
+
+
+def _render_thumbnail(snapshot: _Snapshot, video_name: str) -> bytes:
+    dataset, video = snapshot.find_video(video_name)
+    position = int(np.argmax(video.list_present("gt")))
+    image = _draw_frame(dataset, video, position, preview.CELL_HEIGHT)
     size = video.size
-    if isinstance(reader, StoreReader):  # which may have stretched the frame
-        store = open_store(Path(reader.url))
+    if dataset.is_stored:  # which may have stretched the frame
+        store = open_store(Path(dataset.location))
         if video.name not in store.videos:
-            raise HTTPException(404, f"{dataset.name}: no such video.")
+            raise HTTPException(404, f"{snapshot.name}: no such video.")
         size = store.size(store.videos.index(video.name))
     height, width = (max(1, round(side * THUMBNAIL_SIDE / max(size))) for side in size)
     small = cv2.resize(image, (width, height), interpolation=cv2.INTER_AREA)

@@ -1,4 +1,4 @@
-"""`FileReader` reads samples from the image files that a manifest lists, without a store.
+"""`FileReader` reads the samples of a `Dataset` frame by frame, as image files are read.
 
 It implements `readers.Reader`, which documents the methods. `video` and `frame` are indices. A
 *key* names an array of a sample, such as `img`, `flow` or `gt`; a *map* is an optional array, such
@@ -6,7 +6,6 @@ as `object_ids`.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
@@ -15,29 +14,26 @@ from numpy.typing import NDArray
 
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
-from vsodpipe.datasets.masks import mask_decoding
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.errors import UsageError
 from vsodpipe.flows.records.cuts import FlowAtCuts
-from vsodpipe.io import images
-from vsodpipe.manifest import freshness, hashing, maps, mask_encodings
-from vsodpipe.manifest.schema import Source, Split, require_flow
+from vsodpipe.manifest import maps
+from vsodpipe.manifest.schema import Split
 from vsodpipe.provenance import flow_at_cuts, remedies
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stats import readers as stats_readers
-from vsodpipe.store import filesystem
 from vsodpipe.stream.reading.readers import Clip, Reader, get_weight
 
 
 class FileReader(Reader):
     """The files of a dataset in a manifest, decoded on demand. `Reader` explains the methods."""
 
-    def __init__(self, source: Source, split: Split) -> None:
-        self.source = source.of(split)
-        self.split = split
+    def __init__(self, dataset: Dataset) -> None:
+        self._origin = dataset
+        self.split = dataset.split
 
-    @cached_property
-    def _mask_encoding(self) -> mask_decoding.MaskEncoding:
-        return mask_encodings.find_encoding(self.split, self.source.root)
+    @property
+    def origin(self) -> Dataset:
+        return self._origin
 
     @property
     def dataset(self) -> str:
@@ -56,13 +52,13 @@ class FileReader(Reader):
             return self.split.flow is not None
         return key in self.maps if arrays.is_sparse_key(key) else self.split.has_any(key)
 
-    @cached_property
+    @property
     def maps(self) -> Mapping[str, Array]:
-        return maps.list_maps(self.split, self._mask_encoding)
+        return self.origin.maps
 
     @cached_property
     def has_binary_masks(self) -> bool:
-        return self.split.has_any("gt") and self._mask_encoding.foreground is not None
+        return self.split.has_any("gt") and self.origin.mask_encoding.foreground is not None
 
     def list_map_presence(self, clip: Clip, key: str) -> list[bool]:
         array = self.get_map(key)
@@ -72,11 +68,7 @@ class FileReader(Reader):
 
     def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
         entry = self.split.videos[video].frames[frame]
-        values = maps.read_map(entry, self.get_map(key), self.source.root, self._mask_encoding)
-        if values is not None:
-            path = self.source.path(str(maps.find_source(entry, self.get_map(key))))
-            self._check_size(path, values, video)
-        return values
+        return self.origin.read_map(entry, self.get_map(key), size=self.size(video))
 
     def frames(self, video: int) -> list[str]:
         return self.split.videos[video].list_names()
@@ -97,61 +89,35 @@ class FileReader(Reader):
         or damaged, or its size differs from the manifest.
         """
         entry = self.split.videos[video].frames[frame]
-        relative = entry.get_file(key)
-        if relative is None:
-            frame_name = f"{self.dataset}/{self.videos[video]}/{entry.name}"
-            raise DataError(f"{self.source.file}: {frame_name} has no {key}.")
-        path = self.source.path(relative)
         if key != "gt":
-            array = images.read_image(path)
-        else:
-            levels = mask_decoding.read_soft_mask(path, self._mask_encoding)
-            array = levels if soft else (levels > mask_decoding.THRESHOLD).view(np.uint8)
-        self._check_size(path, array, video)
-        return array
-
-    def _check_size(self, path: str, array: NDArray[Any], video: int) -> None:
-        """Raise an error if the image from `path` has another size than the manifest says."""
-        if array.shape[:2] != self.size(video):
-            remedy = "Give all files of the video one size."
-            if self.source.local_file:
-                rewrite = freshness.format_remedy(self.source, self.split)
-                remedy += f" Then write the manifest again. {rewrite}"
-            like = f"as in {self.source.file}"
-            images.check_size(path, array.shape[:2], self.size(video), like, remedy)
+            return self.origin.read_image(entry, key, size=self.size(video))
+        if soft:
+            return self.origin.read_soft_mask(entry, size=self.size(video))
+        return self.origin.read_mask(entry, size=self.size(video)).view(np.uint8)
 
     def cuts(self, video: int) -> Sequence[int]:
         return self.split.videos[video].cuts or ()
 
     def read_flow_at_cuts(self) -> FlowAtCuts:
-        if self.source.store is None:
-            return flow_at_cuts.read_from_files(self.split, self.source.root, self.split.flow)
-        store = filesystem.open_store(*self.source.store)
-        return flow_at_cuts.read_from_store(store).select_videos(self.videos)
+        if not self.origin.is_stored:
+            return flow_at_cuts.read_from_files(self.split, self.origin.root, self.split.flow)
+        return flow_at_cuts.read_from_store(self.origin.store).select_videos(self.videos)
 
     @property
     def weight(self) -> float:
         return get_weight(self.split)
 
     def check_current(self, *, with_flow: bool) -> None:
-        if hashing.is_data_available(self.source, self.split):
-            split = self.split if with_flow else self.split.model_copy(update={"flow": None})
-            manifest = self.source.manifest.model_copy(update={"datasets": (split,)})
-            freshness.check_up_to_date(replace(self.source, manifest=manifest))
+        if self.origin.is_available():
+            self.origin.check_up_to_date(with_flow=with_flow)
 
     def check_flow(self, flow: str) -> None:
         if flow == "vectors":
             raise UsageError(
                 f"flow vectors are read from a store, and {self.dataset} has none with vectors. "
-                f"Use flow='images'. {remedies.propose_vectors(self.source, self.split)}"
+                f"Use flow='images'. {remedies.propose_vectors(self.origin)}"
             )
-        require_flow(self.split, self.source.root, self.source.local_file)
-
-    def describe_source(self) -> tuple[Source, Split]:
-        return self.source, self.split
+        self.origin.require_flow()
 
     def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
-        mask_encodings.report_masks(split, self.source.root, reporter, is_known=is_known)
-
-    def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
-        return stats_readers.open_reader(self.source, split, frames_only=True)
+        Dataset(self.origin.source, split).report_masks(reporter, is_known=is_known)

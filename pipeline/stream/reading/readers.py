@@ -22,11 +22,11 @@ from vsodpipe.arrays import Array
 from vsodpipe.errors import DataError
 from vsodpipe.flows.records.cuts import FlowAtCuts
 from vsodpipe.manifest import maps
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import FLOW_KEYS, Data
 from vsodpipe.provenance import remedies
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stats import readers as stats_readers
 from vsodpipe.stream.transforms import clip_tensors
 
 Sample = dict[str, Any]
@@ -187,7 +187,7 @@ class Reader(ClipReader, Protocol):
             allocate: Returns temporary memory.
         """
         if flow == "vectors" and "flow" in out:
-            remedy = remedies.propose_vectors(*self.describe_source())
+            remedy = remedies.propose_vectors(self.origin)
             raise DataError(f"{self.dataset}: flow vectors need a store. {remedy}")
         video_frames = [(video, frame) for video, frames in clips for frame in frames]
         for key, array in out.items():
@@ -247,20 +247,18 @@ class Reader(ClipReader, Protocol):
     def check_flow(self, flow: str) -> None:
         """Raise an error unless all frames have flow of this form."""
 
-    def describe_source(self) -> tuple[Source, Split]:
-        """Return the root and the manifest entry of what is read."""
+    @property
+    def origin(self) -> Dataset:
+        """The dataset that is read. For a store, this lists all its videos."""
 
     def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
-        """Report the masks of its manifest entry, as `mask_encodings.report_masks` does."""
-
-    def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
-        """Return a reader that compares the frames of `split`, a part of this dataset."""
+        """Report the masks of its manifest entry, as `Dataset.report_masks` does."""
 
 
 def require_backward_flow(reader: Reader) -> None:
     """Raise DataError unless a dataset has backward flow."""
     if not reader.holds("flow_backward"):
-        raise DataError(remedies.explain_missing_backward_flow(*reader.describe_source()))
+        raise DataError(remedies.explain_missing_backward_flow(reader.origin))
 
 
 def find_sparse_maps(

@@ -169,8 +169,10 @@ def _explain_missing_key(reader: Reader, key: str, available_keys: set[str]) -> 
         return _explain_stills(reader)
     remedy = f"Leave {key} out of keys."
     if key == "flow":
-        source, split = reader.describe_source()
-        command = format_flow_remedy(split.original_name, source.root, "", source.local_file)
+        dataset = reader.origin
+        command = format_flow_remedy(
+            dataset.split.original_name, dataset.root, "", dataset.source.local_file
+        )
         remedy = f"Leave flow out of keys, or compute it. {command}"
     if key == "occlusion":
         remedy = (

@@ -14,6 +14,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.provenance import changes
 from vsodpipe.resolve import names, stores
+from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import NameOrPath
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.reading import sample_keys, store_choice
@@ -118,9 +119,9 @@ def _open_splits(source: NameOrPath | Store) -> list[tuple[str | None, Reader]]:
     manifest_source = names.open_source(source)
     changes.warn_of_changes(manifest_source, None, log.warning)
     readers = []
-    for split in manifest_source.manifest.datasets:
-        data = stores.open_store(manifest_source, split) or FileReader(manifest_source, split)
-        readers.append((split.split, wrap_store(data)))
+    for dataset in list_datasets(manifest_source):
+        data = dataset.open_store() or FileReader(dataset)
+        readers.append((dataset.split.split, wrap_store(data)))
     return readers
 
 

@@ -12,16 +12,16 @@ from functools import cache
 
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import shorten_location
-from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.provenance import remedies
 from vsodpipe.resolve.choice import (
     ACCEPTS_ANY_FLOW,
     Candidate,
     StoreChoice,
+    choose_store,
     derive_requirements,
-    open_dataset,
 )
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import INEXACT, OUTDATED, Kind, StoreRequirements
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
@@ -40,33 +40,33 @@ def choose_fastest(reader: Reader, keys: Collection[str]) -> Reader:
     """
     if not isinstance(reader, FileReader):
         return reader
-    source, split = reader.describe_source()
+    dataset = reader.origin
     arrays = [key for key in keys if key in reader.maps]
     if "flow" in keys:
         arrays.append("flow_picture")
     need = StoreRequirements(arrays, accepts=frozenset())  # accept no difference from the files
-    choice = open_dataset(source, split, need)
+    choice = choose_store(dataset, need)
     if choice.store is not None:
-        rows = view.locate_frames(choice.store, split)
-        return StoreReader(view.StoreView(choice.store, split, rows))
+        rows = view.locate_frames(choice.store, dataset.split)
+        return StoreReader(view.StoreView(choice.store, dataset.split, rows))
     if choice.refused:
-        _warn_once(_explain_unused_store(choice.refused[0], source, split))
+        _warn_once(_explain_unused_store(choice.refused[0], dataset))
     return reader
 
 
-def _explain_unused_store(candidate: Candidate, source: Source, split: Split) -> str:
+def _explain_unused_store(candidate: Candidate, dataset: Dataset) -> str:
     """Return why the files are read instead of a store, and how to use the store."""
     if candidate.store is None or candidate.kinds & OUTDATED:
-        reason = remedies.explain_refusal(candidate, source, split)
-        return f"{split.dataset}: reading the image files, not its store. {reason}"
+        reason = remedies.explain_refusal(candidate, dataset)
+        return f"{dataset.name}: reading the image files, not its store. {reason}"
     name = shorten_location(candidate.url)
     remedy = f"write the manifest again, with {name} in place of {candidate.store.dataset}."
-    if split.frames == len(candidate.store) and split.weight is None:
+    if dataset.split.frames == len(candidate.store) and dataset.split.weight is None:
         remedy = f"name it: VideoDataset({name!r})"
     pixel_changes = [change for change in candidate.differences if change.kind in INEXACT]
     difference = (pixel_changes or candidate.differences)[0]
     return (
-        f"{split.dataset}: reading the image files. {name} loads faster, but its samples are "
+        f"{dataset.name}: reading the image files. {name} loads faster, but its samples are "
         f"not exactly the same: {difference}. To read it, {remedy}"
     )
 
@@ -75,7 +75,7 @@ def choose_vectors(reader: Reader) -> Reader:
     """Return a reader of a store with the dataset's flow vectors; else `reader` itself."""
     if not isinstance(reader, FileReader):
         return reader
-    choice = _open_with_flow(*reader.describe_source(), "flow")
+    choice = _open_with_flow(reader.origin, "flow")
     if (store := choice.store) is None:
         return reader
     pixel_changes = [change for change in choice.accepted if change.kind in INEXACT]
@@ -87,22 +87,21 @@ def choose_vectors(reader: Reader) -> Reader:
     return StoreReader(view.select_frames(store, reader.split))
 
 
-def find_vectors(source: Source, split: Split, data: Data) -> Store | None:
+def find_vectors(dataset: Dataset, data: Data) -> Store | None:
     """Find the store from which validation and `vsodpipe test` read flow vectors.
 
     `data` has the recipe's data settings, so that the flow is of the kind used in training. Returns
     None unless a store has vectors for all frames. Raises DataError if a store is unreadable, or if
     the network takes backward flow and there is none.
     """
-    source = source.of(split)
     if data.takes_backward_flow:
-        return open_both_directions(source, split)
-    full_split = source.split(split.dataset)
-    need = derive_requirements(full_split, replace(data, aux_inputs=(), features=False))
+        return open_both_directions(dataset)
+    whole = Dataset.from_name(dataset.source, dataset.name)
+    need = derive_requirements(whole.split, replace(data, aux_inputs=(), features=False))
     # any size will do, so a store that the manifest lists needs no copy
-    size = None if source.store else need.size
+    size = None if dataset.is_stored else need.size
     need = replace(need, size=size, accepts=INEXACT | {Kind.OTHER_SIZE})
-    store, _, refused = open_dataset(source, full_split, need)
+    store, _, refused = choose_store(whole, need)
     for candidate in refused:
         if candidate.store is None:  # unreadable
             raise DataError(str(candidate.differences[0]))
@@ -111,34 +110,30 @@ def find_vectors(source: Source, split: Split, data: Data) -> Store | None:
     return None
 
 
-def open_both_directions(
-    source: Source, split: Split, open_url: Callable[[str], Store] = Store
-) -> Store:
+def open_both_directions(dataset: Dataset, open_url: Callable[[str], Store] = Store) -> Store:
     """Return the store with the backward flow of a dataset. Raises DataError if there is none."""
-    store = _open_with_flow(source, split, "flow_backward", open_url).store
+    store = _open_with_flow(dataset, "flow_backward", open_url).store
     if store is None:
-        raise DataError(remedies.explain_missing_backward_flow(source, split))
+        raise DataError(remedies.explain_missing_backward_flow(dataset))
     return store
 
 
 def _open_with_flow(
-    source: Source, split: Split, array: str, open_url: Callable[[str], Store] = Store
+    dataset: Dataset, array: str, open_url: Callable[[str], Store] = Store
 ) -> StoreChoice:
     """Search for a store that has `array`, which is "flow" or "flow_backward".
 
     The result's `store` is None if no store has the array. Raises DataError if a store is refused
     for another reason, such as being damaged or outdated.
     """
-    choice = open_dataset(
-        source, split, StoreRequirements([array], accepts=ACCEPTS_ANY_FLOW), open_url
-    )
+    choice = choose_store(dataset, StoreRequirements([array], accepts=ACCEPTS_ANY_FLOW), open_url)
     for candidate in choice.refused:
         if Kind.LACKS not in candidate.kinds:
-            raise DataError(remedies.explain_refusal(candidate, source, split))
+            raise DataError(remedies.explain_refusal(candidate, dataset))
     changes = [change for change in choice.accepted if change.kind is Kind.OTHER_VECTORS]
     if choice.store is not None and changes:
         outdated = Candidate(choice.store.url, choice.store, changes)
-        _warn_once(remedies.explain_refusal(outdated, source, split))
+        _warn_once(remedies.explain_refusal(outdated, dataset))
     return choice
 
 

@@ -22,16 +22,15 @@ from vsodpipe.errors import DataError, RemoteError, UsageError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.records.cuts import FlowAtCuts
 from vsodpipe.io import images
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import FLOW_KEYS, Data
 from vsodpipe.provenance import flow_at_cuts
 from vsodpipe.provenance.records import source_list
 from vsodpipe.redaction import redact
-from vsodpipe.resolve import stores
 from vsodpipe.resolve.choice import needs_exact_store
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.store_inputs import MASK_READING
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stats import readers as stats_readers
 from vsodpipe.store.reader import Store
 from vsodpipe.store.schema import WITH_VECTORS
 from vsodpipe.store.view import StoreView
@@ -261,9 +260,10 @@ class StoreReader(Reader):
             remedy = store.choose_remedy(remedy, WITH_VECTORS)
             raise UsageError(f"{store.url} has no flow {missing}, only {stored}. {remedy}")
 
-    def describe_source(self) -> tuple[Source, Split]:
-        source = stores.describe_store(self._whole_store)
-        return source, self._split or source.manifest.datasets[0]
+    @property
+    def origin(self) -> Dataset:
+        whole = Dataset.from_store(self._whole_store)
+        return whole if self._split is None else Dataset(whole.source, self._split)
 
     def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
         """Report the mean share of foreground, measured on evenly spaced masks."""
@@ -283,9 +283,6 @@ class StoreReader(Reader):
             encoding, float(np.mean(shares)), len(sampled_rows), covers_all_masks
         )
         survey_report.report_surveys(split.dataset, [survey], reporter, is_known=is_known)
-
-    def open_for_statistics(self, split: Split) -> stats_readers.DatasetReader:
-        return stats_readers.read_from_store(self.store, split)
 
     def _get_array_name(self, key: str, flow: str) -> str:
         """Return the name of a sample key in the store; `flow` is "picture" or "vectors"."""

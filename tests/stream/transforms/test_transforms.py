@@ -17,6 +17,7 @@ from helpers.stores import add_vectors, pack_train
 from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.flows.colour import flow_to_picture, turned
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.reading.file_reader import FileReader
 from vsodpipe.stream.transforms import augmentation, clip_tensors, flow_changes
@@ -198,7 +199,7 @@ def test_looked_up_colours_equal_the_formula(mirrored, angle):
 @pytest.mark.parametrize("soft", [False, True])
 def test_augmentations_equal_those_of_torchvision(source, size, soft):
     reference = runpy.run_path(str(ROOT / "benchmarks/stream_augment.py"))["augment"]
-    files = FileReader(source, source.split("TINY_train"))
+    files = FileReader(Dataset.from_name(source, "TINY_train"))
     clip = files.load_clip(0, [0, 1], ("img", "flow", "gt"), soft=soft)
     options = models.stages("dbsnet")["finetune"].augment
     for seed in range(12):

@@ -30,7 +30,8 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.text import read_toml
-from vsodpipe.manifest.schema import Frame, Source, Split, Video
+from vsodpipe.manifest.schema import Frame, Video
+from vsodpipe.resolve.dataset import Dataset
 
 _FAULT_KINDS = read_toml(Path(__file__).with_suffix(".toml"))
 PROBLEMS = _FAULT_KINDS["problems"]
@@ -70,22 +71,21 @@ class Fault:
 class DatasetCheck:
     """Finds the faults of one dataset of a manifest."""
 
-    source: Source
-    split: Split
+    dataset: Dataset
     card: Card | None
     quick: bool = False
     """Whether to read only the headers of files."""
 
     def format_location(self, video: Video, frame: Frame | None = None) -> str:
         """Return the name of a video or frame in a report."""
-        location = f"{self.split.dataset}/{video.name}"
+        location = f"{self.dataset.name}/{video.name}"
         return f"{location}/{frame.name}" if frame else location
 
     def check_names(self) -> Iterator[Fault]:
         """Yield the faults that show without opening images: in names, duplicates and flow.json."""
         seen_paths: set[str] = set()
         first_flow_by_folder: dict[tuple[str, str], tuple[str, str]] = {}
-        for video in self.split.videos:
+        for video in self.dataset.videos:
             yield from self.check_video(video)
             for position, frame in enumerate(video.frames):
                 location = self.format_location(video, frame)
@@ -98,12 +98,14 @@ class DatasetCheck:
                         yield Fault("duplicate", location, f"{path} is listed twice")
                     seen_paths.add(normalised)
                 if frame.flow is not None:
-                    flow_file = self.source.path(frame.flow)
+                    flow_file = self.dataset.locate_file(frame.flow)
                     folder = video.name, posixpath.dirname(flow_file)  # videos may share one
                     first_flow_by_folder.setdefault(folder, (location, flow_file))
-        if self.split.flow and self.source.store is None:  # a store has its provenance inside
+        if (
+            self.dataset.split.flow and not self.dataset.is_stored
+        ):  # a store has its provenance inside
             for location, flow_file in first_flow_by_folder.values():
-                yield from _check_flow_metadata(location, flow_file, self.split.flow)
+                yield from _check_flow_metadata(location, flow_file, self.dataset.split.flow)
 
     def check_video(self, video: Video) -> Iterator[Fault]:
         """Yield faults in the names of a video's files: mismatches, order, gaps, missing flow."""
@@ -111,7 +113,7 @@ class DatasetCheck:
         yield from self._check_alignment(video, is_still)
         if not is_still:
             yield from self._check_numbering(video)
-        flow_metadata = self.split.flow
+        flow_metadata = self.dataset.split.flow
         # After `vsodpipe flow --tail none`, the last frame rightly has no flow.
         skips_last = flow_metadata and flow_metadata.get("tail") == "none"
         frames = video.frames[:-1] if skips_last else video.frames
@@ -165,7 +167,7 @@ class DatasetCheck:
                     "order", self.format_location(video), f"frame {second} comes after {first}"
                 )
                 return
-        if self.split.is_filtered:  # --where leaves gaps on purpose
+        if self.dataset.split.is_filtered:  # --where leaves gaps on purpose
             return
         expected_step = self.card.step if self.card else 1
         usual_step, gaps = frame_names.find_step_and_gaps(names, expected_step)
@@ -173,7 +175,7 @@ class DatasetCheck:
             first, second = gaps[0]
             text = f"frame {second} comes after {first}, {len(gaps)} gaps in all"
             # In a selection, gaps may be intended: "step" is a warning, "gap" an error.
-            is_selection = self.source.manifest.made_by is not None
+            is_selection = self.dataset.source.manifest.made_by is not None
             yield Fault("step" if is_selection else "gap", self.format_location(video), text)
         elif usual_step != expected_step and not frame_names.are_times(names):
             text = f"its frames are {usual_step} apart, expected {expected_step}"
@@ -191,16 +193,31 @@ class DatasetCheck:
         digests = []
         for frame in frames:
             for kind, path in frame.files().items():
-                file = self.source.path(path)
-                data, fault = self._read_and_validate(file, kind, video.size, encoding)
+                file = self.dataset.locate_file(path)
+                if self.dataset.is_stored:
+                    data, fault = self._read_stored(frame, kind, video.size)
+                else:
+                    data, fault = self._read_and_validate(file, kind, video.size, encoding)
                 if fault:
                     fault_kind, text = fault
                     location = self.format_location(video, frame)
-                    faults.append(Fault(fault_kind, location, text, self.source.format_path(path)))
+                    faults.append(Fault(fault_kind, location, text, file))
                 if kind == "img" and not self.quick:
                     digest = hashlib.blake2b(data, digest_size=8).digest()
                     digests.append(int.from_bytes(digest, "big") if data else NO_DIGEST)
         return faults, digests
+
+    def _read_stored(
+        self, frame: Frame, kind: str, size: tuple[int, int]
+    ) -> tuple[bytes, tuple[str, str] | None]:
+        """Do what `_read_and_validate` does, for an array of a frame in a store."""
+        relative = str(frame.get_file(kind))
+        try:
+            values = self.dataset.read_stored(relative)
+        except DataError as error:
+            cause = _extract_cause(self.dataset.locate_file(relative), error)
+            return b"", ("damaged" if self.quick else "missing", cause)
+        return values.tobytes(), _check_size(values.shape[:2], size)
 
     def _read_and_validate(
         self, file: str, kind: str, size: tuple[int, int], encoding: MaskEncoding
@@ -242,8 +259,8 @@ class DatasetCheck:
                 shape = height, width
         except DataError as error:
             return data, ("damaged", _extract_cause(file, error))
-        if shape != size:
-            return data, ("size", f"expected {size[1]}x{size[0]}, got {shape[1]}x{shape[0]}")
+        if fault := _check_size(shape, size):
+            return data, fault
         return data, None if levels is None else self._check_binary_mask(levels, encoding)
 
     def _check_binary_mask(
@@ -266,6 +283,12 @@ class DatasetCheck:
             fault_kind = "grey" if expects_grey else "mask"  # a warning, or an error
             return fault_kind, f"{grey_pixels} of {values.size} pixels are grey"
         return None
+
+
+def _check_size(shape: tuple[int, ...], size: tuple[int, int]) -> tuple[str, str] | None:
+    if shape == size:
+        return None
+    return "size", f"expected {size[1]}x{size[0]}, got {shape[1]}x{shape[0]}"
 
 
 def _check_flow_metadata(

@@ -15,13 +15,14 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from vsodpipe.curate.faults import NO_DIGEST, PROBLEMS, DatasetCheck, Fault
 from vsodpipe.datasets.card import find_card
 from vsodpipe.datasets.masks.background_value import UnclearMasksError
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.errors import DataError
-from vsodpipe.manifest import freshness, mask_encodings
-from vsodpipe.manifest.faults import NO_DIGEST, PROBLEMS, DatasetCheck, Fault
+from vsodpipe.manifest import freshness
 from vsodpipe.manifest.schema import Frame, Source, Video
+from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.runtime.background import map_ahead
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Counter, Reporter
@@ -105,15 +106,15 @@ def check_manifests(
     threads = threads or (1 if quick else choose_threads(THREAD_BYTES_PER_PIXEL * max_pixels))
     for source in sources:
         verdict.manifests.append(str(source.file))
-        for split in source.manifest.datasets:
-            source = source.of(split)
-            root = None if "://" in source.root else Path(source.root)
+        for dataset in list_datasets(source):
+            split = dataset.split
+            root = Path(dataset.root) if dataset.has_local_files else None
             verdict.frames[split.dataset] = verdict.frames.get(split.dataset, 0) + split.frames
             card_and_split = find_card(split.original_name, root) or find_card(
                 split.original_name, data
             )
             card = card_and_split[0] if card_and_split else None
-            checker = DatasetCheck(source, split, card, quick)
+            checker = DatasetCheck(dataset, card, quick)
             fault_kinds = set()
             with reporter.task(f"check {split.dataset}", split.frames, "frame") as counter:
                 for fault in chain(
@@ -131,17 +132,17 @@ def check_manifests(
 class _SeenImage(NamedTuple):
     """A frame that was checked."""
 
-    dataset: DatasetCheck
+    checker: DatasetCheck
     video: Video
     frame: Frame
 
     @property
     def file(self) -> str:
-        return self.dataset.source.format_path(self.frame.img)
+        return self.checker.dataset.locate_file(self.frame.img)
 
     @property
     def location(self) -> str:
-        return self.dataset.format_location(self.video, self.frame)
+        return self.checker.format_location(self.video, self.frame)
 
 
 _ImagesByRole = dict[str, dict[str | int, _SeenImage]]
@@ -156,10 +157,10 @@ def _check_files(
     `seen` collects the images of all datasets, and is updated.
     """
     encoding = WHITE_ON_BLACK
-    split = checker.split
+    split = checker.dataset.split
     try:
         if not checker.quick:
-            encoding = mask_encodings.find_encoding(split, checker.source.root)
+            encoding = checker.dataset.mask_encoding
     except UnclearMasksError as error:
         yield Fault("mask", split.dataset, str(error).rstrip("."))
     except DataError:  # missing or corrupt files are reported below
@@ -195,9 +196,9 @@ def _find_repeats(
 
     `keys` has the hash or the path of each image. The images are added to `seen`.
     """
-    dataset = images[0].dataset
+    checker = images[0].checker
     # A full check leaves leaks to `curate.check`, so its images get no role.
-    role = classify_split(dataset.split.split) if dataset.quick else ""
+    role = classify_split(checker.dataset.split.split) if checker.quick else ""
     same_role = seen[role]
     opposite_role = seen[_OPPOSITE_ROLE[role]]
     for image, key in zip(images, keys, strict=True):
