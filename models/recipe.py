@@ -13,8 +13,12 @@ from typing import Any, Literal
 from vsodpipe import arrays
 from vsodpipe.errors import UsageError
 from vsodpipe.io.text import read_toml
+from vsodpipe.models.optimisers import Optim as Optim
+from vsodpipe.models.optimisers import ParameterGroup as ParameterGroup
+from vsodpipe.models.recipe_toml import check_not_negative
 from vsodpipe.models.recipe_toml import from_dict as from_dict
 from vsodpipe.models.recipe_toml import override as override
+from vsodpipe.models.recipe_toml import positive as positive
 from vsodpipe.models.recipe_toml import to_dict as to_dict
 from vsodpipe.models.recipe_toml import to_toml as to_toml
 from vsodpipe.models.recipe_toml import update as update
@@ -28,21 +32,6 @@ def is_size(value: object) -> bool:
     if not isinstance(value, Sequence) or len(value) != 2:
         return False
     return all(isinstance(number, Integral) and int(number) > 0 for number in value)
-
-
-def positive(owner: object, *names: str) -> None:
-    """Raise UsageError unless the attributes `names` of `owner` are above 0."""
-    for name in names:
-        value = getattr(owner, name)
-        if not value > 0:
-            raise UsageError(f"recipe key {name}: expected a number above 0, got {value!r}.")
-
-
-def _check_not_negative(owner: object, *names: str) -> None:
-    for name in names:
-        value = getattr(owner, name)
-        if value is not None and not value >= 0:
-            raise UsageError(f"recipe key {name}: expected 0 or more, got {value!r}.")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -129,7 +118,7 @@ class Data:
 
     def __post_init__(self) -> None:
         positive(self, "clip")
-        _check_not_negative(
+        check_not_negative(
             self, "references", "predict_frames", "window", "repeat_after", "clips_per_video"
         )
         for key in self.aux_inputs:
@@ -193,7 +182,7 @@ class Augment:
     """Range of the sharpness factor; 0 is blurred."""
 
     def __post_init__(self) -> None:
-        _check_not_negative(self, "crop", "rotate")
+        check_not_negative(self, "crop", "rotate")
         for name in ("flip", "rotate_probability"):
             if not 0 <= getattr(self, name) <= 1:
                 raise UsageError(f"recipe key {name}: expected a probability in 0..1.")
@@ -201,73 +190,6 @@ class Augment:
             low, high = getattr(self, name)
             if not 0 <= low <= high:
                 raise UsageError(f"recipe key {name}: expected [low, high] with 0 <= low <= high.")
-
-
-@dataclass(frozen=True, kw_only=True)
-class ParameterGroup:
-    """Optimiser settings for one module of the network."""
-
-    lr: float = 1.0
-    """Multiplier of the stage's learning rate."""
-    weight_decay: float | None = None
-    """Weight decay; none: that of the stage."""
-    frozen: bool = False
-    """Freeze the parameters; batch norm statistics are still updated."""
-    frozen_batch_norm: bool = False
-    """Keep batch norm in eval mode: it uses its running statistics, and does not update them."""
-    from_epoch: int = 0
-    """Train only from this epoch on, counted from 0."""
-
-    def __post_init__(self) -> None:
-        _check_not_negative(self, "lr", "from_epoch", "weight_decay")
-
-
-@dataclass(frozen=True, kw_only=True)
-class Optim:
-    """Optimiser, parameter groups and learning rate schedule."""
-
-    kind: Literal["adamw", "adam", "sgd"] = "adamw"
-    """Optimiser; only adamw has decoupled weight decay."""
-    lr: float = 1e-4
-    """Initial learning rate."""
-    schedule: Literal["cosine", "poly", "linear", "step", "constant"] = "cosine"
-    """Learning rate schedule. cosine, poly and linear decay from `lr` to `min_lr`; step drops at
-    `step_epochs`; constant stays at `lr`."""
-    min_lr: float = 1e-6
-    """Final learning rate of cosine, poly and linear."""
-    power: float = 0.9
-    """Exponent of the polynomial decay (poly)."""
-    step_epochs: tuple[int, ...] = ()
-    """Milestones of the schedule step: epochs at which the learning rate drops, counted from 0."""
-    step_factor: float = 0.1
-    """Learning rate factor of each drop."""
-    warmup_steps: int = 0
-    """Steps of linear learning rate warm-up."""
-    momentum: float = 0.9
-    """Momentum of sgd."""
-    nesterov: bool = False
-    """Nesterov momentum of sgd."""
-    weight_decay: float = 1e-2
-    """Weight decay."""
-    decay_all: bool = False
-    """Apply weight decay to biases and normalisation layers too."""
-    groups: dict[str, ParameterGroup] = field(default_factory=dict)
-    """Parameter groups: module of the network (rgb, flow.resnet) -> its own settings; the longest
-    match is used."""
-    clip_norm: float = 1.0
-    """Gradient clipping: maximum norm; 0: off."""
-    clip_value: float = 0.0
-    """Gradient clipping: maximum absolute value; 0: off."""
-
-    def __post_init__(self) -> None:
-        positive(self, "lr", "power", "step_factor")
-        _check_not_negative(
-            self, "min_lr", "weight_decay", "clip_norm", "clip_value", "momentum", "warmup_steps"
-        )
-        if any(epoch < 0 for epoch in self.step_epochs):
-            raise UsageError("recipe key step_epochs: expected epochs of at least 0.")
-        if self.nesterov and self.kind == "sgd" and not self.momentum:
-            raise UsageError("recipe key nesterov: needs momentum above 0.")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -376,7 +298,7 @@ class Stage:
 
     def __post_init__(self) -> None:
         positive(self, "epochs", "batch", "accumulate")
-        _check_not_negative(self, "steps_per_epoch", "seed", "relabel_from")
+        check_not_negative(self, "steps_per_epoch", "seed", "relabel_from")
         if not self.scales or min(self.scales) <= 0:
             raise UsageError("recipe key scales: expected numbers above 0, such as [0.75, 1.0].")
         if not 0 <= self.ema < 1:

@@ -244,3 +244,19 @@ def _convert_value(kind: Any, value: Any, key: str) -> Any:
             return value
     name = getattr(kind, "__name__", None) if origin is None else str(kind)
     raise UsageError(f"recipe key {key}: expected {name}, got {value!r}.")
+
+
+def positive(owner: object, *names: str) -> None:
+    """Raise UsageError unless the attributes `names` of `owner` are above 0."""
+    for name in names:
+        value = getattr(owner, name)
+        if not value > 0:
+            raise UsageError(f"recipe key {name}: expected a number above 0, got {value!r}.")
+
+
+def check_not_negative(owner: object, *names: str) -> None:
+    """Raise UsageError if one of the attributes `names` of `owner` is below 0."""
+    for name in names:
+        value = getattr(owner, name)
+        if value is not None and not value >= 0:
+            raise UsageError(f"recipe key {name}: expected 0 or more, got {value!r}.")

@@ -11,12 +11,13 @@ A `Position` is the (stage, epoch, step) to train next. `job.ranks` coordinates 
 import time
 from dataclasses import dataclass, field
 
+from vsodpipe.models import optimisers
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.signals import Stop, catch_stop_signals
 from vsodpipe.stream.loader import Sample, loader
 from vsodpipe.train import validate
 from vsodpipe.train.inputs import leaks
-from vsodpipe.train.optimisation import micro_batches, optimisers
+from vsodpipe.train.optimisation import micro_batches
 from vsodpipe.train.optimisation.gradients import GradientWatch
 from vsodpipe.train.optimisation.state import TrainState
 from vsodpipe.train.optimisation.step import (

@@ -19,9 +19,8 @@ from helpers.fill import (
 )
 from vsodpipe import models
 from vsodpipe.errors import UsageError
-from vsodpipe.models import checkpoint
+from vsodpipe.models import checkpoint, optimisers
 from vsodpipe.models.networks import midnet
-from vsodpipe.train.optimisation import optimisers
 
 PARTS = {
     "encoder.": 23_508_032,

@@ -17,7 +17,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.build import build_manifests
 from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Source, Video, read_manifest
-from vsodpipe.models import checkpoint
+from vsodpipe.models import checkpoint, optimisers
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.predict.inference import frame_predictor as predictor
@@ -27,7 +27,6 @@ from vsodpipe.stream.sampling import clip_frames
 from vsodpipe.train import initial_weights
 from vsodpipe.train import loop as train_loop
 from vsodpipe.train.inputs import stage_data as train_data
-from vsodpipe.train.optimisation import optimisers
 from vsodpipe.train.outputs import run_provenance
 from vsodpipe.train.settings import Job
 

@@ -14,8 +14,8 @@ from torch import Tensor
 
 from vsodpipe import models, synthetic
 from vsodpipe.flows import colour
+from vsodpipe.models import optimisers
 from vsodpipe.models.recipe import Optim, ParameterGroup, Stage
-from vsodpipe.train.optimisation import optimisers
 
 SIZE = (32, 64)
 FRAMES = [0, 3]

@@ -8,8 +8,8 @@ settings.
 from torch import nn
 
 from vsodpipe.errors import few
+from vsodpipe.models.optimisers import find_group, find_group_module
 from vsodpipe.models.recipe import Optim
-from vsodpipe.train.optimisation.optimisers import find_group, find_group_module
 
 
 def freeze_statistics(network: nn.Module, options: Optim) -> None:

@@ -10,12 +10,12 @@ from torch import nn
 from torch.nn.parallel import DistributedDataParallel
 
 from vsodpipe.errors import UsageError
-from vsodpipe.models import frozen
+from vsodpipe.models import frozen, optimisers
 from vsodpipe.models.networks._strided_convolutions import protect_layers
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.devices import has_tf32
 from vsodpipe.train.a2s.relabel import RefinedLabels
-from vsodpipe.train.optimisation import batch_norm, optimisers
+from vsodpipe.train.optimisation import batch_norm
 from vsodpipe.train.optimisation.gradient_checkpointing import CheckpointedBlocks
 from vsodpipe.train.parallel.distributed import Distributed
 

@@ -7,10 +7,10 @@ import torch
 from torch import nn
 
 from vsodpipe.errors import UsageError
-from vsodpipe.models import recipe
+from vsodpipe.models import optimisers, recipe
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Data, Optim, ParameterGroup, Stage
-from vsodpipe.train.optimisation import multiscale, optimisers
+from vsodpipe.train.optimisation import multiscale
 from vsodpipe.train.optimisation import state as train_state
 from vsodpipe.train.parallel.distributed import Distributed
 
@@ -20,6 +20,38 @@ def rates(options: Optim, total: int, per_epoch: int = 1) -> list[float]:
         optimisers.compute_learning_rate(options, step, total, step // per_epoch)
         for step in range(total)
     ]
+
+
+@pytest.mark.parametrize("kind", optimisers.OPTIMISERS)
+def test_each_optimiser_is_built_as_named_and_learns(kind: str) -> None:
+    options = recipe.override(Optim(), [f"kind={kind}", "lr=0.01", "momentum=0.5"])
+    network = nn.Linear(3, 1)
+    optimiser = optimisers.build_optimiser(network, options)
+    assert type(optimiser).__name__.lower() == kind
+    # A recipe key that the class takes must reach it, even if the table forgets to list it.
+    (weights, _) = optimiser.param_groups
+    for key in weights.keys() & vars(options).keys():
+        assert weights[key] == getattr(options, key), key
+    loss = network(torch.ones(3))
+    loss.backward()
+    optimiser.step()
+    assert network(torch.ones(3)) < loss
+
+
+def test_each_schedule_gives_rates_of_its_own() -> None:
+    options = Optim(lr=1.0, step_epochs=(2,))
+    curves = {
+        tuple(rates(recipe.override(options, [f"schedule={name}"]), 5))
+        for name in optimisers.SCHEDULES
+    }
+    assert len(curves) == len(optimisers.SCHEDULES)
+    assert all(0 < rate <= 1 for curve in curves for rate in curve)
+
+
+@pytest.mark.parametrize("key", ["kind", "schedule"])
+def test_a_name_without_an_entry_is_refused(key: str) -> None:
+    with pytest.raises(UsageError, match=f"optim.{key}: .*other"):
+        Optim(**{key: "other"})
 
 
 def test_schedules() -> None:
@@ -99,7 +131,7 @@ def test_a_frozen_group_only_updates_its_statistics() -> None:
         optimisers.build_optimiser(network(), Optim(groups=frozen))
 
 
-@pytest.mark.parametrize("kind", ["adamw", "adam", "sgd"])
+@pytest.mark.parametrize("kind", optimisers.OPTIMISERS)
 def test_an_overflow_leaves_the_weights_alone(kind: str, device: str) -> None:
     """As with fp16, whose first steps often overflow. The other steps are those of float32."""
     found, options = [], Optim(kind=kind, lr=0.1)  # type: ignore[arg-type]
