@@ -1,15 +1,22 @@
 """Training: from the options of `vsodpipe train` to a run folder with checkpoints.
 
-Read `loop.py` first. A *recipe* is a sequence of *stages*, such as pretraining and fine-tuning,
+Read `job.py` first. A *recipe* is a sequence of *stages*, such as pretraining and fine-tuning,
 each with its datasets and hyperparameters. A *run* trains these stages into one folder.
 
-    job, options, one_network, own   entry points, which turn options into a `settings.Job`
-    loop, epoch_loop, validate       stages, epochs and validation
-    settings, stage_run              what stays the same during a run, and during a stage
-    initial_weights                  the weights that a stage starts from
-    inputs/                          the datasets and stores of a stage
-    optimisation/                    one step: loss, optimiser, mixed precision and EMA
-    outputs/                         checkpoints, logs and provenance
-    parallel/                        DDP on several GPUs and nodes
-    a2s/                             the unsupervised method A2S-v2
+    job                 the steps of a training, in their order
+    options, own        from the options of `train` and the arguments of `fit` to a `Job`
+    settings            `Job`, and what else stays the same during a run or a stage
+    stage_data          select and open the datasets of a stage
+    packing             find or pack their stores
+    initial_weights     the weights that a stage starts from
+    state               the network with its optimiser, mixed precision and EMA
+    epoch_loop, step    one epoch, and one step
+    validate            the metrics that choose the best weights
+    run_folder, logs    checkpoints, and the log of the steps
+    run_provenance      what a run was trained on
+    continuing          which earlier run a command matches
+    distributed         DDP on several GPUs and nodes
+    a2s/                the unsupervised method A2S-v2
+
+`checks`, `review` and `leaks` only refuse, warn or advise, so a first reading can skip them.
 """

@@ -1,68 +1,64 @@
-"""Train the epochs of one stage (`train_epochs`), for `loop.train`.
+"""The epochs of one stage. `start_stage` yields the `StageTrainer` that `job.train` calls:
 
-    for each epoch:
-        for each batch: set the learning rate -> `train_step` -> log -> save now and then
-        validate -> save
+    train_epoch      for each batch: set the learning rate, `train_step`, log, save now and then
+    validate_epoch   compute the metrics, and save the weights if they are the best
+    save_epoch       write the checkpoint from which a run resumes
 
 `StageRun` has what stays the same during the stage, and `TrainState` the network and optimiser.
 A `Position` is the (stage, epoch, step) to train next. `job.ranks` coordinates the DDP processes.
 """
 
 import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from vsodpipe.models import optimisers
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.signals import Stop, catch_stop_signals
 from vsodpipe.stream.loader import Sample, loader
-from vsodpipe.train import validate
-from vsodpipe.train.inputs import leaks
-from vsodpipe.train.optimisation import micro_batches
-from vsodpipe.train.optimisation.gradients import GradientWatch
-from vsodpipe.train.optimisation.state import TrainState
-from vsodpipe.train.optimisation.step import (
+from vsodpipe.train import leaks, run_folder, validate
+from vsodpipe.train.logs import Logger, PendingStep, StepLog, Throughput
+from vsodpipe.train.review import GradientWatch
+from vsodpipe.train.settings import Position, StageRun
+from vsodpipe.train.state import TrainState
+from vsodpipe.train.step import (
     agree_on_micro_batches,
+    describe_checkpointing,
+    describe_fallback,
     detect_probabilities,
     train_step,
 )
-from vsodpipe.train.outputs import run_folder, saving
-from vsodpipe.train.outputs.step_log import PendingStep, StepLog
-from vsodpipe.train.outputs.throughput import Throughput
-from vsodpipe.train.settings import Position
-from vsodpipe.train.stage_run import StageRun
 
 SAVE_SECONDS = 300.0
 """Maximum time between two saves of last.pt."""
 
 
-def train_epochs(run: StageRun, start: Position, state: TrainState) -> None:
-    """Train the epochs of one stage from `start` on."""
+@contextmanager
+def start_stage(
+    run: StageRun, state: TrainState, start: Position, loggers: Sequence[Logger]
+) -> Iterator["StageTrainer"]:
+    """Open the log and the progress bar of a stage, and catch the signals that ask it to stop."""
     job = run.job
     stage = run.stage
     total = run.clips.steps() * stage.epochs
     finished_steps = start.epoch * run.clips.steps() + start.step
     # Leaks are evaluation frames in the training data. A slow search waits for the first epoch.
     are_leaks_deferred = leaks.report_leaks(run, may_defer=True)
-    previews = validate.choose_previews(run) if run.loggers else []
+    previews = validate.choose_previews(run) if loggers else []
     title = f"train {job.model}" if stage.name == "train" else f"train {job.model} {stage.name}"
     with (
         run.reporter.task(title, total, "step", finished_steps) as counter,
         open(job.events, "a", encoding="utf-8", buffering=1) as events,
         catch_stop_signals(run.reporter.say) as stop,
     ):
-        log = StepLog(run, state, events, counter, Throughput(stage.batch, state.device))
+        log = StepLog(run, state, events, loggers, counter, Throughput(stage.batch, state.device))
         gradients = GradientWatch(state.network)
-        trainer = _StageTrainer(
-            run, state, log, gradients, stop, previews, first_step=finished_steps
-        )
-        for epoch in range(start.epoch, stage.epochs):
-            trainer.run_epoch(start if epoch == start.epoch else Position(start.stage, epoch))
-            if are_leaks_deferred and epoch == start.epoch:
-                leaks.report_leaks(run, may_defer=False)
+        yield StageTrainer(run, state, log, gradients, stop, previews, start, are_leaks_deferred)
 
 
 @dataclass
-class _StageTrainer:
+class StageTrainer:
     """Runs the epochs of one stage. Raises KeyboardInterrupt after saving, if a signal asks to."""
 
     run: StageRun
@@ -72,30 +68,41 @@ class _StageTrainer:
     stop: Stop
     previews: list[tuple[str, Sample]]
     """Samples whose predictions are logged as images after each epoch, with their names."""
-    first_step: int
-    """The step of the stage at which this process starts or resumes."""
+    start: Position
+    """Where this process starts or resumes the stage."""
+    are_leaks_deferred: bool
     saved_at: float = field(default_factory=time.monotonic)
 
-    def run_epoch(self, start: Position) -> None:
-        """Train from `start` to the end of its epoch; then validate and save."""
-        run = self.run
-        epoch = start.epoch
-        batches = self.log.throughput.time_batches(
-            loader(run.clips, epoch, start.step, run.job.workers)
-        )
-        for step, batch in enumerate(batches, start.step):
-            position = Position(start.stage, epoch, step)
+    def train_epoch(self, epoch: int) -> None:
+        """Train on the batches of an epoch, or on those that a resumed run has left."""
+        first_step = self.start.step if epoch == self.start.epoch else 0
+        batches = loader(self.run.clips, epoch, first_step, self.run.job.workers)
+        for step, batch in enumerate(self.log.throughput.time_batches(batches), first_step):
+            position = Position(self.start.stage, epoch, step)
             self._run_step(batch, position)
             self._save_if_needed(position)
         self.log.log_pending()
+
+    def validate_epoch(self, epoch: int) -> None:
+        """Validate if that is due, and log the predictions for the previews."""
+        run = self.run
         if run.needs_validation(epoch):
-            self._validate_epoch(epoch)
-        self._log_previews(epoch)
-        self._save_last(run.advance_epoch(start))
+            self._evaluate_weights(epoch)
+        for name, sample in self.previews:
+            image = validate.render_preview(run.job.model, self.state, sample)
+            for logger in self.log.loggers:
+                logger.log_image(run.compute_global_step(epoch, run.clips.steps() - 1), name, image)
+
+    def save_epoch(self, epoch: int) -> None:
+        """Save the end of an epoch; then stop if asked to, or make a deferred search for leaks."""
+        run = self.run
+        self._save_last(run.advance_epoch(Position(self.start.stage, epoch)))
         if epoch + 1 < run.stage.epochs or run.later_steps:
             (stop_share,) = run.job.ranks.all_reduce_mean([self.stop.requested])
             if stop_share > 0:  # a signal arrived during the validation
                 raise KeyboardInterrupt
+        if self.are_leaks_deferred and epoch == self.start.epoch:
+            leaks.report_leaks(run, may_defer=False)
 
     def _run_step(self, batch: Sample, position: Position) -> None:
         """Set the learning rate, train on one batch, and queue the step for logging."""
@@ -111,7 +118,7 @@ class _StageTrainer:
         # After running out of memory, the step changes these two settings, which is reported below.
         accumulate_before = state.accumulate
         was_checkpointing = state.is_checkpointing
-        if stage_step == self.first_step:
+        if stage_step == self.start.epoch * steps_per_epoch + self.start.step:
             detect_probabilities(job.model, state, batch, self.run.reporter.say)
             agree_on_micro_batches(job, state, batch, position)
         read_loss = devices.start_copy_to_host(train_step(job, state, batch, position))
@@ -121,9 +128,9 @@ class _StageTrainer:
             self.run.reporter.warn(f"stage {stage.name}: {warning}")
         self.log.log_pending()  # the previous step, while the GPU computes this one
         if state.is_checkpointing and not was_checkpointing:
-            self.run.reporter.say(micro_batches.describe_checkpointing(state))
+            self.run.reporter.say(describe_checkpointing(state))
         if state.accumulate != accumulate_before:
-            self.run.reporter.warn(micro_batches.describe_fallback(state, len(batch["key"])))
+            self.run.reporter.warn(describe_fallback(state, len(batch["key"])))
             run_folder.record_accumulate(job, stage, state.accumulate)
         measurements = {"lr": lr, **self.log.throughput.measure_step()}
         if state.accumulate != stage.accumulate:
@@ -146,10 +153,10 @@ class _StageTrainer:
 
     def _save_last(self, resume_at: Position) -> None:
         self.log.events.flush()
-        saving.save_last(self.run, self.state, resume_at)
+        run_folder.save_last(self.run, self.state, resume_at)
         self.saved_at = time.monotonic()
 
-    def _validate_epoch(self, epoch: int) -> None:
+    def _evaluate_weights(self, epoch: int) -> None:
         """Validate after `epoch`, log the metrics, and save the weights if they are the best."""
         run = self.run
         state = self.state
@@ -158,18 +165,11 @@ class _StageTrainer:
         is_best = validate.is_better(run.stage, metrics, state.best_metric)
         # "proxy", because these metrics only approximate those of `vsodpipe eval`
         scalars = {f"proxy_{name}": value for name, value in metrics.items()}
-        for logger in run.loggers:
+        for logger in self.log.loggers:
             logger.log_scalars(run.compute_global_step(epoch, steps - 1), scalars)
         text = ", ".join(f"{name} {value:.3f}" for name, value in metrics.items())
         run.reporter.say(f"epoch {epoch + 1}: proxy {text}{' (best so far)' if is_best else ''}")
         if is_best:
             state.best_metric = metrics[run.stage.validate.metric]
-            saving.save_best(run, state, epoch, metrics)
+            run_folder.save_best(run, state, epoch, metrics)
         self.log.write_event(epoch, steps, {"proxy": metrics})
-
-    def _log_previews(self, epoch: int) -> None:
-        run = self.run
-        for name, sample in self.previews:
-            image = validate.render_preview(run.job.model, self.state, sample)
-            for logger in run.loggers:
-                logger.log_image(run.compute_global_step(epoch, run.clips.steps() - 1), name, image)

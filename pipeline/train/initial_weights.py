@@ -1,18 +1,18 @@
-"""Build the network of a training stage with its initial weights (`initialise_network`).
+"""The training loop (`train`). Stages run in order, each from the weights of the previous stage.
 
-A run trains the stages of a recipe in order. A stage starts from `--init`, from earlier stages,
-from a pretrained checkpoint, or from random weights. If the architecture changes between stages,
-the recipe key `transfer` names a function in the network's file that converts the weights:
+    check the data -> load the network -> lock the run folder
+    for each stage: `epoch_loop.train_epochs`
 
-    function(states, initial) -> state dict of the stage's network
-
-`states` are the state dicts of the stages in `init_from` (default: the previous stage), and
-`initial` is the state dict of the new network with random weights.
+`checkpoints/last.pt` has everything needed to resume. Samples and random numbers depend only on
+seed, epoch and step, so a resumed run gives the same result, with any number of workers.
+A `Position` is the (stage, epoch, step) to train next, and the *provenance* is the record of the
+run's data and initial weights. `job.ranks` coordinates the processes of DDP.
 """
 
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 
 import torch
 from torch import Tensor, nn
@@ -24,45 +24,24 @@ from vsodpipe.models import checkpoint, frozen, recipe
 from vsodpipe.models.choose import name_cpu_stages
 from vsodpipe.models.networks import _downloads
 from vsodpipe.models.networks._dinov2_features import NetworkWithDino
-from vsodpipe.train.outputs import run_provenance
-from vsodpipe.train.parallel import nodes
+from vsodpipe.train import (
+    distributed,
+)
 from vsodpipe.train.settings import Job
 
 StateDict = Mapping[str, Tensor]
 
+
 Transfer = Callable[[Sequence[StateDict], StateDict], StateDict]
 
 
-def check_transfers(job: Job) -> None:
-    """Raise UsageError if the weights cannot be passed on between stages.
-
-    Also raised for label refinement of a network that trains without labels.
-    """
-    architectures = [recipe.without_backbone_weights(stage.network) for stage in job.stages]
-    for stage_index, stage in enumerate(job.stages):
-        if stage.relabel_from is not None and hasattr(models.load(job.model), "objective"):
-            raise UsageError(f"recipe key relabel_from: {job.model} does not use labels.")
-        if stage.transfer:
-            _find_transfer(job.model, stage)  # raises if the function is missing
-            continue
-        inherits_weights = stage_index > 0 and not stage.from_scratch
-        if inherits_weights and architectures[stage_index] != architectures[stage_index - 1]:
-            raise UsageError(
-                f"stage {stage.name} has another network than stage "
-                f"{job.stages[stage_index - 1].name}, so the weights cannot be passed on. Run the "
-                "stages separately."
-            )
-
-
-def warn_of_dropped_init(job: Job, warn: Callable[[str], None]) -> None:
-    """Warn if a later stage starts from scratch, and so drops weights of `--init`."""
-    restarting = [stage.name for stage in job.stages[1:] if stage.from_scratch]
-    if job.init and restarting and job.ranks.is_main:
-        warn(
-            f"--init applies to stage {job.stages[0].name}, but stage {restarting[0]} starts "
-            "again without those weights. To fine-tune all of them, run only the last stage: "
-            f"--stage {job.stages[-1].name}"
-        )
+def load_network(job: Job, stage_index: int, saved: checkpoint.Checkpoint | None) -> nn.Module:
+    """Return the network with which a run starts, or resumes from the checkpoint `saved`."""
+    if saved is None:
+        return initialise_network(job, stage_index=0, previous_weights=None)
+    if saved.stage.name != job.stages[stage_index].name:  # between two stages
+        return initialise_network(job, stage_index, saved.state_dict)
+    return restore_network(job, stage_index, saved)
 
 
 def initialise_network(job: Job, stage_index: int, previous_weights: StateDict | None) -> nn.Module:
@@ -71,11 +50,6 @@ def initialise_network(job: Job, stage_index: int, previous_weights: StateDict |
     The first source that applies is used: the stages in `init_from`, `--init`, the previous stage,
     the recipe's pretrained checkpoint, and finally random weights with any backbone weights.
     Rank 0 reads the checkpoints, so all ranks must call this together.
-
-    Args:
-        job: The settings of the run.
-        stage_index: The index into `job.stages`.
-        previous_weights: The final weights of the previous stage; None for the first stage.
 
     Raises:
         UsageError: If required weights are missing.
@@ -88,12 +62,12 @@ def initialise_network(job: Job, stage_index: int, previous_weights: StateDict |
     earlier_names = {earlier_stage.name for earlier_stage in job.stages[:stage_index]}
     if stage.init_from and earlier_names.issuperset(stage.init_from):
         files = [job.last.with_name(f"{name}.pt") for name in stage.init_from]
-        checkpoints = nodes.share_checkpoints(
+        checkpoints = distributed.share_checkpoints(
             job.ranks, lambda: [checkpoint.read(file, job.model) for file in files]
         )
         states = [item.state_dict for item in checkpoints]
     elif stage_index == 0 and job.init:
-        checkpoints = nodes.share_checkpoints(job.ranks, lambda: _read_init(job))
+        checkpoints = distributed.share_checkpoints(job.ranks, lambda: _read_init(job))
         _check_init_stages(stage, checkpoints)
         states = [item.state_dict for item in checkpoints]
         is_plain = checkpoints[0].is_plain
@@ -122,6 +96,27 @@ def initialise_network(job: Job, stage_index: int, previous_weights: StateDict |
     return network
 
 
+def check_transfers(job: Job) -> None:
+    """Raise UsageError if the weights cannot be passed on between stages.
+
+    Also raised for label refinement of a network that trains without labels.
+    """
+    architectures = [recipe.without_backbone_weights(stage.network) for stage in job.stages]
+    for stage_index, stage in enumerate(job.stages):
+        if stage.relabel_from is not None and hasattr(models.load(job.model), "objective"):
+            raise UsageError(f"recipe key relabel_from: {job.model} does not use labels.")
+        if stage.transfer:
+            _find_transfer(job.model, stage)  # raises if the function is missing
+            continue
+        inherits_weights = stage_index > 0 and not stage.from_scratch
+        if inherits_weights and architectures[stage_index] != architectures[stage_index - 1]:
+            raise UsageError(
+                f"stage {stage.name} has another network than stage "
+                f"{job.stages[stage_index - 1].name}, so the weights cannot be passed on. Run the "
+                "stages separately."
+            )
+
+
 def prefetch_later_weights(job: Job, stage_index: int, network: nn.Module) -> None:
     """Download the pretrained weights that are needed later, so that a failure comes early.
 
@@ -139,7 +134,7 @@ def prefetch_later_weights(job: Job, stage_index: int, network: nn.Module) -> No
 def _read_init(job: Job) -> list[checkpoint.Checkpoint]:
     """Return the checkpoints of `--init`, without their state for resuming."""
     compatible_models = getattr(models.load(job.model), "TAKES", ())
-    files = run_provenance.locate_initial_weights(job)
+    files = locate_initial_weights(job)
     return [
         replace(checkpoint.read(file, job.model, compatible_models), training={}) for file in files
     ]
@@ -152,13 +147,17 @@ def restore_network(job: Job, stage_index: int, saved: checkpoint.Checkpoint) ->
     return network
 
 
-def build_encoder(job: Job, stage_index: int, saved: checkpoint.Checkpoint | None) -> nn.Module:
-    """Return the frozen encoder of a stage, so that features can be cached before training.
+def build_encoder(
+    job: Job, stage_index: int, saved: checkpoint.Checkpoint | None
+) -> nn.Module | None:
+    """Return the frozen encoder of a stage that caches features; None for other stages.
 
     `saved` is the checkpoint that the run resumes from, if any. Raises UsageError if the network
     has no frozen encoder, or if an earlier stage would change the encoder's weights.
     """
     stages = job.stages
+    if not stages[stage_index].data.features:
+        return None
     # The encoder's weights date from the last stage that does not inherit any.
     origin_index = max(n for n in range(stage_index + 1) if n == 0 or stages[n].from_scratch)
     if any(stage.transfer for stage in stages[origin_index + 1 : stage_index + 1]):
@@ -237,3 +236,42 @@ def _find_transfer(model: str, stage: recipe.Stage) -> Transfer:
         functions = [n for n, f in vars(module).items() if inspect.isfunction(f) and n[0] != "_"]
         raise unknown(f"function of {model} for recipe key transfer:", stage.transfer, functions)
     return function
+
+
+def locate_initial_weights(job: Job) -> list[Path]:
+    """Resolve the paths of `--init` to checkpoint files.
+
+    Usually there is one. If the first stage merges several stages (`init_from`), the user gives a
+    path for each in order, one run folder with all of them, or one checkpoint of the stage itself.
+    A run folder that has trained the stage itself stands for its result, as for any other stage.
+
+    Raises UsageError for any other number of paths, and WeightsError for a missing file.
+    """
+    init_stages = job.stages[0].init_from
+    paths = job.init
+    if init_stages and len(paths) == 1 and paths[0].is_dir():
+        if result := _find_result_of_stage(paths[0], job.stages[0].name):
+            return [result]
+        paths *= len(init_stages)  # the same run folder for each stage
+    if len(paths) > 1 and len(paths) != len(init_stages):
+        needs = f"needs {', '.join(init_stages)}" if init_stages else "takes one"
+        raise UsageError(f"--init: got {len(paths)}, but stage {job.stages[0].name} {needs}.")
+    if len(paths) == 1:
+        return [checkpoint.locate(paths[0])]
+    files = []
+    for path, stage_name in zip(paths, init_stages, strict=True):
+        file = path / "checkpoints" / f"{stage_name}.pt" if path.is_dir() else path
+        files.append(checkpoint.locate(file))
+    return files
+
+
+def _find_result_of_stage(run: Path, stage_name: str) -> Path | None:
+    """Return the best checkpoint of a stage in `run`, else its latest; None before that stage."""
+    folder = run / "checkpoints"
+    for file in (folder / f"{stage_name}-best.pt", folder / f"{stage_name}.pt"):
+        if file.is_file():
+            return file
+    last = folder / "last.pt"  # the run may have been interrupted within the stage
+    if last.is_file() and checkpoint.read_without_code(last).stage.name == stage_name:
+        return last
+    return None

@@ -1,16 +1,22 @@
-"""The resolved settings of a training run (`Job`), and how far it has come (`Position`)."""
+"""What stays the same during a run (`Job`) and during a stage (`StageData`, `StageRun`).
+
+A `Position` says how far the run has come. `state.TrainState` has what a step changes.
+"""
 
 import os
 from contextlib import ExitStack
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from vsodpipe import record_files
-from vsodpipe.manifest.schema import Source
-from vsodpipe.models import recipe
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.models.provenance import TrainingProvenance
+from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import ComputeResources
+from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import CACHE_BYTES, Store
-from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.stream.loader import Clips
+from vsodpipe.train.distributed import Distributed
 
 
 @dataclass(frozen=True)
@@ -19,7 +25,7 @@ class Job:
 
     model: str
     source: Source
-    stages: tuple[recipe.Stage, ...]
+    stages: tuple[Stage, ...]
     run: Path
     """The run folder."""
     device: str
@@ -41,7 +47,7 @@ class Job:
     compute: ComputeResources = ComputeResources()
     """Where stores are packed and features computed."""
     claims: ExitStack = field(default_factory=ExitStack, compare=False, repr=False)
-    """Keeps other trainings from repacking this run's stores; closed when `loop.train` ends."""
+    """Keeps other trainings from repacking this run's stores; closed when `job.train` ends."""
 
     @property
     def result(self) -> Path:
@@ -70,3 +76,71 @@ class Position:
     stage: int = 0
     epoch: int = 0
     step: int = 0
+
+
+@dataclass(frozen=True)
+class StageData:
+    """Training and validation data of a stage."""
+
+    stage: Stage
+    """The stage with the inputs that training reads, which may differ from those of its recipe."""
+    datasets: tuple[str, ...]
+    """Datasets of the recipe that are in the manifest."""
+    missing_datasets: tuple[str, ...]
+    """Datasets of the recipe that are missing in the manifest."""
+    source: Source
+    """The whole manifest."""
+    training: Source
+    """The manifest without held-out videos."""
+    validation: tuple[Split, ...]
+    """Validation data; empty if the manifest has none."""
+    left_out: tuple[str, ...] = ()
+    """Training sets of the manifest, and datasets without a split, that the stage does not use."""
+    held_out: frozenset[tuple[str, str]] = frozenset()
+    """(dataset, video) of the training videos that serve for validation."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class StageRun:
+    """What stays the same while a stage trains; `TrainState` has what changes."""
+
+    job: Job
+    stage: Stage
+    data: StageData
+    clips: Clips
+    """The training samples of this rank."""
+    provenance: TrainingProvenance
+    """The record of the run's data and initial weights, which every checkpoint includes."""
+    reporter: Reporter
+    earlier_steps: int
+    """Total steps of the earlier stages."""
+    later_steps: int
+    """Total steps of the later stages."""
+
+    def compute_global_step(self, epoch: int, step: int) -> int:
+        """Return the number of a step among those of all stages, for continuous curves."""
+        return self.earlier_steps + epoch * self.clips.steps() + step
+
+    def needs_validation(self, epoch: int) -> bool:
+        """Return whether to validate after `epoch`."""
+        finished_epochs = epoch + 1
+        is_due = (
+            finished_epochs % self.stage.validate.every == 0 or finished_epochs == self.stage.epochs
+        )
+        return is_due and bool(self.data.validation)
+
+    def advance_step(self, position: Position) -> Position:
+        """Return the position at which to resume after the step at `position`.
+
+        If validation follows the last step of an epoch, the result stays in that epoch, one step
+        past its end, so that a resumed run still validates.
+        """
+        if position.step + 1 < self.clips.steps() or self.needs_validation(position.epoch):
+            return replace(position, step=position.step + 1)
+        return self.advance_epoch(position)
+
+    def advance_epoch(self, position: Position) -> Position:
+        """Return the start of the next epoch, or of the next stage after the last epoch."""
+        if position.epoch + 1 < self.stage.epochs:
+            return Position(position.stage, position.epoch + 1)
+        return Position(position.stage + 1)

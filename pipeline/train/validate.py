@@ -32,11 +32,9 @@ from vsodpipe.score.metrics.frame import FrameScores, frame_scores
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.reading.file_reader import FileReader
 from vsodpipe.stream.reading.readers import Sample
-from vsodpipe.train.inputs import stage_data as train_data
-from vsodpipe.train.inputs import stores
-from vsodpipe.train.optimisation.state import TrainState
-from vsodpipe.train.settings import Job
-from vsodpipe.train.stage_run import StageRun
+from vsodpipe.train import packing, step
+from vsodpipe.train.settings import Job, StageRun
+from vsodpipe.train.state import TrainState
 
 METRICS = ("j", "f_boundary", "s", "f_adaptive", "mae")
 """Metrics, as fields of `FrameScores`."""
@@ -46,12 +44,11 @@ PREVIEWS = 4
 """Number of samples whose predictions are logged as images every epoch."""
 
 
-def prepare_vectors(job: Job, stage: Stage, splits: Sequence[Split], reporter: Reporter) -> None:
-    """Pack any flow vectors that validation needs. Raises DataError if a dataset has none."""
-    for split in splits:
-        if stored.needs_vectors(split, stage.data):
-            stores.provide_vectors(job, stage.data, split, reporter)
-            _open_split(job, stage, split)  # fail now, not after the first epoch
+def prepare_vectors(job: Job, stage: Stage, split: Split, reporter: Reporter) -> None:
+    """Pack any flow vectors that validation needs. Raises DataError if the dataset has none."""
+    if stored.needs_vectors(split, stage.data):
+        packing.provide_vectors(job, stage.data, split, reporter)
+        _open_split(job, stage, split)  # fail now, not after the first epoch
 
 
 def _open_split(job: Job, stage: Stage, split: Split) -> FileReader:
@@ -162,7 +159,7 @@ def render_preview(model: str, state: TrainState, sample: Sample) -> NDArray[np.
     The ground truth is left out if the recipe uses no labels.
     """
     data = state.stage.data
-    batch = train_data.move_to_device(sample, state.device, model, data)
+    batch = step.move_to_device(sample, state.device, model, data)
     with eval_mode(state.eval_network) as network, state.autocast:
         logits = network(*(batch[key] for key in data.inputs))
     size = batch["img"].shape[-2:]

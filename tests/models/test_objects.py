@@ -34,7 +34,7 @@ from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.synthetic import training
 from vsodpipe.synthetic.textures import BANK, fill_bank
-from vsodpipe.train.loop import train
+from vsodpipe.train.job import train
 from vsodpipe.train.settings import Job
 
 

@@ -25,9 +25,9 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import loader, transforms
 from vsodpipe.stream.sampling import clip_frames
 from vsodpipe.train import initial_weights
-from vsodpipe.train import loop as train_loop
-from vsodpipe.train.inputs import stage_data as train_data
-from vsodpipe.train.outputs import run_provenance
+from vsodpipe.train import job as train_job
+from vsodpipe.train import stage_data as train_data
+from vsodpipe.train.packing import pack_missing_stores
 from vsodpipe.train.settings import Job
 
 Run = Callable[..., tuple[int, str, str]]
@@ -68,7 +68,7 @@ def test_the_chain_of_smcf_combines_both_pretrainings(source: Source, tmp_path: 
     """Finetuning with almost no learning rate only changes batch norm statistics."""
     run, quiet = tmp_path / "run", Reporter(quiet=True)
     given = job("smcf", source, run, "network.group=2", "epochs=1", "optim.lr=1e-12")
-    last = weights("smcf", train_loop.train(given, quiet))
+    last = weights("smcf", train_job.train(given, quiet))
     rgb, flow = (weights("smcf", run / "checkpoints" / f"pretrain_{n}.pt") for n in ("rgb", "flow"))
     for key in ("rgb.0.weight", "flow.0.weight"):
         assert torch.allclose(rgb[key], flow[key], atol=1e-9), "equal seeds gave different weights"
@@ -79,7 +79,7 @@ def test_the_chain_of_smcf_combines_both_pretrainings(source: Source, tmp_path: 
         "expected one step for each of three sizes"
     )
     with pytest.raises(UsageError, match="transfer"):
-        train_loop.train(job("smcf", source, tmp_path / "b", "transfer=all"), quiet)
+        train_job.train(job("smcf", source, tmp_path / "b", "transfer=all"), quiet)
     assert not (tmp_path / "b").exists()
 
 
@@ -105,9 +105,9 @@ def test_the_stages_start_with_the_right_weights(source: Source, tmp_path: Path)
     apart = replace(alone, init=tuple(pair))
     begun = initial_weights.initialise_network(apart, 0, None).state_dict()
     assert (
-        run_provenance.locate_initial_weights(alone)
+        initial_weights.locate_initial_weights(alone)
         == pair
-        == run_provenance.locate_initial_weights(apart)
+        == initial_weights.locate_initial_weights(apart)
     )
     for key, value in begun.items():
         assert bool((value == (1 if key.startswith("rgb.") else 2)).all()), key
@@ -159,11 +159,11 @@ def test_init_takes_the_result_of_a_run_of_smcf(
 def test_init_warns_if_a_later_stage_drops_its_weights(source, tmp_path, capsys):
     first = job("smcf", source, tmp_path / "first", "network.group=2", "epochs=1", "scales=[1.0]")
     quiet = Reporter(quiet=True)
-    train_loop.train(first, quiet)
+    train_job.train(first, quiet)
     tuning = replace(first, init=(first.run,), stages=first.stages[2:], run=tmp_path / "tuned")
-    train_loop.train(tuning, quiet)
+    train_job.train(tuning, quiet)
     assert "--init" not in capsys.readouterr().err
-    train_loop.train(replace(first, init=(first.run,), run=tmp_path / "again"), quiet)
+    train_job.train(replace(first, init=(first.run,), run=tmp_path / "again"), quiet)
     warning = " ".join(capsys.readouterr().err.split())
     assert "stage pretrain_flow starts again without those weights" in warning
     assert "--stage finetune" in warning
@@ -180,18 +180,18 @@ def test_still_images_train_ianet_with_zero_flow(
     bare = read_manifest(write_manifest(made, tmp_path, data_root)[0])
     given = job("ianet", bare, tmp_path / "run", "optim.step_epochs=[1]")
     data = train_data.select_data(given.stages[0], bare)
-    clips = train_data.open_clips(given.stages[0], data, given, given.ranks, quiet)
+    clips = train_data.open_clips(given, data, pack_missing_stores(given, data, quiet))
     sample = loader.to_network_input(
         "ianet", next(loader.loader(clips, epoch=0, start=0, workers=0))
     )
     assert sample["flow"].shape == sample["img"].shape == (2, 3, 64, 64)
     assert not sample["flow"].any() and sample["valid"].shape == (2,)
-    train_loop.train(given, quiet)
+    train_job.train(given, quiet)
     assert [row["lr"] for row in rows(tmp_path / "run")] == pytest.approx([5e-3, 5e-4])
     out = vsodpipe("test", "ianet", "--checkpoint", "run", "--manifest", bare.file)
     assert out[0] == 0 and len(list((tmp_path / "run" / "maps").rglob("*.png"))) == 5
     with pytest.raises(DataError, match="has no flow"):
-        train_loop.train(job("ianet", bare, tmp_path / "b", "data.without_flow=refuse"), quiet)
+        train_job.train(job("ianet", bare, tmp_path / "b", "data.without_flow=refuse"), quiet)
 
 
 @pytest.mark.slow
@@ -201,7 +201,7 @@ def test_videos_without_flow_are_not_treated_as_stills(
 ) -> None:
     """Neither in training nor in testing, as their motion would count as 0."""
     quiet = Reporter(quiet=True)
-    train_loop.train(job("ianet", source, tmp_path / "run"), quiet)
+    train_job.train(job("ianet", source, tmp_path / "run"), quiet)
     splits = [
         split.model_copy(update={"flow": None, "videos": tuple(map(_without_flow, split.videos))})
         for split in source.manifest.datasets
@@ -209,7 +209,7 @@ def test_videos_without_flow_are_not_treated_as_stills(
     made = source.manifest.model_copy(update={"datasets": tuple(splits)})
     bare = read_manifest(write_manifest(made, tmp_path / "bare", data_root)[0])
     with pytest.raises(DataError, match="TINY_train has no flow"):
-        train_loop.train(job("ianet", bare, tmp_path / "b"), quiet)
+        train_job.train(job("ianet", bare, tmp_path / "b"), quiet)
     code, _, said = vsodpipe("test", "ianet", "--checkpoint", "run", "--manifest", bare.file)
     assert code == 2 and "TINY_test has no flow" in said
 

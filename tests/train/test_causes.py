@@ -13,10 +13,8 @@ from torch import nn
 from helpers import fake_gpu
 from vsodpipe import models
 from vsodpipe.errors import UsageError
-from vsodpipe.train import loop
-from vsodpipe.train.optimisation.gradient_checkpointing import CheckpointedBlocks
-from vsodpipe.train.optimisation.state import create_state
-from vsodpipe.train.parallel import distributed
+from vsodpipe.train import distributed, review
+from vsodpipe.train.state import CheckpointedBlocks, create_state
 
 
 @pytest.mark.parametrize(
@@ -65,5 +63,5 @@ def test_a_training_in_fp32_names_tf32_once(precisions, device, notes):
     reporter = Mock()
     job = SimpleNamespace(stages=list(map(make_stage, precisions)), device=device)
     with fake_gpu.computing():
-        loop._propose_tf32(job, reporter)
+        review._propose_tf32(job, reporter)
     assert str(reporter.say.mock_calls).count("--set precision=tf32") == notes

@@ -11,7 +11,7 @@ import vsodpipe as vp
 from helpers import backbone
 from vsodpipe.models import checkpoint
 from vsodpipe.train import job as train_job
-from vsodpipe.train import one_network
+from vsodpipe.train import options as train_options
 
 BEFORE = """
 import os, signal
@@ -97,7 +97,7 @@ def test_the_three_commands_survive_a_kill_and_lead_to_the_report(forks, data_ro
 )
 def test_only_the_plain_command_on_a_cpu_leaves_the_recipe(options, device, expected, quiet):
     chosen = train_job.TrainOptions(model="dbsnet", manifest="m.json", **options)
-    assert one_network._choose_stage_names(chosen, "dbsnet", device, quiet) == expected
+    assert train_options._choose_stage_names(chosen, "dbsnet", device, quiet) == expected
 
 
 @pytest.mark.slow

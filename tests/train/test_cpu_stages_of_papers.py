@@ -13,8 +13,8 @@ from vsodpipe.errors import UsageError
 from vsodpipe.models import checkpoint
 from vsodpipe.models.networks import a2s
 from vsodpipe.models.networks._dinov2_features import FEATURE_CHANNELS
+from vsodpipe.train import stage_data as train_data
 from vsodpipe.train.a2s import chain
-from vsodpipe.train.inputs import stage_data as train_data
 
 NETWORKS = ("ianet", "smcf", "dpa", "a2s", "cornet", "midnet")
 

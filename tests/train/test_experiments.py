@@ -18,12 +18,11 @@ from vsodpipe.models import flops
 from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.reading.file_reader import FileReader
-from vsodpipe.train import loop
-from vsodpipe.train.inputs import accounting
-from vsodpipe.train.inputs.stage_data import select_data
-from vsodpipe.train.optimisation import batch_norm
-from vsodpipe.train.optimisation.state import create_state
-from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train import job as train_job
+from vsodpipe.train import review, run_provenance
+from vsodpipe.train.distributed import Distributed
+from vsodpipe.train.stage_data import select_data
+from vsodpipe.train.state import create_state
 
 STAGE = Stage(name="train", network=None, data=Data(sample="frame"))
 VIEWING_NETWORK = """
@@ -58,7 +57,7 @@ def account(stage, source):
     data = select_data(stage, source)
     readers = [FileReader(source, source.split(name)) for name in data.datasets]
     clips = Clips(readers, stage, [reader.weight for reader in readers])
-    accounts = accounting.account_for_datasets(stage, data, clips)
+    accounts = run_provenance.account_for_datasets(stage, data, clips)
     drawn = [data.datasets[number] for number in clips.anchors[clips.epoch_order(0), 0]]
     assert all(entry["samples"] == drawn.count(name) for name, entry in accounts.items())
     return accounts
@@ -89,7 +88,7 @@ def test_the_note_on_frozen_batch_norm_names_the_key_that_stops_it(by_recipe):
         create_state(network, stage, "cpu", Distributed())
         network.head(encoder(torch.rand(2, 3, 4, 4)))
         updates = [int(layer.num_batches_tracked) for layer in (encoder[0], network.head)]
-        return updates, batch_norm.describe_changing_statistics(network, stage.optim)
+        return updates, review.describe_changing_statistics(network, stage.optim)
 
     stage = override(STAGE, ["optim.groups.encoder.frozen=true"] if by_recipe else [])
     updates, note = run_forward(stage)
@@ -100,7 +99,7 @@ def test_the_note_on_frozen_batch_norm_names_the_key_that_stops_it(by_recipe):
 def test_the_unused_layers_of_a_published_network_get_no_note_on_batch_norm(
     vsodpipe, source, monkeypatch
 ):
-    monkeypatch.setattr(loop, "train_epochs", lambda *arguments: sys.exit(0))
+    monkeypatch.setattr(train_job, "start_stage", lambda *arguments: sys.exit(0))
     settings = ["--set=data.source=files", "--set=network.width=2"]
     _, _, err = vsodpipe("train", "smcf", "--manifest", source.file, "--stage", "debug", *settings)
     assert "an epoch has" in err and "batch norm" not in err

@@ -27,13 +27,12 @@ from vsodpipe.models.networks._objects import training_cache
 from vsodpipe.models.networks._objects.mask_corruption import EncodedImage, Example
 from vsodpipe.models.recipe import Stage
 from vsodpipe.stream.transforms import clip_tensors as transforms
-from vsodpipe.train import epoch_loop
+from vsodpipe.train import epoch_loop, step
+from vsodpipe.train import state as train_state
 from vsodpipe.train.a2s.relabel import RefinedLabels
-from vsodpipe.train.inputs import stage_data as train_data
-from vsodpipe.train.optimisation import state as train_state
-from vsodpipe.train.optimisation.state import TrainState
-from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.settings import Job, Position
+from vsodpipe.train.state import TrainState
 
 
 def host_batch(stage: Stage, sampling: models.Sampling) -> dict[str, Any]:
@@ -129,7 +128,7 @@ def test_the_loss_of_own_networks_does_not_wait(criterion: contract.Loss | None)
         batch = host_batch(stage, "frame")
         transforms._compute_scale_and_shift(stage.data.mean, stage.data.std, 1, GPU)
         with watched():
-            sample = train_data.move_to_device(batch, GPU, "ianet", stage.data)
+            sample = step.move_to_device(batch, GPU, "ianet", stage.data)
         logits = torch.rand(2, 1, 4, 4, device=GPU)
         with watched():
             assert model.loss(logits, sample).device == GPU  # type: ignore[arg-type]

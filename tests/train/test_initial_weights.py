@@ -11,8 +11,7 @@ from helpers.small_job import NETWORK
 from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.models import checkpoint, recipe
-from vsodpipe.train import initial_weights
-from vsodpipe.train.outputs import continuing, run_provenance
+from vsodpipe.train import continuing, initial_weights, run_provenance
 from vsodpipe.train.settings import Job
 
 
@@ -50,7 +49,7 @@ def test_init_names_the_earlier_stages_in_order_or_the_stage_itself(make_job, fi
             start_from(*wrong)
     best = wide.with_name("wide-best.pt")
     best.write_bytes(wide.read_bytes())
-    assert run_provenance.locate_initial_weights(make_job("wide", init=[tmp_path])) == [best]
+    assert initial_weights.locate_initial_weights(make_job("wide", init=[tmp_path])) == [best]
     best.unlink()
     wide.unlink()
     assert start_from(tmp_path) == [1, 2]

@@ -18,7 +18,6 @@ from vsodpipe.io import torch_file
 from vsodpipe.models import checkpoint
 from vsodpipe.runtime import locks, signals
 from vsodpipe.train import epoch_loop, validate
-from vsodpipe.train import loop as train_loop
 
 NETWORK = """
 import os
@@ -178,7 +177,7 @@ def test_fp32_asks_for_exact_convolutions(train, monkeypatch, precision, tf32):
         asked.add(tf32)
         return nullcontext()
 
-    monkeypatch.setattr(train_loop.devices, "convolution_precision", note)
+    monkeypatch.setattr(train_job.devices, "convolution_precision", note)
     train("--run", "run", "--set", f"precision={precision}", "--set", "epochs=1")
     assert asked == {tf32}
 
@@ -194,7 +193,7 @@ def test_what_never_fits_gets_a_remedy(train, monkeypatch):
     def fail(*arguments):
         raise torch.OutOfMemoryError("CUDA out of memory.")
 
-    monkeypatch.setattr(train_loop.TrainState, "optimizer_step", fail)
+    monkeypatch.setattr(train_job.TrainState, "optimizer_step", fail)
     assert "out of memory on cpu. Free the device" in train("--run", "run", code=1)
 
 
@@ -245,7 +244,7 @@ def test_frames_shared_with_the_training_are_noticed(
     train, vsodpipe, source, monkeypatch, copied, words, is_deferred
 ):
     if is_deferred:
-        monkeypatch.setattr("vsodpipe.train.inputs.leaks.MAX_FRAMES_AT_START", 0)
+        monkeypatch.setattr("vsodpipe.train.leaks.MAX_FRAMES_AT_START", 0)
     root = Path(source.root)
     for number, frame in enumerate(copied):  # under other names
         target = root / f"TINY_test/dice/RGB/{number:05d}.jpg"

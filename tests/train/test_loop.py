@@ -25,13 +25,17 @@ from vsodpipe.models import checkpoint
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import epoch_loop, validate
-from vsodpipe.train import loop as train_loop
-from vsodpipe.train.inputs import stage_data as train_data
-from vsodpipe.train.optimisation import micro_batches
-from vsodpipe.train.optimisation import state as train_state
-from vsodpipe.train.outputs import loggers, run_folder
-from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train import (
+    epoch_loop,
+    logs,
+    run_folder,
+    step,
+    validate,
+)
+from vsodpipe.train import job as train_job
+from vsodpipe.train import stage_data as train_data
+from vsodpipe.train import state as train_state
+from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.settings import Job
 
 Run = Callable[..., tuple[int, str, str]]
@@ -87,7 +91,7 @@ def test_a_run_killed_at_any_step_continues_exactly(
 ) -> None:
     """Losses, weights, averages, optimiser and best score are equal, also with other workers."""
     monkeypatch.setattr(epoch_loop, "SAVE_SECONDS", 0.0)
-    whole = train_loop.train(job(source, tmp_path / "whole", *EVERYTHING), QUIET)
+    whole = train_job.train(job(source, tmp_path / "whole", *EVERYTHING), QUIET)
     real, real_scores = epoch_loop.train_step, validate.compute_metrics
     for kill in (0, 1, 3, 4):  # steps; the first validation is at step 4
         taken: list[int] = []
@@ -107,12 +111,12 @@ def test_a_run_killed_at_any_step_continues_exactly(
         monkeypatch.setattr(validate, "compute_metrics", scores)
         run = tmp_path / f"killed{kill}"
         with pytest.raises(KeyboardInterrupt):
-            train_loop.train(job(source, run, *EVERYTHING), QUIET)
+            train_job.train(job(source, run, *EVERYTHING), QUIET)
         monkeypatch.setattr(epoch_loop, "train_step", real)
         monkeypatch.setattr(validate, "compute_metrics", real_scores)
         found = run_folder.read_saved_stages(run, "plainnet", source)
         again = replace(job(source, run), stages=found, workers=2 if kill == 1 else 0)
-        last = train_loop.train(again, QUIET, resume=True)
+        last = train_job.train(again, QUIET, resume=True)
         assert losses(run) == losses(tmp_path / "whole")
         assert [r.get("proxy") for r in rows(run)] == [
             r.get("proxy") for r in rows(tmp_path / "whole")
@@ -134,15 +138,15 @@ def test_a_run_in_use_is_not_continued(
     def step(*given: Any) -> float:
         before = (run / "checkpoints/last.pt").read_bytes()
         with pytest.raises(UsageError, match="run: process [0-9]+ is training in it"):
-            train_loop.train(second, QUIET, resume=True)
+            train_job.train(second, QUIET, resume=True)
         told.append((run / "checkpoints/last.pt").read_bytes() == before)
         monkeypatch.setattr(epoch_loop, "train_step", real)
         return real(*given)
 
     monkeypatch.setattr(epoch_loop, "train_step", step)
-    train_loop.train(job(source, run), QUIET)
+    train_job.train(job(source, run), QUIET)
     assert told == [True] and len(losses(run)) == 4
-    train_loop.train(second, QUIET, resume=True)  # finished, and free again
+    train_job.train(second, QUIET, resume=True)  # finished, and free again
 
 
 @pytest.mark.slow
@@ -158,7 +162,7 @@ def test_a_checkpoint_within_an_epoch_is_complete(
         real(file, *given)
 
     monkeypatch.setattr(checkpoint, "save", save)
-    train_loop.train(job(source, tmp_path / "run", "ema=0.9", "epochs=1"), QUIET)
+    train_job.train(job(source, tmp_path / "run", "ema=0.9", "epochs=1"), QUIET)
     assert [s["position"] for s in saved] == [
         {"stage": 0, "epoch": 0, "step": 0},
         {"stage": 0, "epoch": 0, "step": 1},
@@ -171,13 +175,13 @@ def test_a_checkpoint_within_an_epoch_is_complete(
 def test_accumulated_parts_equal_the_whole_batch(
     source: Source, tmp_path: Path, device: str
 ) -> None:
-    one = train_loop.train(job(source, tmp_path / "one", device=device), QUIET)
-    two = train_loop.train(job(source, tmp_path / "two", "accumulate=2", device=device), QUIET)
+    one = train_job.train(job(source, tmp_path / "one", device=device), QUIET)
+    two = train_job.train(job(source, tmp_path / "two", "accumulate=2", device=device), QUIET)
     assert losses(tmp_path / "two") == pytest.approx(losses(tmp_path / "one"), abs=1e-6)
     for key, value in weights(one).items():
         assert torch.allclose(value, weights(two)[key], atol=1e-5)
     batch = {"key": ["a", "b", "c"], "gt": torch.arange(3)}
-    found = micro_batches.split_batch(batch, 2)
+    found = step.split_batch(batch, 2)
     assert [part["key"] for part in found] == [["a", "b"], ["c"]]
 
 
@@ -194,8 +198,8 @@ def test_a_run_delivers_the_averaged_weights(source: Source, tmp_path: Path, dev
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(epoch_loop, "train_step", step)
-        last = train_loop.train(plain, QUIET)
-    averaged = train_loop.train(
+        last = train_job.train(plain, QUIET)
+    averaged = train_job.train(
         job(source, tmp_path / "b", "epochs=1", "ema=0.5", device=device), QUIET
     )
     for key, value in weights(averaged).items():
@@ -216,7 +220,7 @@ def test_best_weights_by_the_recipes_rule(
     reporter = Reporter(quiet=True)
     reporter.say = said.append  # type: ignore[method-assign]
     rule = ("validate.split=TINY_test", f"validate.metric={metric}", "epochs=7", "validate.every=2")
-    train_loop.train(job(source, tmp_path / "r", *rule, device=device), reporter)
+    train_job.train(job(source, tmp_path / "r", *rule, device=device), reporter)
     proxies = [(r["epoch"], r["proxy"][metric]) for r in rows(tmp_path / "r") if "proxy" in r]
     assert proxies == [(1, 0.3), (3, 0.1), (5, 0.5), (6, 0.4)], (
         "expected every second epoch and the last"
@@ -233,7 +237,7 @@ def test_best_weights_by_the_recipes_rule(
 
 @pytest.mark.slow
 def test_scores_are_those_of_the_maps(source: Source, tmp_path: Path, vsodpipe: Run) -> None:
-    last = train_loop.train(job(source, tmp_path / "run", "validate.split=TINY_test"), QUIET)
+    last = train_job.train(job(source, tmp_path / "run", "validate.split=TINY_test"), QUIET)
     found = rows(tmp_path / "run")[-1]["proxy"]
     made = ("--checkpoint", last, "--manifest", source.file, "--out", tmp_path / "maps")
     assert vsodpipe("test", "plainnet", *made)[0] == 0
@@ -256,7 +260,7 @@ def test_held_out_videos_are_not_trained_on(source: Source, tmp_path: Path, devi
     out = [video.name for split in data.validation for video in split.videos]
     assert sorted(kept + out) == ["ball", "cube"] and len(out) == 1
     assert [v.name for v in train_data.select_data(stage, source).validation[0].videos] == out
-    train_loop.train(job(source, tmp_path / "r", *held, device=device), QUIET)
+    train_job.train(job(source, tmp_path / "r", *held, device=device), QUIET)
     note = json.loads((tmp_path / "r/run.json").read_text())
     assert note["best_chosen_on"] == {"debug": {"TINY_train": out}}
     with pytest.raises(UsageError, match="Did you mean TINY_test"):
@@ -276,7 +280,7 @@ def test_stages_pass_weights_on_through_a_function_of_the_model(
 ) -> None:
     still = ("optim.lr=1e-12", "optim.min_lr=0", "epochs=1")
     run = job(source, tmp_path / "r", *still, names=("debug", "other", "wide"), device=device)
-    last = weights(train_loop.train(run, QUIET))
+    last = weights(train_job.train(run, QUIET))
     first, second = (weights(tmp_path / f"r/checkpoints/{n}.pt") for n in ("debug", "other"))
     assert not torch.equal(first["body.weight"], second["body.weight"]), (
         "another key must start over"
@@ -289,10 +293,10 @@ def test_stages_pass_weights_on_through_a_function_of_the_model(
     alone = job(
         source, tmp_path / "s", *still, names=("wide",), init=(tmp_path / "r",), device=device
     )
-    again = weights(train_loop.train(alone, QUIET))
+    again = weights(train_job.train(alone, QUIET))
     assert torch.allclose(again["body.weight"], last["body.weight"])
     with pytest.raises(UsageError, match="Did you mean widen"):
-        train_loop.train(
+        train_job.train(
             job(source, tmp_path / "t", "transfer=wden", names=("wide",), device=device), QUIET
         )
     assert not (tmp_path / "t").exists()
@@ -304,7 +308,7 @@ def test_a_resumed_chain_also_passes_weights_on(
 ) -> None:
     """Killed in the first step of the third stage, when last.pt is still from the second."""
     names = ("debug", "other", "wide")
-    whole = train_loop.train(job(source, tmp_path / "whole", "epochs=1", names=names), QUIET)
+    whole = train_job.train(job(source, tmp_path / "whole", "epochs=1", names=names), QUIET)
     real = epoch_loop.train_step
 
     def step(job: Any, state: Any, *given: Any) -> float:
@@ -315,10 +319,10 @@ def test_a_resumed_chain_also_passes_weights_on(
     monkeypatch.setattr(epoch_loop, "train_step", step)
     run = tmp_path / "run"
     with pytest.raises(KeyboardInterrupt):
-        train_loop.train(job(source, run, "epochs=1", names=names), QUIET)
+        train_job.train(job(source, run, "epochs=1", names=names), QUIET)
     monkeypatch.setattr(epoch_loop, "train_step", real)
     again = replace(job(source, run), stages=run_folder.read_saved_stages(run, "plainnet", source))
-    assert equal(weights(train_loop.train(again, QUIET, resume=True)), weights(whole))
+    assert equal(weights(train_job.train(again, QUIET, resume=True)), weights(whole))
 
 
 @pytest.mark.slow
@@ -328,7 +332,7 @@ def test_the_batch_of_a_nan_loss_is_saved(
     module = models.load("plainnet")
     monkeypatch.setattr(module, "loss", lambda logits, *_: logits["saliency"].sum() * torch.inf)
     with pytest.raises(VsodpipeError, match="the loss is .*inf for TINY_train/.*bad_batch.json"):
-        train_loop.train(job(source, tmp_path / "r", device=device), QUIET)
+        train_job.train(job(source, tmp_path / "r", device=device), QUIET)
     note = json.loads((tmp_path / "r/bad_batch.json").read_text())
     assert len(note["keys"]) == 4 and note["keys"][0].startswith("TINY_train/")
     assert (note["stage"], note["epoch"], note["step"]) == ("debug", 0, 0)
@@ -364,7 +368,7 @@ def test_the_remedy_for_a_nan_loss(
         module, "loss", lambda *given: real(*given) * (torch.nan if next(calls) == bad else 1)
     )
     with pytest.raises(VsodpipeError, match=remedy):
-        train_loop.train(job(source, tmp_path / "r", f"precision={precision}"), QUIET)
+        train_job.train(job(source, tmp_path / "r", f"precision={precision}"), QUIET)
 
 
 @pytest.mark.slow
@@ -379,7 +383,7 @@ def test_a_save_waits_for_the_loss_of_the_last_step(
         module, "loss", lambda *given: real(*given) * (torch.nan if next(calls) == 2 else 1)
     )
     with pytest.raises(VsodpipeError, match="the loss is nan for TINY_train"):
-        train_loop.train(job(source, tmp_path / "r", device=device), QUIET)
+        train_job.train(job(source, tmp_path / "r", device=device), QUIET)
     note = json.loads((tmp_path / "r/bad_batch.json").read_text())
     assert (note["epoch"], note["step"]) == (1, 0) and next(calls) == 3, (
         "a step was taken after the error"
@@ -398,7 +402,7 @@ def test_nan_weights_are_not_saved(
     module = models.load("plainnet")
     monkeypatch.setattr(module, "loss", lambda logits, *_: (0 * logits["saliency"]).sum().sqrt())
     with pytest.raises(VsodpipeError, match="weights became NaN or infinite.*lower learning rate"):
-        train_loop.train(
+        train_job.train(
             job(source, tmp_path / "r", "epochs=1", "steps_per_epoch=1", device=device), QUIET
         )
     assert all(bool(value.isfinite().all()) for value in weights(tmp_path / "r").values())
@@ -418,9 +422,9 @@ def test_an_objective_replaces_forward_and_loss(
         return (epoch + 1) * logits.square().mean()
 
     monkeypatch.setattr(models.load("plainnet"), "objective", objective, raising=False)
-    train_loop.train(job(source, tmp_path / "a", device=device), QUIET)
+    train_job.train(job(source, tmp_path / "a", device=device), QUIET)
     first = list(seen)
-    train_loop.train(job(source, tmp_path / "b", device=device), QUIET)
+    train_job.train(job(source, tmp_path / "b", device=device), QUIET)
     assert [epoch for epoch, _ in first] == [0, 0, 1, 1] and len({d for _, d in first}) == 4
     assert seen[4:] == first, "random numbers are not reproducible"
 
@@ -431,8 +435,8 @@ def test_loss_weights_clipping_and_unknown_heads(
 ) -> None:
     one = ("epochs=1", "steps_per_epoch=1", "optim.kind=sgd", "optim.momentum=0")
     free = ("optim.weight_decay=0", "optim.lr=1", "optim.clip_norm=0")
-    train_loop.train(job(source, tmp_path / "a", *one, device=device), QUIET)
-    train_loop.train(
+    train_job.train(job(source, tmp_path / "a", *one, device=device), QUIET)
+    train_job.train(
         job(source, tmp_path / "b", *one, "loss_weights.saliency=2", device=device), QUIET
     )
     assert losses(tmp_path / "b")[0] == pytest.approx(2 * losses(tmp_path / "a")[0])
@@ -440,11 +444,11 @@ def test_loss_weights_clipping_and_unknown_heads(
     start = models.load("plainnet").build(cut.stages[0].network)
     torch.manual_seed(0)
     start = models.load("plainnet").build(cut.stages[0].network)
-    moved = weights(train_loop.train(cut, QUIET))
+    moved = weights(train_job.train(cut, QUIET))
     most = max(float((moved[k] - v).abs().max()) for k, v in start.state_dict().items())
     assert most == pytest.approx(1e-4, rel=1e-2)
     with pytest.raises(UsageError, match="Did you mean loss_weights.saliency"):
-        train_loop.train(
+        train_job.train(
             job(source, tmp_path / "d", "loss_weights.salience=2", device=device), QUIET
         )
 
@@ -482,7 +486,7 @@ def test_curves_and_images_go_to_the_loggers(
     names = ("debug", "other")
     split = "validate.split=TINY_test"
     run = job(source, tmp_path / "r", split, names=names, logs=("wandb", "mlflow"), device=device)
-    train_loop.train(run, QUIET)
+    train_job.train(run, QUIET)
     count = {name: sum(n == name for n, _ in calls) for name, _ in calls}
     assert count["mlflow.log_metrics"] == 8 + 4 and count["mlflow.log_image"] == 4 * 2
     assert count["wandb.log"] == 12 + 8 and count["wandb.finish"] == count["mlflow.end_run"] == 1
@@ -511,8 +515,8 @@ def test_logged_runs_and_images_have_names_that_the_services_accept(
     images = ["t/ball", "t/surf (1)", "t/surf [1]", "t/\u00e9t\u00e9", "t/ball"]
     for folder in ("a/first", "b/first", "b/first"):
         (tmp_path / folder).mkdir(parents=True, exist_ok=True)
-        with loggers.open_loggers(["wandb", "mlflow"], tmp_path / folder, {}) as logs:
-            for log, name in itertools.product(logs, images):
+        with logs.open_loggers(["wandb", "mlflow"], tmp_path / folder, {}) as loggers:
+            for log, name in itertools.product(loggers, images):
                 log.log_image(0, name, np.zeros((4, 12, 3), np.uint8))
     started = [named for name, (_, named) in calls if name == "wandb.init"]
     ids = [named["id"] for named in started]
@@ -535,7 +539,7 @@ def test_tensorboard_reads_what_was_written(tmp_path: Path) -> None:
     pytest.importorskip("tensorboard")
     from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
-    with loggers.open_loggers(["tensorboard"], tmp_path, {}) as (log,):
+    with logs.open_loggers(["tensorboard"], tmp_path, {}) as (log,):
         log.log_scalars(3, {"loss": 0.5})
         log.log_image(3, "TINY_train/ball", np.zeros((4, 12, 3), np.uint8))
     assert log._writer.all_writers is None, "it is not closed, so the last events may be missing"
@@ -550,10 +554,10 @@ def test_missing_loggers_are_named(source: Source, tmp_path: Path) -> None:
     with pytest.raises(UsageError, match=r"pip install 'vsodpipe\[wandb\]'"):
         with pytest.MonkeyPatch.context() as patch:
             patch.setitem(sys.modules, "wandb", None)
-            train_loop.train(job(source, tmp_path / "r", logs=("wandb",)), QUIET)
+            train_job.train(job(source, tmp_path / "r", logs=("wandb",)), QUIET)
     assert not (tmp_path / "r").exists()
     with pytest.raises(UsageError, match="Did you mean mlflow"):
-        loggers.check_installed(["mlfow"])
+        logs.check_installed(["mlfow"])
 
 
 def test_batch_norm_over_processes_needs_a_gpu() -> None:
@@ -572,14 +576,14 @@ def test_compilation_is_optional(
     monkeypatch.setattr(
         torch, "compile", lambda network: compiled.append(type(network).__name__) or network
     )
-    train_loop.train(job(source, tmp_path / "r", "epochs=1", compiled=True), QUIET)
+    train_job.train(job(source, tmp_path / "r", "epochs=1", compiled=True), QUIET)
     assert compiled == ["Plain"]
 
 
 @pytest.mark.slow
 def test_a_compiled_network_trains_equally(source: Source, tmp_path: Path) -> None:
-    train_loop.train(job(source, tmp_path / "plain", "epochs=2"), QUIET)
-    train_loop.train(job(source, tmp_path / "compiled", "epochs=2", compiled=True), QUIET)
+    train_job.train(job(source, tmp_path / "plain", "epochs=2"), QUIET)
+    train_job.train(job(source, tmp_path / "compiled", "epochs=2", compiled=True), QUIET)
     assert losses(tmp_path / "compiled") == pytest.approx(losses(tmp_path / "plain"), abs=1e-5)
     plain, compiled = (
         weights(tmp_path / f"{n}/checkpoints/last.pt") for n in ("plain", "compiled")
@@ -623,7 +627,7 @@ def test_two_processes_train_as_one(source: Source, tmp_path: Path, forks: Zygot
     printed = "".join(rank.err for rank in ranks)
     assert [rank.code for rank in ranks] == [0, 0], printed
     assert printed.count("trains on TINY_train") == 1, "several processes print messages"
-    one = train_loop.train(job(source, tmp_path / "one", *settings), QUIET)
+    one = train_job.train(job(source, tmp_path / "one", *settings), QUIET)
     assert len(losses(tmp_path / "two")) == 4, "several processes write events"
     assert losses(tmp_path / "two") == pytest.approx(losses(tmp_path / "one"), abs=1e-6)
     two = weights(tmp_path / "two/checkpoints/last.pt")

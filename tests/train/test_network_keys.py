@@ -13,10 +13,10 @@ from vsodpipe import models
 from vsodpipe.errors import WeightsError
 from vsodpipe.models import recipe
 from vsodpipe.models.networks import dbsnet
-from vsodpipe.train.inputs.stage_data import apply_training_inputs
-from vsodpipe.train.optimisation import step
-from vsodpipe.train.optimisation.state import create_state
-from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train import step
+from vsodpipe.train.distributed import Distributed
+from vsodpipe.train.stage_data import apply_training_inputs
+from vsodpipe.train.state import create_state
 
 OTHER_VALUES = {"backbone": "mobilevit_xs", "group": 1, "num_frames": 2}
 """For the options whose type does not tell another value that a small batch can show."""

@@ -11,7 +11,7 @@ from vsodpipe import models
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.pack.features.add_features import ComputeResources
 from vsodpipe.train import job as train_job
-from vsodpipe.train import loop, options
+from vsodpipe.train import options
 from vsodpipe.train.options import TrainOptions
 
 NETWORK = """
@@ -31,9 +31,9 @@ def train(monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setattr(models, "_registered", {})
-    monkeypatch.setattr(loop, "train", Mock())
+    monkeypatch.setattr(train_job, "train", Mock())
     Path("pairs.py").write_text(NETWORK)
-    return loop.train
+    return train_job.train
 
 
 @pytest.fixture

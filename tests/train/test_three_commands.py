@@ -3,7 +3,7 @@
 import hashlib
 import json
 import shlex
-from contextlib import nullcontext
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,7 +19,8 @@ from vsodpipe import models
 from vsodpipe.models import choose
 from vsodpipe.models.networks import dbsnet
 from vsodpipe.runtime import hints
-from vsodpipe.train import loop
+from vsodpipe.train import job as train_job
+from vsodpipe.train.epoch_loop import start_stage
 
 COMMANDS = (
     ("flow", "DAVIS_train"),
@@ -63,14 +64,15 @@ def cached_weights(offline, tmp_path, monkeypatch):
 def test_raft_then_a_store_then_streaming(vsodpipe, cached_weights, monkeypatch, kind, stages):
     for seed, video in enumerate(["bear", "bus"]):
         write_video(Path("datasets/DAVIS_train", video), seed, 4)
-    run_stages = loop._train_remaining_stages
 
+    @contextmanager
     def run_without_files(*arguments):
         Path("datasets/DAVIS_train").rename("gone")  # so that no batch can come from them
-        run_stages(*arguments)
+        with start_stage(*arguments) as trainer:
+            yield trainer
         Path("gone").rename("datasets/DAVIS_train")
 
-    monkeypatch.setattr(loop, "_train_remaining_stages", run_without_files)
+    monkeypatch.setattr(train_job, "start_stage", run_without_files)
     printed = {}
     for words in COMMANDS:
         with fake_gpu.computing() if kind == "cuda" else nullcontext() as gpu:

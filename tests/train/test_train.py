@@ -29,11 +29,8 @@ from vsodpipe.store.stored_frames import StoredFrames
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.reading.file_reader import FileReader
 from vsodpipe.stream.sampling import lanes, order
-from vsodpipe.train import epoch_loop
-from vsodpipe.train import loop as train_loop
-from vsodpipe.train.inputs import data_hashes
-from vsodpipe.train.optimisation import micro_batches
-from vsodpipe.train.outputs import run_folder, run_provenance
+from vsodpipe.train import epoch_loop, review, run_folder, run_provenance
+from vsodpipe.train import job as train_job
 
 
 def losses(run: Path) -> list[float]:
@@ -54,7 +51,7 @@ def test_a_run_folder_records_its_origin(source: Source, tmp_path: Path) -> None
     reporter = Reporter(quiet=True)
     reporter.say = printed.append  # type: ignore[method-assign]
     run = tmp_path / "runs" / "a"
-    last = train_loop.train(job(source, run, "epochs=2"), reporter)
+    last = train_job.train(job(source, run, "epochs=2"), reporter)
     assert last == run / "checkpoints" / "last.pt" and (run / "checkpoints" / "debug.pt").is_file()
     assert len(losses(run)) == 2 * 4
     assert "packing TINY_train" in printed.pop(0) and len(printed) == 3
@@ -78,10 +75,10 @@ def test_a_run_killed_before_its_first_save_keeps_its_initial_weights(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     quiet = Reporter(quiet=True)
-    train_loop.train(job(source, tmp_path / "a", "steps_per_epoch=1"), quiet)
+    train_job.train(job(source, tmp_path / "a", "steps_per_epoch=1"), quiet)
     whole = job(source, tmp_path / "whole", "seed=3", "steps_per_epoch=2")
     whole = replace(whole, init=(tmp_path / "a",))
-    train_loop.train(whole, quiet)
+    train_job.train(whole, quiet)
 
     def killed(*_: object) -> float:
         raise KeyboardInterrupt
@@ -90,21 +87,21 @@ def test_a_run_killed_before_its_first_save_keeps_its_initial_weights(
     monkeypatch.setattr(epoch_loop, "train_step", killed)
     run = tmp_path / "run"
     with pytest.raises(KeyboardInterrupt):
-        train_loop.train(replace(whole, run=run), quiet)
+        train_job.train(replace(whole, run=run), quiet)
     monkeypatch.setattr(epoch_loop, "train_step", real)
     again = replace(job(source, run), stages=run_folder.read_saved_stages(run, NETWORK, source))
     first, *_, last = sorted((tmp_path / "datasets/TINY_train/ball/GT").iterdir())
     right = first.read_bytes()
     first.write_bytes(last.read_bytes())
     with pytest.raises(DataError, match="frames or masks of TINY_train have changed"):
-        train_loop.train(again, quiet, resume=True)
+        train_job.train(again, quiet, resume=True)
     first.write_bytes(right)
-    train_loop.train(again, quiet, resume=True)
+    train_job.train(again, quiet, resume=True)
     assert losses(run) == losses(tmp_path / "whole")
     (stage,) = again.stages
     longer = replace(again, stages=(replace(stage, epochs=stage.epochs + 2),))
     with pytest.raises(UsageError, match="recipe.toml has changed .* epochs 1 instead of 3"):
-        train_loop.train(longer, quiet, resume=True)
+        train_job.train(longer, quiet, resume=True)
 
 
 @pytest.mark.slow
@@ -120,16 +117,16 @@ def test_a_run_continues_with_the_recipe_and_the_store_that_it_began_with(
 
     with monkeypatch.context() as patched, pytest.raises(KeyboardInterrupt):
         patched.setattr(epoch_loop, "train_step", killed)
-        train_loop.train(begun, quiet)
+        train_job.train(begun, quiet)
     (stage,) = begun.stages
     faster = replace(begun, stages=(replace(stage, optim=replace(stage.optim, lr=0.5)),))
     with pytest.raises(UsageError, match="recipe.toml has changed .*: lr .* instead of 0.5"):
-        train_loop.train(faster, quiet, resume=True)
+        train_job.train(faster, quiet, resume=True)
     pack_train(source, store, size=(40, 40), force=True)
     with pytest.raises(DataError, match='TINY_train "32x32" instead of "40x40"'):
-        train_loop.train(begun, quiet, resume=True)
+        train_job.train(begun, quiet, resume=True)
     pack_train(source, store, size=(32, 32), compression="lossless", force=True)
-    train_loop.train(begun, quiet, resume=True)
+    train_job.train(begun, quiet, resume=True)
 
 
 @pytest.mark.slow
@@ -137,7 +134,7 @@ def test_a_signal_saves_and_stops_after_the_step(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     quiet = Reporter(quiet=True)
-    train_loop.train(job(source, tmp_path / "whole"), quiet)
+    train_job.train(job(source, tmp_path / "whole"), quiet)
     real = epoch_loop.train_step
 
     def signalled(*arguments: object) -> float:
@@ -149,14 +146,14 @@ def test_a_signal_saves_and_stops_after_the_step(
     before = signal.getsignal(signal.SIGTERM)
     run = tmp_path / "run"
     with pytest.raises(KeyboardInterrupt):
-        train_loop.train(job(source, run), quiet)
+        train_job.train(job(source, run), quiet)
     assert signal.getsignal(signal.SIGTERM) == before
     assert len(losses(run)) == 1
     monkeypatch.setattr(epoch_loop, "train_step", real)
     with open(run / "events.jsonl", "a") as events:
         events.write('{"stage": "debug", "epoch": 0, "step": 1, "loss": 9}\n{"stage": "deb')
     again = replace(job(source, run), stages=run_folder.read_saved_stages(run, NETWORK, source))
-    train_loop.train(again, quiet, resume=True)
+    train_job.train(again, quiet, resume=True)
     assert losses(run) == losses(tmp_path / "whole"), "rows after the last checkpoint were kept"
 
 
@@ -174,20 +171,20 @@ def test_a_signal_in_the_last_step_of_a_stage_keeps_its_checkpoint(
     monkeypatch.setattr(epoch_loop, "train_step", signalled)
     run = tmp_path / "run"
     with pytest.raises(KeyboardInterrupt):
-        train_loop.train(job(source, run, "steps_per_epoch=1"), Reporter(quiet=True))
+        train_job.train(job(source, run, "steps_per_epoch=1"), Reporter(quiet=True))
     assert (run / "checkpoints" / "debug.pt").is_file()
 
 
 @pytest.mark.slow
 def test_two_runs_never_share_a_folder(source: Source, tmp_path: Path) -> None:
     quiet = Reporter(quiet=True)
-    train_loop.train(job(source, tmp_path / "run"), quiet)
+    train_job.train(job(source, tmp_path / "run"), quiet)
     with pytest.raises(UsageError, match="Continue it with --resume"):
-        train_loop.train(job(source, tmp_path / "run"), quiet)
+        train_job.train(job(source, tmp_path / "run"), quiet)
     (tmp_path / "mine").mkdir()
     (tmp_path / "mine" / "file").write_text("x")
     with pytest.raises(UsageError, match="already exists"):
-        train_loop.train(job(source, tmp_path / "mine"), quiet)
+        train_job.train(job(source, tmp_path / "mine"), quiet)
 
 
 def test_stages_of_different_networks_cannot_follow_each_other(
@@ -196,7 +193,7 @@ def test_stages_of_different_networks_cannot_follow_each_other(
     first, other = stages()[0], stages("network.width=8")[0]
     both = replace(job(source, tmp_path / "r"), stages=(first, replace(other, name="second")))
     with pytest.raises(UsageError, match="second has another network than stage debug"):
-        train_loop.train(both, Reporter(quiet=True))
+        train_job.train(both, Reporter(quiet=True))
     assert not (tmp_path / "r").exists()
 
 
@@ -213,7 +210,7 @@ def test_a_run_that_cannot_start_leaves_nothing(
     source: Source, tmp_path: Path, key: str, words: str
 ) -> None:
     with pytest.raises(VsodpipeError, match=words):
-        train_loop.train(job(source, tmp_path / "r", key), Reporter(quiet=True))
+        train_job.train(job(source, tmp_path / "r", key), Reporter(quiet=True))
     assert not (tmp_path / "r").exists()
 
 
@@ -225,7 +222,7 @@ def test_a_damaged_frame_gives_one_line_with_any_workers(
     frame.write_bytes(frame.read_bytes()[:-50])
     with pytest.raises(DataError) as error:
         broken = replace(job(source, tmp_path / "r", "epochs=3"), workers=workers)
-        train_loop.train(broken, Reporter(quiet=True))
+        train_job.train(broken, Reporter(quiet=True))
     assert str(error.value).startswith(f"{frame}: damaged image")
     assert "\n" not in str(error.value)
 
@@ -234,7 +231,7 @@ def test_stages_pass_their_weights_on(source: Source, tmp_path: Path) -> None:
     first = stages()[0]
     second = replace(first, name="second", optim=Optim(lr=1e-12, min_lr=0, weight_decay=0))
     both = replace(job(source, tmp_path / "run"), stages=(first, second))
-    train_loop.train(both, Reporter(quiet=True))
+    train_job.train(both, Reporter(quiet=True))
     before, after = (
         weights(tmp_path / "run" / "checkpoints" / f"{name}.pt") for name in ("debug", "second")
     )
@@ -248,9 +245,9 @@ def test_stages_pass_their_weights_on(source: Source, tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_init_takes_the_weights_of_another_run(source: Source, tmp_path: Path) -> None:
     quiet = Reporter(quiet=True)
-    first = train_loop.train(job(source, tmp_path / "a"), quiet)
+    first = train_job.train(job(source, tmp_path / "a"), quiet)
     still = job(source, tmp_path / "b", "optim.lr=1e-12", "optim.min_lr=0", "seed=5")
-    second = train_loop.train(replace(still, init=(tmp_path / "a",)), quiet)
+    second = train_job.train(replace(still, init=(tmp_path / "a",)), quiet)
     key = "body.weight"
     assert torch.allclose(weights(first)[key], weights(second)[key], atol=1e-6)
 
@@ -259,7 +256,7 @@ def test_a_later_stage_needs_weights(source: Source, tmp_path: Path) -> None:
     chosen = choose_stages("dbsnet", ["finetune"], ['data.datasets=["TINY_train"]'], None)
     late = replace(job(source, tmp_path / "r"), model="dbsnet", stages=chosen)
     with pytest.raises(UsageError, match="starts from the weights of stage pretrain"):
-        train_loop.train(late, Reporter(quiet=True))
+        train_job.train(late, Reporter(quiet=True))
     assert not (tmp_path / "r").exists()
 
 
@@ -292,7 +289,7 @@ def test_a_manifest_without_the_recipes_data(source: Source, tmp_path: Path) -> 
         "To train on these: --set 'data.datasets=.\"TINY_train\".'"
     )
     with pytest.raises(DataError, match=words):
-        train_loop.train(replace(job(source, tmp_path / "r"), stages=chosen), Reporter(quiet=True))
+        train_job.train(replace(job(source, tmp_path / "r"), stages=chosen), Reporter(quiet=True))
     assert not (tmp_path / "r").exists()
 
 
@@ -301,7 +298,7 @@ def test_a_dataset_without_flow(data_root: Path, tmp_path: Path) -> None:
     made = build_manifests([], data_root, tmp_path, quiet)["tiny"]
     bare = read_manifest(write_manifest(made, tmp_path, data_root)[0])
     with pytest.raises(DataError, match="vsodpipe flow TINY_train --data .*then vsodpipe manifest"):
-        train_loop.train(job(bare, tmp_path / "r"), quiet)
+        train_job.train(job(bare, tmp_path / "r"), quiet)
 
 
 def test_a_last_frame_without_flow(data_root: Path, tmp_path: Path, source: Source) -> None:
@@ -317,14 +314,14 @@ def test_a_last_frame_without_flow(data_root: Path, tmp_path: Path, source: Sour
         source.manifest.model_copy(update={"datasets": (bare,)}), source.file, source.root
     )
     with pytest.raises(DataError, match="frame 00003 has no flow .tail none.*--tail backward"):
-        train_loop.train(job(changed, tmp_path / "r"), Reporter(quiet=True))
+        train_job.train(job(changed, tmp_path / "r"), Reporter(quiet=True))
     assert not (tmp_path / "r").exists()
 
 
 @pytest.mark.slow
 def test_resume_refuses_another_manifest_or_model(source: Source, tmp_path: Path) -> None:
     run = tmp_path / "run"
-    train_loop.train(job(source, run), Reporter(quiet=True))
+    train_job.train(job(source, run), Reporter(quiet=True))
     with pytest.raises(DataError, match="is a run of plainnet, not other"):
         run_folder.read_saved_stages(run, "other", source)
     source.file.write_text(source.file.read_text().replace('"name": "dice"', '"name": "die"'))
@@ -339,7 +336,7 @@ def test_resume_refuses_another_manifest_or_model(source: Source, tmp_path: Path
 @pytest.mark.slow
 def test_a_damaged_run_folder_is_named(source: Source, tmp_path: Path) -> None:
     run = tmp_path / "run"
-    train_loop.train(job(source, run, "steps_per_epoch=1"), Reporter(quiet=True))
+    train_job.train(job(source, run, "steps_per_epoch=1"), Reporter(quiet=True))
     for name in ("run.json", "recipe.toml"):
         whole = (run / name).read_text()
         for text in ("", "{", "[[", "{}", "[]"):
@@ -352,7 +349,7 @@ def test_a_damaged_run_folder_is_named(source: Source, tmp_path: Path) -> None:
 
 @pytest.fixture
 def saved(source: Source, tmp_path: Path) -> Path:
-    return train_loop.train(job(source, tmp_path / "run"), Reporter(quiet=True))
+    return train_job.train(job(source, tmp_path / "run"), Reporter(quiet=True))
 
 
 @pytest.mark.slow
@@ -421,9 +418,9 @@ def test_a_run_keeps_the_order_that_it_began_with(
     monkeypatch.setattr(run_provenance, "build_provenance", build_provenance)
     monkeypatch.setattr(epoch_loop, "train_step", killed)
     with pytest.raises(KeyboardInterrupt):
-        train_loop.train(begun, Reporter(quiet=True))
+        train_job.train(begun, Reporter(quiet=True))
     monkeypatch.setattr(epoch_loop, "train_step", note_frames)
-    train_loop.train(begun, Reporter(quiet=True), resume=True)
+    train_job.train(begun, Reporter(quiet=True), resume=True)
     videos = source.split("TINY_train").videos
     names = [(video.name, frame.name) for video in videos for frame in video.frames]
     blocks = np.repeat(np.arange(len(videos)), [len(video.frames) for video in videos])
@@ -451,7 +448,7 @@ def test_batch_norm_on_few_lanes_gets_a_warning(source: Source, tmp_path: Path, 
         reporter=SimpleNamespace(warn=warnings.append),
     )
     for network in (torch.nn.BatchNorm2d(1), torch.nn.Conv2d(1, 1, 1)):
-        micro_batches.warn_of_narrow_batch_norm(run, network)
+        review.warn_of_narrow_batch_norm(run, network)
     assert [line.endswith("--set data.window=8.") for line in warnings] == [True] * warns
 
 
@@ -461,7 +458,7 @@ def test_training_on_a_store_makes_no_object_for_its_frames(source, tmp_path, mo
     source = open_source(tmp_path / "t.zarr")
     monkeypatch.setattr(StoredFrames, "list_rows", None)
     begun = job(source, tmp_path / "run", "steps_per_epoch=1", "validate.split=train")
-    train_loop.train(begun, Reporter(quiet=True))
+    train_job.train(begun, Reporter(quiet=True))
     assert (begun.run / "checkpoints/best.pt").is_file()
     assert run_folder.read_saved_stages(begun.run, NETWORK, source) == begun.stages
 
@@ -477,6 +474,6 @@ def test_a_run_recognises_the_frames_of_its_store(packed):
     text = split.model_dump_json(exclude={"root", "store", "files"}, exclude_none=True)
     by_text = {"training_data_sha256": hashlib.sha256(text.encode()).hexdigest()}
     by_manifest = {"manifest_sha256": listed.sha256()}
-    for started in (data_hashes.build_hash_entries(source, stages()), by_text, by_manifest):
+    for started in (run_provenance.build_hash_entries(source, stages()), by_text, by_manifest):
         for data, is_same in ((source, True), (listed, True), (changed, False)):
-            assert data_hashes.has_same_data(started, data, stages(), True) == is_same
+            assert run_provenance.has_same_data(started, data, stages(), True) == is_same

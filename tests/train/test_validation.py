@@ -13,11 +13,11 @@ from helpers.made_frames import Made
 from vsodpipe import models
 from vsodpipe.errors import DataError
 from vsodpipe.stream.loader import Clips
+from vsodpipe.train import stage_data as train_data
 from vsodpipe.train import validate
-from vsodpipe.train.inputs import splits
-from vsodpipe.train.inputs.stage_data import select_data
-from vsodpipe.train.optimisation.state import create_state
-from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train.distributed import Distributed
+from vsodpipe.train.stage_data import select_data
+from vsodpipe.train.state import create_state
 
 
 def make_state(*changes):
@@ -38,11 +38,11 @@ def test_a_share_of_the_videos_is_held_out(source, share, count):
     videos = tuple(video.model_copy(update={"name": name}) for name in "abcdefghij")
     data = copy_split(source, ten={"videos": videos}, one={"videos": videos[:1]})
     (stage,) = small_job.stages("validate.split=train", f"validate.held_out={share}")
-    training, (validation,) = splits.split_off_validation(stage, data, ("ten",))
+    training, (validation,) = train_data._split_off_validation(stage, data, ("ten",))
     names = [video.name for video in (*training.split("ten").videos, *validation.videos)]
     assert len(validation.videos) == count and sorted(names) == [*"abcdefghij"]
     with pytest.raises(DataError, match="only one video"):
-        splits.split_off_validation(stage, data, ("one",))
+        train_data._split_off_validation(stage, data, ("one",))
 
 
 def test_data_is_selected_by_its_split(source):

@@ -15,13 +15,14 @@ from helpers.slow import slow_except
 from vsodpipe import models
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import epoch_loop, loop
-from vsodpipe.train.optimisation import multiscale
+from vsodpipe.train import epoch_loop
+from vsodpipe.train import job as train_job
+from vsodpipe.train.step import resize_batch
 
 
 def train(source, run, *changes):
     """Return the final weights of a run, and its events."""
-    last = loop.train(small_job.job(source, run, "epochs=2", *changes), Reporter(quiet=True))
+    last = train_job.train(small_job.job(source, run, "epochs=2", *changes), Reporter(quiet=True))
     events = map(json.loads, (run / "events.jsonl").read_text().splitlines())
     return checkpoint.read(last, None).state_dict, list(events)
 
@@ -81,7 +82,7 @@ def test_the_weight_in_a_manifest_gives_more_steps(source, tmp_path):
 
 def test_multi_scale_training_scales_flow_vectors():
     (stage,) = small_job.stages("data.flow=vectors")
-    flow = multiscale.resize_batch({"flow": torch.ones(1, 3, 2, 32, 32)}, (64, 96), stage)["flow"]
+    flow = resize_batch({"flow": torch.ones(1, 3, 2, 32, 32)}, (64, 96), stage)["flow"]
     assert flow.mean((0, 1, 3, 4)).tolist() == pytest.approx([3, 2])
 
 

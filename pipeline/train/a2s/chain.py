@@ -42,10 +42,12 @@ from vsodpipe.score import evaluate, match_maps, protocols
 from vsodpipe.score.results import MetricRow
 from vsodpipe.store import view
 from vsodpipe.store.settings import PackSettings
+from vsodpipe.train import run_provenance
 from vsodpipe.train.a2s import pseudo_labels
 from vsodpipe.train.a2s.chain_options import (
     Chain,
     ChainOptions,
+    TrainNetwork,
     create_or_check_run,
     find_interrupted_chain,
     parse_options,
@@ -58,9 +60,7 @@ from vsodpipe.train.a2s.chain_recipes import (
     list_training_sets,
     select_tasks,
 )
-from vsodpipe.train.one_network import train_network
 from vsodpipe.train.options import TrainOptions
-from vsodpipe.train.outputs import run_provenance
 
 NAME = "a2s-v2"
 MOCO = "moco_v2_200ep_pretrain.pth.tar"
@@ -72,7 +72,7 @@ TaskScores = dict[str, dict[str, MetricRow]]
 """Method ("pseudo labels" or "stage 2") -> dataset -> its total metrics."""
 
 
-def run(options: TrainOptions, reporter: Reporter) -> Outcome:
+def run(options: TrainOptions, reporter: Reporter, train_network: TrainNetwork) -> Outcome:
     """Train both stages, or continue a run. `Outcome.value` has the run folder and all scores.
 
     Raises Interrupted if the run can be continued, and the errors of `run_parts`.
@@ -104,7 +104,14 @@ def run(options: TrainOptions, reporter: Reporter) -> Outcome:
     if not (options.resume or options.has_explicit_stages):
         settings = _choose_default_stage(options, settings, folder, device, reporter)
     chain = Chain(
-        settings, source, folder, device, options.workers, tuple(options.log), options.cluster
+        settings,
+        source,
+        folder,
+        device,
+        options.workers,
+        train_network,
+        tuple(options.log),
+        options.cluster,
     )
     if not (options.resume or options.run) and (interrupted := find_interrupted_chain(chain)):
         options.warn_of_interrupted_run(interrupted, reporter)
@@ -251,7 +258,7 @@ def _train_stage(
         cluster=chain.cluster,
         device=chain.device,
     )
-    train_network(options, reporter)
+    chain.train_network(options, reporter)
     return checkpoint.read(run, model)
 
 

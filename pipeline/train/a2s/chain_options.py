@@ -4,6 +4,7 @@
 from which `read_options` and `find_interrupted_chain` resume a run.
 """
 
+from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -12,8 +13,13 @@ from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io import derived
 from vsodpipe.io.files import read_bytes, write_bytes
 from vsodpipe.manifest.schema import Source
+from vsodpipe.runtime.outcome import Outcome
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.train import continuing, run_folder
 from vsodpipe.train.options import TrainOptions
-from vsodpipe.train.outputs import continuing, run_folder
+
+TrainNetwork = Callable[[TrainOptions, Reporter], Outcome]
+"""`job.run`, which starts a chain and also trains each of its networks."""
 
 
 @dataclass(frozen=True)
@@ -39,6 +45,7 @@ class Chain:
     run: Path
     device: str
     workers: int | None
+    train_network: TrainNetwork
     logs: tuple[str, ...] = ()
     cluster: str | None = None
     """Where the stages pack their stores and compute features."""

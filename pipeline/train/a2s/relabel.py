@@ -14,7 +14,7 @@ from torch import Tensor
 from torch.nn import functional as F
 
 from vsodpipe.runtime.devices import copy_to_device
-from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train.distributed import Distributed
 
 LABEL_SCALE = 0.6
 """The published code scales predictions by this before it truncates them to 8 bits."""

@@ -28,14 +28,12 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream.loader import Clips
-from vsodpipe.train import epoch_loop
-from vsodpipe.train import loop as train_loop
+from vsodpipe.train import epoch_loop, review, run_provenance, step
+from vsodpipe.train import job as train_job
+from vsodpipe.train import stage_data as train_data
 from vsodpipe.train.a2s import chain as a2s_chain
 from vsodpipe.train.a2s import chain_options
-from vsodpipe.train.inputs import data_report
-from vsodpipe.train.inputs import stage_data as train_data
-from vsodpipe.train.outputs import run_provenance
-from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train.packing import pack_missing_stores
 from vsodpipe.train.settings import Job
 
 Run = Callable[..., tuple[int, str, str]]
@@ -91,7 +89,7 @@ def sample(source: Source, stage: Stage) -> dict[str, torch.Tensor]:
     readers = [open_reader(source, name, stage.data.source) for name in stage.data.datasets]
     clips = Clips(readers, stage)
     batch = clips.batch([(0, 0, number) for number in range(len(clips.anchors))])
-    return train_data.move_to_device(batch, torch.device("cpu"), "midnet", stage.data)
+    return step.move_to_device(batch, torch.device("cpu"), "midnet", stage.data)
 
 
 # ---- second pictures
@@ -129,7 +127,7 @@ def test_a_missing_second_image_is_zero(mini: Source, quiet: Reporter) -> None:
         assert found["thermal"][3:].mean() > 0.3 and not found["thermal"][:3].any()
         assert not found["flow"].any()
     chosen = train_data.select_data(stage, mini)
-    assert data_report.describe_data(stage, chosen)[0].split("; ")[1:4] == [
+    assert review.describe_data(stage, chosen)[0].split("; ")[1:4] == [
         "depth for the loss: RGBD-TR_train",
         "flow for the loss: none",
         "thermal for the loss: VT5000_train",
@@ -150,9 +148,8 @@ def test_stage_1_needs_no_ground_truth(tmp_path: Path, quiet: Reporter) -> None:
     assert not stage.data.labels and stage.data.aux_inputs == ("depth",)
     job = Job("a2s", source, (stage,), tmp_path / "run", "cpu", 0)
     small = replace(stage, data=replace(stage.data, size=(32, 32)), batch=1)
-    clips = train_data.open_clips(
-        small, train_data.select_data(small, source), job, Distributed(), quiet
-    )
+    data = train_data.select_data(small, source)
+    clips = train_data.open_clips(job, data, pack_missing_stores(job, data, quiet))
     batch = clips.batch([(0, 0, 0)])
     assert len(clips) == 3 and "gt" not in batch and batch["depth"].shape[-3:] == (3, 32, 32)
     with pytest.raises(DataError, match="no frame has ground truth"):
@@ -234,7 +231,7 @@ def test_a_chain_that_was_killed_continues(
     options = chain_options.ChainOptions("t", "debug", assignments)
 
     def chain(name: str) -> chain_options.Chain:
-        return chain_options.Chain(options, mini, tmp_path / name, "cpu", 0)
+        return chain_options.Chain(options, mini, tmp_path / name, "cpu", 0, train_job.run)
 
     whole = a2s_chain.run_parts(chain("whole"), quiet)
     video, calls = manifest_maps._predict_video, []
@@ -439,7 +436,7 @@ def test_hints_can_be_pasted(
 @pytest.fixture
 def start(mini: Source, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch) -> Run:
     """Starts a chain, which is interrupted when stage 1 begins to train."""
-    monkeypatch.setattr(train_loop, "train", Mock(side_effect=KeyboardInterrupt))
+    monkeypatch.setattr(train_job, "train", Mock(side_effect=KeyboardInterrupt))
     return lambda *words: vsodpipe("train", "a2s-v2", "--manifest", mini.file, *words)
 
 
@@ -447,7 +444,7 @@ def test_the_options_of_a_chain_reach_stage_1(start: Run, tmp_path: Path) -> Non
     Path("moco.pth").touch()
     options = ("--backbone-weights", "moco.pth", "--workers", 5, "--log", "wandb")
     assert start("--task", "cd", *options, "--cluster", "local:2", "--set", "epochs=3")[0] == 130
-    job = train_loop.train.call_args.args[0]
+    job = train_job.train.call_args.args[0]
     (stage,) = job.stages
     assert (job.workers, job.logs, job.compute.cluster) == (5, ("wandb",), "local:2")
     assert (stage.name, stage.epochs, stage.data.labels) == ("cdot", 3, False)
@@ -461,7 +458,7 @@ def test_the_options_of_a_chain_reach_stage_1(start: Run, tmp_path: Path) -> Non
 def test_a_chain_keeps_its_default_stage(start: Run, words: tuple[str, ...], stage: str) -> None:
     for _ in range(2):
         assert start("--task", "d", "--run", "run", *words)[0] == 130
-        assert train_loop.train.call_args.args[0].stages[0].name == stage
+        assert train_job.train.call_args.args[0].stages[0].name == stage
 
 
 @pytest.mark.slow
@@ -478,7 +475,7 @@ def test_a_chain_needs_its_own_folder_and_one_process(
 ) -> None:
     assert "already exists" in start("--task", "d", "--run", "datasets")[2]
     start("--task", "d", "--run", "run")
-    train_loop.train.side_effect = DataError("bad frame")
+    train_job.train.side_effect = DataError("bad frame")
     assert start("--resume", "run")[0] == 2 and Path("run/chain.json").exists()
     monkeypatch.setenv("WORLD_SIZE", "2")
     assert "runs in one process" in start("--task", "d")[2]

@@ -32,7 +32,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.reading.file_reader import FileReader
-from vsodpipe.train.inputs import stage_data as train_data
+from vsodpipe.train import step
 
 Expected = dict[str, NDArray[Any]]
 SETS = {
@@ -91,9 +91,7 @@ def test_a_training_sample_as_published(
     stage = stage_of(models.stages("a2s")["cdot"], datasets=(dataset,), labels=True, source=kind)
     stage = replace(stage, augment=Augment(flip=float(flip)))
     clips = Clips([open_reader(files, dataset, kind)], stage)
-    batch = train_data.move_to_device(
-        clips.batch([(0, 0, 0)]), torch.device("cpu"), "a2s", stage.data
-    )
+    batch = step.move_to_device(clips.batch([(0, 0, 0)]), torch.device("cpu"), "a2s", stage.data)
     start = f"train/{'c' if dataset == 'DUTS_train' else 'd'}/{'flip' if flip else 'noflip'}"
     for name, key in PICTURES.items():
         if f"{start}/{name}/sample" in expected:

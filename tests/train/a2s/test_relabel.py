@@ -15,12 +15,11 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.recipe import Augment
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import epoch_loop
-from vsodpipe.train import loop as train_loop
+from vsodpipe.train import epoch_loop, run_folder
+from vsodpipe.train import job as train_job
+from vsodpipe.train import step as step_module
 from vsodpipe.train.a2s.relabel import RefinedLabels
-from vsodpipe.train.optimisation import step as step_module
-from vsodpipe.train.outputs import run_folder
-from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.settings import Job
 
 QUIET = Reporter(quiet=True)
@@ -132,7 +131,7 @@ def test_a_run_killed_among_refined_labels_continues_with_them(
         return real(model, state, batch, epoch)
 
     monkeypatch.setattr(step_module, "_compute_loss", noted)
-    whole = train_loop.train(job(source, tmp_path / "whole", *given), QUIET)
+    whole = train_job.train(job(source, tmp_path / "whole", *given), QUIET)
     monkeypatch.setattr(step_module, "_compute_loss", real)
     assert [(epoch, known) for epoch, known, _ in seen] == [
         (0, 0), (0, 0), (0, 0), (1, 0), (1, 3), (1, 6), (2, 9), (2, 9), (2, 9),
@@ -151,13 +150,13 @@ def test_a_run_killed_among_refined_labels_continues_with_them(
     monkeypatch.setattr(epoch_loop, "train_step", killed)
     begun = job(source, tmp_path / "killed", *given)
     with pytest.raises(KeyboardInterrupt):
-        train_loop.train(begun, QUIET)
+        train_job.train(begun, QUIET)
     monkeypatch.setattr(epoch_loop, "train_step", step)
     assert len(checkpoint.read(begun.last, "cornet").training["labels"]["names"]) == 3
     resumed = replace(
         begun, stages=run_folder.read_saved_stages(begun.run, "cornet", source), workers=1
     )
-    last = train_loop.train(resumed, QUIET, resume=True)
+    last = train_job.train(resumed, QUIET, resume=True)
     a, b = (checkpoint.read(file, "cornet") for file in (last, whole))
     assert equal(a.state_dict, b.state_dict) and equal(a.training, b.training)
 
@@ -173,5 +172,5 @@ def test_recipes_that_cannot_refine_labels(source: Source, tmp_path: Path) -> No
     stage = recipe.override(models.stages("a2s")["debug"], [*SMALL, "data.labels=true"])
     stage = replace(stage, relabel_from=0)
     with pytest.raises(UsageError, match="a2s does not use labels"):
-        train_loop.train(Job("a2s", source, (stage,), tmp_path / "run", "cpu", 0), QUIET)
+        train_job.train(Job("a2s", source, (stage,), tmp_path / "run", "cpu", 0), QUIET)
     assert not (tmp_path / "run").exists()

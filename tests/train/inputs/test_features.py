@@ -16,9 +16,9 @@ from helpers.stores import pack_train
 from vsodpipe import models
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.store import features
-from vsodpipe.train import loop as train_loop
-from vsodpipe.train.inputs import packing
-from vsodpipe.train.inputs import stage_data as train_data
+from vsodpipe.train import job as train_job
+from vsodpipe.train import packing
+from vsodpipe.train import stage_data as train_data
 
 NETWORK = """
 import torch
@@ -236,7 +236,9 @@ def test_a_stage_uses_a_store_only_if_it_fits(source, tmp_path, quiet):
     def name_reader(*assignments):
         stage = recipe.override(job.stages[0], assignments)
         data = train_data.select_data(stage, source)
-        (reader,) = train_data.open_clips(stage, data, job, job.ranks, quiet).readers
+        (reader,) = train_data.open_clips(
+            job, data, packing.pack_missing_stores(job, data, quiet)
+        ).readers
         return Path(reader.packing.url if reader.packing else "files").name
 
     assert name_reader() == "TINY_train.zarr"
@@ -253,7 +255,7 @@ def test_held_out_videos_of_a_store_give_no_samples(source, tmp_path, quiet):
     job = small_job.job(source, tmp_path / "run", "data.size=[32, 40]", "validate.split=train")
     pack_train(source, Path(source.root, "TINY_train.zarr"))
     data = train_data.select_data(job.stages[0], source)
-    clips = train_data.open_clips(job.stages[0], data, job, job.ranks, quiet)
+    clips = train_data.open_clips(job, data, packing.pack_missing_stores(job, data, quiet))
     batch = clips.batch([(0, 0, number) for number in range(len(clips))])
     (held_out,) = data.validation[0].videos
     assert {key[1] for key in batch["key"]} == {"ball", "cube"} - {held_out.name}
@@ -263,13 +265,13 @@ def test_held_out_videos_of_a_store_give_no_samples(source, tmp_path, quiet):
 def test_a_run_that_began_with_files_keeps_them(source, tmp_path, quiet, monkeypatch):
     monkeypatch.setattr(packing, "MAX_DISK_SHARE", 0)
     whole = small_job.job(source, tmp_path / "whole", "data.size=[32, 40]", "epochs=2")
-    expected = checkpoint.read(train_loop.train(whole, quiet), None).state_dict
+    expected = checkpoint.read(train_job.train(whole, quiet), None).state_dict
     job = small_job.job(source, tmp_path / "run", "data.size=[32, 40]", "epochs=2")
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
-        patch.setattr(train_loop, "_train_remaining_stages", interrupt)
-        train_loop.train(job, quiet)
+        patch.setattr(train_job, "start_stage", interrupt)
+        train_job.train(job, quiet)
     pack_train(source, Path(source.root, "TINY_train.zarr"))
-    resumed = checkpoint.read(train_loop.train(job, quiet, resume=True), None).state_dict
+    resumed = checkpoint.read(train_job.train(job, quiet, resume=True), None).state_dict
     torch.testing.assert_close(resumed, expected, atol=0, rtol=0)
 
 

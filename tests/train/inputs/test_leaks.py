@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from vsodpipe.train.inputs import leaks
+from vsodpipe.train import leaks
 
 
 @pytest.mark.parametrize("has_files", [True, False])

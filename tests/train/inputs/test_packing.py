@@ -9,11 +9,12 @@ import pytest
 
 from helpers import small_job, write_video
 from vsodpipe.errors import UsageError
+from vsodpipe.models.recipe import Data
 from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.resolve.names import open_source
 from vsodpipe.store.reader import Store
-from vsodpipe.train import epoch_loop, loop
-from vsodpipe.train.inputs import packing, stores
+from vsodpipe.train import epoch_loop, packing
+from vsodpipe.train.stage_data import open_clips, select_data
 
 STORE = Path("datasets/TINY_train.32x32.zarr")
 STREAMS = f"streams from {STORE}"
@@ -62,7 +63,7 @@ def test_the_store_of_the_user_is_read_but_never_changed(train, vsodpipe):
 
 @pytest.mark.slow
 def test_a_store_takes_a_quarter_of_the_free_space_at_most(train, vsodpipe, source, monkeypatch):
-    data = loop.recipe.Data(size=(32, 32))
+    data = Data(size=(32, 32))
     needed = packing.StageStore(None, source, source.split("TINY_train"), data, None).bytes
     set_free_bytes(monkeypatch, 4 * needed - 1)
     err = train()
@@ -123,8 +124,14 @@ def test_a_damaged_checkpoint_names_the_last_finished_stage(train):
 def test_a_required_store_may_be_the_one_that_train_has_packed(source, tmp_path, quiet):
     for kind in ("auto", "store"):
         job = small_job.job(source, tmp_path, f"data.source={kind}")
-        (store,) = stores.open_stores(job, job.stages[0], source, ("TINY_train",), quiet)
+        store = open_store(job, quiet)
         assert store.url.endswith("TINY_train.32x32.zarr")
+
+
+def test_opening_the_data_of_a_stage_never_packs(source, tmp_path):
+    job = small_job.job(source, tmp_path / "run")
+    clips = open_clips(job, select_data(job.stages[0], source), stores={})
+    assert len(clips) and not list(Path(source.root).rglob("*.zarr"))
 
 
 def test_still_images_are_packed_without_backward_flow(tmp_path, quiet):
@@ -132,7 +139,7 @@ def test_still_images_are_packed_without_backward_flow(tmp_path, quiet):
     source = open_source(tmp_path / "stills")
     changes = ('data.inputs=["img","flow_backward"]', "data.without_flow=zero")
     job = small_job.job(source, tmp_path, *changes)
-    (store,) = stores.open_stores(job, job.stages[0], source, ("stills",), quiet)
+    store = open_store(job, quiet)
     assert set(store.arrays) == {"img", "gt"}
 
 
@@ -144,7 +151,9 @@ def correct_mask():
 
 
 def open_store(job, reporter):
-    return stores.open_stores(job, job.stages[0], job.source, ("TINY_train",), reporter)[0]
+    data = select_data(job.stages[0], job.source)
+    (store,) = packing.pack_missing_stores(job, data, reporter).values()
+    return store
 
 
 @pytest.mark.slow

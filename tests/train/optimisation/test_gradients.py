@@ -7,9 +7,9 @@ from torch import nn
 from vsodpipe import models
 from vsodpipe.models import recipe
 from vsodpipe.runtime import devices
-from vsodpipe.train.optimisation.gradients import GradientWatch
-from vsodpipe.train.optimisation.state import create_state
-from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train.distributed import Distributed
+from vsodpipe.train.review import GradientWatch
+from vsodpipe.train.state import create_state
 
 NETWORK = """
 import torch

@@ -14,7 +14,7 @@ from helpers.batches import make_debug_batch
 from vsodpipe import models
 from vsodpipe.models import checkpoint
 from vsodpipe.models.networks._timm import build_encoder
-from vsodpipe.train.optimisation.gradient_checkpointing import CheckpointedBlocks
+from vsodpipe.train.state import CheckpointedBlocks
 
 NETWORKS = [name for name in models.names() if name not in ("motion", "objects")]
 LIMITED = """

@@ -10,9 +10,9 @@ from vsodpipe.errors import UsageError
 from vsodpipe.models import optimisers, recipe
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Data, Optim, ParameterGroup, Stage
-from vsodpipe.train.optimisation import multiscale
-from vsodpipe.train.optimisation import state as train_state
-from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train import state as train_state
+from vsodpipe.train.distributed import Distributed
+from vsodpipe.train.step import choose_sizes, resize_batch
 
 
 def rates(options: Optim, total: int, per_epoch: int = 1) -> list[float]:
@@ -178,27 +178,25 @@ STAGE = Stage(name="s", network=None, data=Data(datasets=("A",), size=(352, 352)
 def test_sizes_of_a_step() -> None:
     """SMCF takes one step for each of three sizes; DPA draws one of five sizes."""
     smcf = recipe.override(STAGE, ["scales=[0.75, 1.0, 1.25]"])
-    assert multiscale.choose_sizes(smcf, 0, 0) == [(256, 256), (352, 352), (448, 448)]
+    assert choose_sizes(smcf, 0, 0) == [(256, 256), (352, 352), (448, 448)]
     keys = ["data.size=[512, 512]", "scales=[0.75, 0.8125, 0.875, 0.9375, 1]", "scale_rule=draw"]
     dpa = recipe.override(STAGE, keys)
-    drawn = [multiscale.choose_sizes(dpa, 0, step) for step in range(200)]
+    drawn = [choose_sizes(dpa, 0, step) for step in range(200)]
     assert {size for (size,) in drawn} == {(s, s) for s in (384, 416, 448, 480, 512)}
-    assert drawn == [multiscale.choose_sizes(dpa, 0, step) for step in range(200)]
-    assert drawn != [multiscale.choose_sizes(dpa, 1, step) for step in range(200)]
-    assert multiscale.choose_sizes(STAGE, 3, 4) == [(352, 352)]
+    assert drawn == [choose_sizes(dpa, 0, step) for step in range(200)]
+    assert drawn != [choose_sizes(dpa, 1, step) for step in range(200)]
+    assert choose_sizes(STAGE, 3, 4) == [(352, 352)]
 
 
 def test_filters() -> None:
     ramp = torch.arange(5.0).expand(2, 3, 1, 4, 5)
     sample = {"img": ramp, "gt": ramp, "valid": torch.ones(2, 3), "key": ["a", "b"]}
     aligned = recipe.override(STAGE, ["scale_filter=aligned", 'data.inputs=["img"]'])
-    found = multiscale.resize_batch(sample, (7, 9), aligned)
+    found = resize_batch(sample, (7, 9), aligned)
     assert torch.allclose(found["img"][1, 2, 0, 3], torch.arange(9.0) / 2)
     assert found["gt"].shape == (2, 3, 1, 7, 9) and found["valid"] is sample["valid"]
     for kind in ("bilinear", "bicubic"):
-        other = multiscale.resize_batch(
-            sample, (4, 10), recipe.override(aligned, [f"scale_filter={kind}"])
-        )
+        other = resize_batch(sample, (4, 10), recipe.override(aligned, [f"scale_filter={kind}"]))
         expected = nn.functional.interpolate(ramp.flatten(0, 1), size=(4, 10), mode=kind)
         assert torch.equal(other["img"].flatten(0, 1), expected)
 

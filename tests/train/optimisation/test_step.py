@@ -11,12 +11,12 @@ from torch import nn
 from vsodpipe import models
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.models import contract, recipe
-from vsodpipe.train.inputs.stage_data import move_to_device
-from vsodpipe.train.optimisation import micro_batches, multiscale, step
-from vsodpipe.train.optimisation import state as train_state
-from vsodpipe.train.optimisation.gradient_checkpointing import CheckpointedBlocks
-from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train import state as train_state
+from vsodpipe.train import step
+from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.settings import Position
+from vsodpipe.train.state import CheckpointedBlocks
+from vsodpipe.train.step import move_to_device
 
 JOB = SimpleNamespace(model="Noisy", ranks=Distributed())
 
@@ -83,7 +83,7 @@ def test_each_scale_takes_a_step_and_the_loss_is_their_mean(batch):
 
 @pytest.mark.parametrize("scale, size", [(1, (20, 500)), (0.5, (32, 256)), (3, (64, 1504))])
 def test_scaled_sizes_are_multiples_of_32(scale, size):
-    assert multiscale.scale_size((20, 500), scale) == size
+    assert step.scale_size((20, 500), scale) == size
 
 
 @pytest.mark.parametrize("are_probabilities", [False, True])
@@ -153,7 +153,7 @@ def test_batch_norm_on_one_sample_is_blamed_on_memory_only_after_a_retry(accumul
     state.accumulate = accumulate
     norm = nn.BatchNorm1d(3)
     with pytest.raises(error):
-        micro_batches.retry_until_it_fits(state, 2, lambda: norm(torch.ones(shape)), print)
+        step.retry_until_it_fits(state, 2, lambda: norm(torch.ones(shape)), print)
 
 
 def test_checkpointing_runs_a_block_twice_and_restores_its_method(batch):

@@ -4,7 +4,7 @@ import pytest
 import torch
 
 from helpers import fake_gpu
-from vsodpipe.train.optimisation import step
+from vsodpipe.train import step
 
 
 @pytest.mark.slow

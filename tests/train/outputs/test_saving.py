@@ -16,9 +16,14 @@ from vsodpipe.manifest.schema import Frame, Split, Video
 from vsodpipe.models import checkpoint
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import epoch_loop, loop, validate
-from vsodpipe.train.inputs import data_hashes
-from vsodpipe.train.outputs import loggers, run_folder
+from vsodpipe.train import (
+    epoch_loop,
+    logs,
+    run_folder,
+    run_provenance,
+    validate,
+)
+from vsodpipe.train import job as train_job
 from vsodpipe.train.settings import Position
 
 
@@ -44,7 +49,7 @@ def interrupted(job, quiet, monkeypatch):
 
     monkeypatch.setattr(epoch_loop, "train_step", signal_once)
     with pytest.raises(KeyboardInterrupt):
-        loop.train(job, quiet)
+        train_job.train(job, quiet)
     return job
 
 
@@ -66,10 +71,10 @@ def test_checkpoints_events_and_logs_follow_the_progress(interrupted, monkeypatc
     with job.events.open("a") as events:  # a step after the checkpoint, and half of one
         events.write('{"stage": "debug", "epoch": 1, "step": 1}\n{"sta')
     logger = Mock()
-    monkeypatch.setitem(loggers.KINDS, "wandb", lambda run, config: logger)
-    monkeypatch.setattr(loggers, "check_installed", Mock())
+    monkeypatch.setitem(logs.KINDS, "wandb", lambda run, config: logger)
+    monkeypatch.setattr(logs, "check_installed", Mock())
     monkeypatch.setenv("VSODPIPE_PROGRESS", "json")
-    loop.train(replace(job, logs=("wandb",)), Reporter(), resume=True)
+    train_job.train(replace(job, logs=("wandb",)), Reporter(), resume=True)
 
     for name, epoch in {"debug": 2, "debug-best": 1, "last": 2, "best": 1}.items():
         following = ["second"] if "debug" in name else []
@@ -96,10 +101,10 @@ def test_checkpoints_events_and_logs_follow_the_progress(interrupted, monkeypatc
 def test_a_run_saves_after_each_epoch_and_when_overdue(job, quiet, monkeypatch, seconds, expected):
     save_last = Mock()
     monkeypatch.setattr(epoch_loop, "SAVE_SECONDS", seconds)
-    monkeypatch.setattr(epoch_loop.saving, "save_last", save_last)
+    monkeypatch.setattr(run_folder, "save_last", save_last)
     stage = job.stages[0]
     stage = replace(stage, validate=replace(stage.validate, every=2))
-    loop.train(replace(job, stages=(stage,)), quiet)
+    train_job.train(replace(job, stages=(stage,)), quiet)
     assert [tuple(vars(call.args[2]).values()) for call in save_last.mock_calls] == expected
 
 
@@ -120,14 +125,14 @@ def test_a_run_does_not_resume_with_another_order_or_other_masks(interrupted, qu
     job = interrupted
     weighted = change_split(job.source, "TINY_train", weight=2)
     with pytest.raises(DataError, match="settings that affect its order"):
-        loop.train(replace(job, source=weighted), quiet, resume=True)
+        train_job.train(replace(job, source=weighted), quiet, resume=True)
     first, *_, last = sorted(Path(job.source.root).glob("TINY_train/ball/GT/*"))
     shutil.copy(first, last)
     with pytest.raises(DataError, match="frames or masks of TINY_train have changed"):
-        loop.train(job, quiet, resume=True)
+        train_job.train(job, quiet, resume=True)
     job.last.write_bytes(job.last.read_bytes()[:1000])
     with pytest.raises(WeightsError, match="best.pt keeps the best weights"):
-        loop.train(job, quiet, resume=True)
+        train_job.train(job, quiet, resume=True)
 
 
 @pytest.mark.parametrize(
@@ -137,7 +142,7 @@ def test_hashes_stay_those_that_runs_have_recorded(store, expected):
     video = Video(name="v", size=(2, 2), frames=(Frame(name="0", img="v/0.png"),))
     manifest = Mock(datasets=[Split(dataset="D", videos=(video,))])
     source = Mock(manifest=manifest, of=lambda split: Mock(store=store))
-    assert data_hashes.hash_manifest_entries(source, ())["training_data_sha256"][:16] == expected
+    assert run_provenance.hash_manifest_entries(source, ())["training_data_sha256"][:16] == expected
 
 
 @pytest.mark.parametrize("kind", ["files", "store"])
@@ -145,7 +150,7 @@ def test_hashes_depend_on_the_data_but_not_on_its_place(source, one_store, kind)
     data = source if kind == "files" else open_source(one_store / "TINY_train.zarr")
 
     def hash_with(**changes):
-        return data_hashes.hash_manifest_entries(change_split(data, "TINY_train", **changes), ())
+        return run_provenance.hash_manifest_entries(change_split(data, "TINY_train", **changes), ())
 
     assert hash_with(store="moved.zarr", files="other") == hash_with()
     assert hash_with(videos=data.split("TINY_train").videos[:1]) != hash_with()
@@ -179,7 +184,7 @@ def test_a_folder_with_contents_is_refused_before_packing(source, tmp_path, quie
     (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
     (tmp_path / file).touch()
     with pytest.raises(UsageError, match="already exists"):
-        loop.train(small_job.job(source, tmp_path / "run"), quiet)
+        train_job.train(small_job.job(source, tmp_path / "run"), quiet)
     assert (tmp_path / file).exists() and not list(tmp_path.rglob("*.zarr"))
 
 
@@ -187,7 +192,7 @@ def test_a_run_folder_that_is_filled_during_the_start_is_left_alone(job, quiet, 
     def fill_folder(*_):
         (job.run / "other").mkdir(parents=True)
 
-    monkeypatch.setattr(loop.nodes, "check_same_position", fill_folder)
+    monkeypatch.setattr(run_provenance, "check_same_position", fill_folder)
     with pytest.raises(UsageError, match="already exists"):
-        loop.train(job, quiet)
+        train_job.train(job, quiet)
     assert (job.run / "other").exists() and not job.last.exists()

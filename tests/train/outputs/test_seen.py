@@ -16,11 +16,9 @@ from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import epoch_loop
-from vsodpipe.train import loop as train_loop
-from vsodpipe.train.inputs import data_report
-from vsodpipe.train.inputs import stage_data as train_data
-from vsodpipe.train.outputs import run_provenance
+from vsodpipe.train import epoch_loop, review, run_provenance
+from vsodpipe.train import job as train_job
+from vsodpipe.train import stage_data as train_data
 
 QUIET = Reporter(quiet=True)
 
@@ -37,7 +35,7 @@ def written(root: Path, out: Path, name: str) -> Source:
 @pytest.mark.slow
 def test_videos_are_known_by_name_and_as_copies(source: Source, tmp_path: Path) -> None:
     run = tmp_path / "run"
-    train_loop.train(job(source, run, "steps_per_epoch=1"), QUIET)
+    train_job.train(job(source, run, "steps_per_epoch=1"), QUIET)
     saved = read(run)
     assert trained.find_seen_videos(saved, source, source.split("TINY_train")) == ["ball", "cube"]
     assert trained.find_seen_videos(saved, source, source.split("TINY_test")) == []
@@ -47,7 +45,7 @@ def test_videos_are_known_by_name_and_as_copies(source: Source, tmp_path: Path) 
     mine = written(root, tmp_path / "other", "mine")
     assert trained.find_seen_videos(saved, mine, mine.split("mine")) == ["first"]
     later = job(source, tmp_path / "b", "steps_per_epoch=1", 'data.datasets=["TINY_test"]')
-    train_loop.train(replace(later, init=(run,)), QUIET)
+    train_job.train(replace(later, init=(run,)), QUIET)
     assert trained.find_seen_videos(read(tmp_path / "b"), mine, mine.split("mine")) == [
         "first",
         "second",
@@ -57,7 +55,7 @@ def test_videos_are_known_by_name_and_as_copies(source: Source, tmp_path: Path) 
 @pytest.mark.slow
 def test_held_out_videos_are_not_seen(source: Source, tmp_path: Path) -> None:
     run = tmp_path / "run"
-    train_loop.train(job(source, run, "steps_per_epoch=1", "validate.split=train"), QUIET)
+    train_job.train(job(source, run, "steps_per_epoch=1", "validate.split=train"), QUIET)
     note = json.loads((run / "run.json").read_text())
     (held,) = note["best_chosen_on"]["debug"]["TINY_train"]
     (known,) = trained.find_seen_videos(read(run), source, source.split("TINY_train"))
@@ -80,14 +78,14 @@ def test_checkpoints_record_their_progress(
     run = tmp_path / "run"
     given = ("epochs=40", "steps_per_epoch=4", "validate.split=TINY_test", "validate.every=2")
     with pytest.raises(KeyboardInterrupt):
-        train_loop.train(job(source, run, *given), QUIET)
+        train_job.train(job(source, run, *given), QUIET)
     assert trained.describe_unfinished(read(run)) == "epoch 2 of 40"
     assert trained.describe_unfinished(read(run, "best")) == "epoch 2 of 40"
     monkeypatch.setattr(epoch_loop, "train_step", real)
     whole = tmp_path / "whole"
     chain = job(source, whole, "epochs=2", "steps_per_epoch=1", "validate.split=TINY_test")
     chain = replace(chain, stages=(chain.stages[0], replace(chain.stages[0], name="second")))
-    train_loop.train(chain, QUIET)
+    train_job.train(chain, QUIET)
     for name in ("last", "best", "second-best"):
         assert trained.describe_unfinished(read(whole, name)) is None
     assert trained.describe_unfinished(read(whole, "debug")) == "stage debug, before second"
@@ -95,7 +93,7 @@ def test_checkpoints_record_their_progress(
 
 def told(source: Source, *assignments: str) -> str:
     (stage,) = stages(*assignments)
-    return "\n".join(data_report.describe_data(stage, train_data.select_data(stage, source)))
+    return "\n".join(review.describe_data(stage, train_data.select_data(stage, source)))
 
 
 def test_best_weights_chosen_on_test_videos_are_reported(source: Source) -> None:
@@ -129,5 +127,5 @@ def test_flow_of_other_frames_is_not_trained_on(source: Source, tmp_path: Path) 
     first, second = sorted((tmp_path / "datasets/TINY_train/ball/RGB").iterdir())[:2]
     shutil.copy(second, first)
     with pytest.raises(DataError, match="flow of TINY_train/ball was made from other frames"):
-        train_loop.train(job(source, tmp_path / "r"), QUIET)
+        train_job.train(job(source, tmp_path / "r"), QUIET)
     assert not (tmp_path / "r").exists()

@@ -10,11 +10,14 @@ import torch
 from helpers import small_job
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.resolve import store_names
-from vsodpipe.train import loop, one_network
-from vsodpipe.train.inputs import stores
+from vsodpipe.train import (
+    checks,
+    distributed,
+    packing,
+)
+from vsodpipe.train import job as train_job
+from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.options import TrainOptions
-from vsodpipe.train.parallel import distributed, nodes
-from vsodpipe.train.parallel.distributed import Distributed
 
 
 @pytest.fixture
@@ -65,7 +68,8 @@ def test_only_errors_of_the_backend_are_communication_errors(backend):
 def test_the_failure_of_a_rank_keeps_its_exit_code(monkeypatch, rank, raised, kind):
     monkeypatch.setattr(Distributed, "gather", lambda _, own: [None, own])
     with pytest.raises(VsodpipeError, match="^rank 1 on .*: bad" if rank else "^bad") as error:
-        Distributed(rank, 2).run_on_each(Mock(side_effect=raised("bad")))
+        with Distributed(rank, 2).fail_together():
+            raise raised("bad")
     assert error.type is kind
 
 
@@ -82,8 +86,8 @@ def test_nodes_must_agree_on_recipe_data_and_position(
     job = small_job.job(source, tmp_path / "run", "data.source=files")
     job = replace(job, ranks=Distributed(0, 2))
     with pytest.raises(UsageError, match=f"rank 1 differs from rank 0 in .*: {key}"):
-        nodes.check_same_recipe(job)
-        loop.train(job, quiet)
+        checks.check_same_recipe(job)
+        train_job.train(job, quiet)
 
 
 def test_nodes_may_keep_the_backbone_weights_of_a_recipe_elsewhere(source, tmp_path):
@@ -91,7 +95,7 @@ def test_nodes_may_keep_the_backbone_weights_of_a_recipe_elsewhere(source, tmp_p
     ranks = SimpleNamespace(world=2, gather=lambda own: sent.append(own) or [own])
     for file in ("a.pth", "b.pth"):
         job = small_job.job(source, tmp_path, f"network.backbone_weights={file}")
-        nodes.check_same_recipe(replace(job, ranks=ranks))
+        checks.check_same_recipe(replace(job, ranks=ranks))
     assert sent[:2] == sent[2:] != []
 
 
@@ -106,12 +110,12 @@ def test_nodes_may_keep_the_backbone_weights_of_a_recipe_elsewhere(source, tmp_p
 )
 def test_rank_0_computes_remote_features_first(backend, monkeypatch, quiet, place, rank, expected):
     monkeypatch.setattr(store_names, "locate_stem", lambda *_: f"{place}/set")
-    monkeypatch.setattr(stores.StageStore, "find", Mock())
-    monkeypatch.setattr(stores.StageStore, "provide", backend.pack)
-    monkeypatch.setattr(stores, "add_features", backend.add_features)
+    monkeypatch.setattr(packing.StageStore, "find", Mock())
+    monkeypatch.setattr(packing.StageStore, "provide", backend.pack)
+    monkeypatch.setattr(packing, "add_features", backend.add_features)
     (stage,) = small_job.stages("data.features=true")
     job = Mock(ranks=Distributed(rank, 2))
-    stores.open_stores(job, stage, Mock(), ("set",), quiet, encoder=Mock())
+    packing.pack_missing_stores(job, Mock(stage=stage, datasets=["set"]), quiet, encoder=Mock())
     assert [name for name, _, _ in backend.method_calls] == expected
 
 
@@ -119,4 +123,4 @@ def test_rank_0_computes_remote_features_first(backend, monkeypatch, quiet, plac
 def test_a_rank_that_is_lost_at_the_start_is_explained(backend, quiet, text, kind):
     backend.all_gather_object.side_effect = RuntimeError(text)
     with pytest.raises(kind):
-        one_network.train_network(TrainOptions(model="plainnet", manifest="data.json"), quiet)
+        train_job.run(TrainOptions(model="plainnet", manifest="data.json"), quiet)

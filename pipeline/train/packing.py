@@ -1,4 +1,8 @@
-"""Find or pack the store from which a training stage reads a dataset.
+"""Find or pack the stores from which a training stage reads (`pack_missing_stores`).
+
+The recipe key `data.source` is "files", "store" (a store must exist) or "auto" (pack a store if
+none fits, and read files if packing is impossible). Cached features and backward flow exist only in
+stores.
 
 `train` packs image files into a store at the stage's input size, such as `DAVIS.352x352.zarr`, or
 into `DAVIS.exact.zarr` if the stage needs the original pixels. `StageStore.find` looks for a
@@ -10,27 +14,33 @@ import os
 import shutil
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 
 from rich import filesize
+from torch import nn
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.images import JPEG_SUFFIXES
 from vsodpipe.manifest.schema import Source, Split
-from vsodpipe.models.recipe import Data
+from vsodpipe.models.checkpoint import Checkpoint
+from vsodpipe.models.provenance import TrainingProvenance
+from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import for_stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.pack.exact import make_settings_exact
+from vsodpipe.pack.features.add_features import add_features
 from vsodpipe.pack.features.feature_index import has_features
 from vsodpipe.pack.maintenance import ledger
 from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.transaction import journal
+from vsodpipe.provenance import remedies
 from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.provenance.records import store_record
 from vsodpipe.provenance.records.store_record import parse_settings
@@ -41,14 +51,71 @@ from vsodpipe.resolve.choice import (
     needs_exact_store,
     open_dataset,
 )
+from vsodpipe.resolve.store_inputs import has_vector_files
 from vsodpipe.runtime.cores import count_cores, use_cores
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings, format_size
-from vsodpipe.train.settings import Job
+from vsodpipe.stream.reading import store_choice
+from vsodpipe.stream.reading.readers import is_zero_flow
+from vsodpipe.train import review
+from vsodpipe.train.settings import Job, StageData
 
 MAX_DISK_SHARE = 0.25
 """Fraction of the free disk space that `train` may fill with the stores of one stage."""
+
+
+def pack_missing_stores(
+    job: Job,
+    data: StageData,
+    reporter: Reporter,
+    encoder: nn.Module | None = None,
+    saved: Checkpoint | None = None,
+) -> dict[str, Store]:
+    """Return the store of each training set by its name, except for those that are read as files.
+
+    All ranks must call this together. A stage that caches features needs its frozen `encoder`.
+    `saved` is the checkpoint that the run resumes from, if any.
+    """
+    stage = data.stage
+    splits = [data.source.split(name) for name in data.datasets]
+    stores_by_name: dict[str, Store] = {}
+    # Whether to read stores or files is decided per data root.
+    for _, group in groupby(splits, lambda split: data.source.of(split).root):
+        stage_stores = [
+            StageStore(job, data.source.of(split), split, stage.data, reporter) for split in group
+        ]
+        first = stage_stores[0].source
+        if stage.data.features:
+            assert encoder is not None
+            stores = [_pack_with_features(stage_store, encoder) for stage_store in stage_stores]
+        elif stage.data.takes_backward_flow:
+            stores = list(map(_provide_both_directions, stage_stores))
+            _review_given_stores(stage_stores, stores)
+        elif stage.data.source == "files":
+            review.warn_of_unread_soft_masks(job, first, stage.data, reporter)
+            stores = []
+        elif stage.data.source == "store" or first.store:
+            stores = list(map(_require_store, stage_stores))
+            _review_given_stores(stage_stores, stores)
+        else:
+            stores = _pack_or_fall_back(job, stage, stage_stores, saved, reporter)
+        if stores:
+            names = [stage_store.split.dataset for stage_store in stage_stores]
+            stores_by_name.update(zip(names, stores, strict=True))
+    return stores_by_name
+
+
+def provide_vectors(job: Job, data: Data, split: Split, reporter: Reporter) -> None:
+    """Prepare the store from which validation reads the flow vectors of `split`.
+
+    An existing store is protected from repacking; otherwise vector files are packed. Nothing
+    happens if there is neither.
+    """
+    source = job.source.of(split)
+    vector_store = store_choice.find_vectors(source, split, data)
+    if vector_store is not None or has_vector_files(split, source.root):
+        StageStore(job, source, source.split(split.dataset), data, reporter).provide(vector_store)
 
 
 @dataclass
@@ -100,8 +167,7 @@ class StageStore:
     def provide(self, store: Store | None) -> Store:
         """Return a store that is ready for training, and claim it if other runs might repack it.
 
-        Args:
-            store: The store that `find` has found, or None to pack a store now.
+        `store` is what `find` has found, or None to pack a store now.
         """
         if store is not None and not self._needs_claim(store):
             return store
@@ -198,6 +264,106 @@ class StageStore:
             are_jpegs = all(file.lower().endswith(JPEG_SUFFIXES) for file in files)
             options["compression"] = "jpeg" if are_jpegs else "lossless"
         return PackOptions(name, size=size, flow=flow, **options).format_command()
+
+
+def _pack_or_fall_back(
+    job: Job,
+    stage: Stage,
+    stage_stores: list[StageStore],
+    saved: Checkpoint | None,
+    reporter: Reporter,
+) -> list[Store]:
+    """Find or pack all stores. If that is impossible, print the reason and return no store."""
+    ranks = job.ranks
+
+    def fall_back_to_files(reason: str) -> list[Store]:
+        reporter.say(f"stage {stage.name}: reads image files, because {reason}")
+        return []
+
+    if saved is not None and _began_with_files(saved.provenance, stage, stage_stores):
+        return fall_back_to_files("the run began with them.")
+    choices = [(stage_store, stage_store.find()) for stage_store in stage_stores]
+    for stage_store, choice in choices:
+        for candidate in choice.refused:
+            if candidate.store is None:  # it could not even be opened
+                damage = candidate.differences[0]
+                reporter.warn(f"a store of {stage_store.split.dataset} cannot be used: {damage}")
+    missing_stores = [stage_store for stage_store, choice in choices if choice.store is None]
+
+    # All ranks must read the same source, so one rank that cannot pack decides for all.
+    with ranks.fail_together():
+        local_reason = explain_why_not_packable(missing_stores)
+    reasons = [reason for reason in ranks.gather(local_reason) if reason]
+    if reasons:
+        return fall_back_to_files(reasons[0])
+
+    # Rank 0 packs first. Other ranks then find its stores, unless their node has a separate disk.
+    for is_own_turn in (ranks.is_main, not ranks.is_main):
+        with ranks.fail_together():
+            if is_own_turn:
+                stores = [stage_store.provide(choice.store) for stage_store, choice in choices]
+    return stores
+
+
+def _began_with_files(
+    provenance: TrainingProvenance, stage: Stage, stage_stores: Sequence[StageStore]
+) -> bool:
+    """Return whether a run has read one of these datasets as files, and so must go on that way."""
+    if stage.name in provenance.get("stages_from_files", ()):
+        return True
+    stored_names = provenance.get("stores", ())
+    return any(stage_store.split.dataset not in stored_names for stage_store in stage_stores)
+
+
+def _review_given_stores(stage_stores: Sequence[StageStore], stores: Sequence[Store]) -> None:
+    """Warn of what stores lack that were not packed for this stage."""
+    for stage_store, store in zip(stage_stores, stores, strict=True):
+        data = stage_store.data
+        if data.labels and data.masks == "soft" and store.may_lack_soft_masks:
+            review.report_binary_masks(
+                stage_store.source, stage_store.split, store, stage_store.reporter
+            )
+        review.warn_of_small_frames(store, data, stage_store.reporter)
+
+
+def _require_store(stage_store: StageStore) -> Store:
+    """Return an existing store of the dataset, of any frame size. Raises if there is none."""
+    choice = stage_store.find(is_required=True)
+    if stage_store.source.store and choice.refused:
+        manifest_store = choice.refused[0].store
+        if manifest_store:
+            return manifest_store  # the reader will report which array is missing
+    return stage_store.provide(
+        remedies.require_store(choice, stage_store.source, stage_store.split)
+    )
+
+
+def _provide_both_directions(stage_store: StageStore) -> Store:
+    """Return the store for a network that takes backward flow, which files lack."""
+    if stage_store.data.source == "files":
+        raise UsageError("recipe key source: backward flow needs --set data.source=store.")
+    if is_zero_flow("flow_backward", stage_store.split, stage_store.data):
+        # This dataset gets zeros as flow, so a store of its images is enough.
+        image_store = replace(stage_store, data=replace(stage_store.data, inputs=("img",)))
+        return image_store.provide(image_store.find().store)
+    return store_choice.open_both_directions(
+        stage_store.source, stage_store.split, stage_store.job.open_store
+    )
+
+
+def _pack_with_features(stage_store: StageStore, encoder: nn.Module) -> Store:
+    """Return the store with cached features; packs and computes what is missing."""
+    job = stage_store.job
+    # For a remote store, rank 0 goes first while the others wait at a barrier. On a disk, file
+    # locks order the ranks instead, which unlike a barrier have no time limit.
+    is_remote = "://" in stage_store.stem
+    if is_remote and not job.ranks.is_main:
+        job.ranks.barrier()
+    store = stage_store.provide(stage_store.find().store)
+    add_features(store, encoder, stage_store.data, job.compute, stage_store.reporter)
+    if is_remote and job.ranks.is_main:
+        job.ranks.barrier()
+    return store
 
 
 def _is_damaged(url: str) -> bool:

@@ -1,23 +1,28 @@
-"""Training state: network, optimiser, mixed precision, exponential moving average (EMA)."""
+"""Make a network ready for training (`create_state`), and hold what its steps change.
 
-from contextlib import AbstractContextManager, nullcontext
+That is the optimiser, mixed precision, the exponential moving average (EMA) of the weights, frozen
+batch norm, and gradient checkpointing.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from copy import deepcopy
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from typing import Any, cast
 
 import torch
 from torch import nn
 from torch.nn.parallel import DistributedDataParallel
+from torch.utils.checkpoint import checkpoint
 
 from vsodpipe.errors import UsageError
 from vsodpipe.models import frozen, optimisers
 from vsodpipe.models.networks._strided_convolutions import protect_layers
-from vsodpipe.models.recipe import Stage
+from vsodpipe.models.recipe import Optim, Stage
 from vsodpipe.runtime.devices import has_tf32
 from vsodpipe.train.a2s.relabel import RefinedLabels
-from vsodpipe.train.optimisation import batch_norm
-from vsodpipe.train.optimisation.gradient_checkpointing import CheckpointedBlocks
-from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train.distributed import Distributed
 
 
 @dataclass
@@ -35,7 +40,7 @@ class TrainState:
     ema_network: nn.Module | None
     """The network with the EMA of the weights, if the recipe uses one."""
     stage: Stage
-    blocks: CheckpointedBlocks
+    blocks: "CheckpointedBlocks"
     """The submodules to which gradient checkpointing applies."""
     labels: RefinedLabels | None = None
     """Predictions that replace the ground truth, if the recipe has `relabel_from`."""
@@ -149,7 +154,7 @@ def create_state(
         network = nn.SyncBatchNorm.convert_sync_batchnorm(network)
     network.to(torch_device).train()
     frozen.freeze_encoder(network)
-    batch_norm.freeze_statistics(network, stage.optim)
+    freeze_statistics(network, stage.optim)
     protect_layers(network)  # works around a bug of torch in strided convolutions on CPUs
     blocks = CheckpointedBlocks(network)
     if stage.gradient_checkpointing and not blocks:
@@ -221,3 +226,109 @@ def _set_up_precision(
     # With its cache, torch 2.9 gives no gradient to a weight that was first used under no_grad.
     autocast = torch.autocast(device.type, dtype, cache_enabled=False) if dtype else nullcontext()
     return autocast, torch.amp.GradScaler(device.type, enabled=precision == "fp16")
+
+
+def freeze_statistics(network: nn.Module, options: Optim) -> None:
+    """Put the batch norm layers of the groups with `frozen_batch_norm` into eval mode.
+
+    Freezing the weights of a module does not stop its batch norm from updating mean and variance.
+    """
+    for name, layer in find_updating_layers(network).items():
+        if optimisers.find_group(name, options).frozen_batch_norm:
+            layer.eval()
+
+
+def find_updating_layers(network: nn.Module) -> dict[str, nn.Module]:
+    """Return the normalisation layers that update running statistics, by their names."""
+    return {
+        name: layer
+        for name, layer in network.named_modules()
+        if layer.training and getattr(layer, "track_running_stats", False)
+    }
+
+
+class CheckpointedBlocks:
+    """Switches gradient checkpointing on for a network, within `with blocks.enable():`.
+
+    Blocks then keep only their inputs, and run again in the backward pass. A network names them in
+    the attribute `checkpoint_blocks`: names of submodules, in which `*` matches within one level,
+    as in `encoder.layer*.*`. `NAME:METHOD` means another method than `forward`. Blocks may be
+    nested, and must not change their inputs in place. The object is falsy if there are none.
+    """
+
+    def __init__(self, network: nn.Module) -> None:
+        methods = dict.fromkeys(_find_blocks(network))
+        self._wrappers = [(block, name, _wrap_method(block, name)) for block, name in methods]
+
+    def __bool__(self) -> bool:
+        return bool(self._wrappers)
+
+    @contextmanager
+    def enable(self) -> Iterator[None]:
+        """Replace the blocks' methods with checkpointed versions, and restore them on exit."""
+        instance_methods = [vars(block).get(name) for block, name, _ in self._wrappers]
+        for block, name, wrapper in self._wrappers:
+            setattr(block, name, wrapper)
+        try:
+            yield
+        finally:
+            for (block, name, _), method in zip(self._wrappers, instance_methods, strict=True):
+                if method is None:  # the usual case: the method comes from the class
+                    delattr(block, name)
+                else:
+                    setattr(block, name, method)
+
+
+def _find_blocks(network: nn.Module) -> Iterator[tuple[nn.Module, str]]:
+    """Yield each block with the name of its method."""
+    patterns = getattr(network, "checkpoint_blocks", ())
+    for pattern in [patterns] if isinstance(patterns, str) else patterns:
+        path, _, method = pattern.partition(":")
+        for name, module in network.named_modules():
+            if name and name.count(".") == path.count(".") and fnmatchcase(name, path):
+                yield module, method or "forward"
+
+
+def _wrap_method(block: nn.Module, name: str) -> Callable[..., Any]:
+    """Return a version of the method `name` that recomputes its activations for the gradients."""
+    method = getattr(block, name)
+
+    @torch.compiler.disable  # which cannot trace the exchange of buffers
+    def run_checkpointed(*args: Any, **kwargs: Any) -> Any:
+        if not torch.is_grad_enabled():
+            return method(*args, **kwargs)
+        return checkpoint(
+            method,
+            *args,
+            use_reentrant=False,
+            # the contexts of the first forward pass and of the recomputation
+            context_fn=lambda: (nullcontext(), _ProtectedBuffers(block)),
+            **kwargs,
+        )
+
+    return run_checkpointed
+
+
+class _ProtectedBuffers:
+    """Gives `block` copies of its buffers, so that batch norm does not count a batch twice.
+
+    Torch enters the same object once for each backward pass, which a generator would not allow.
+    """
+
+    def __init__(self, block: nn.Module) -> None:
+        self._block = block
+        self._buffers: list[tuple[nn.Module, str, torch.Tensor]] = []
+
+    def __enter__(self) -> None:
+        self._buffers = [
+            (module, name, buffer)
+            for module in self._block.modules()
+            for name, buffer in module.named_buffers(recurse=False)
+        ]
+        copies = [buffer.clone() for _, _, buffer in self._buffers]  # may run out of memory
+        for (module, name, _), copy in zip(self._buffers, copies, strict=True):
+            setattr(module, name, copy)
+
+    def __exit__(self, *_: object) -> None:
+        for module, name, buffer in self._buffers:
+            setattr(module, name, buffer)

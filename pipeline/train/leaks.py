@@ -11,7 +11,7 @@ from vsodpipe.manifest.schema import Split
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats.leaks import Leak, LeakSearch, find_named_leaks
 from vsodpipe.stats.readers import DatasetReader, open_reader
-from vsodpipe.train.stage_run import StageRun
+from vsodpipe.train.settings import StageRun
 
 MAX_FRAMES_AT_START = 5000
 """With more frames than this, the search waits until after the first epoch."""

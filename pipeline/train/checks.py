@@ -1,0 +1,156 @@
+"""What stops a training: missing or outdated inputs, nodes with other recipes, and NaN.
+
+Nothing here affects the weights, so a first reading can skip this file.
+"""
+
+import json
+import math
+from collections.abc import Sequence
+
+import torch
+
+from vsodpipe import __version__, models, record_files
+from vsodpipe.arrays import is_sparse_key
+from vsodpipe.errors import DataError, VsodpipeError, shell
+from vsodpipe.flows.records.remedy import format_flow_remedy
+from vsodpipe.io.files import shorten_location, write_bytes
+from vsodpipe.manifest import freshness, hashing
+from vsodpipe.manifest.schema import Source, Split, require_flow
+from vsodpipe.models import recipe
+from vsodpipe.models.recipe import Stage
+from vsodpipe.resolve.choice import open_dataset
+from vsodpipe.resolve.differences import Kind, StoreRequirements
+from vsodpipe.stream import loader
+from vsodpipe.stream.reading.file_reader import FileReader
+from vsodpipe.stream.reading.readers import Reader, Sample, find_sparse_maps
+from vsodpipe.train.distributed import check_agreement
+from vsodpipe.train.settings import Job, Position, StageData
+from vsodpipe.train.state import TrainState
+
+
+def check_inputs(
+    stage: Stage, source: Source, datasets: Sequence[str], validation: Sequence[Split]
+) -> None:
+    """Raise DataError if the datasets lack an array that the network or the loss reads."""
+    splits = [source.split(name) for name in datasets]
+    all_splits = [*splits, *validation]
+    aux_inputs = stage.data.aux_inputs
+    # Called only for the errors that they raise.
+    find_sparse_maps(
+        [FileReader(source, split) for split in splits], aux_inputs, optional=aux_inputs
+    )
+    find_sparse_maps([FileReader(source, split) for split in all_splits], stage.data.inputs)
+    providers_by_key = {}
+    for key in aux_inputs:
+        providers_by_key[key] = [
+            split for split in splits if FileReader(source, split).provides(key)
+        ]
+    if providers_by_key and not any(providers_by_key.values()):
+        raise DataError(
+            f"{source.file}: stage {stage.name} needs {', '.join(providers_by_key)} for its loss, "
+            f"but {', '.join(datasets)} has none. To train without: --set data.aux_inputs=[]."
+        )
+    for split in all_splits:
+        if loader.needs_flow(stage, split) or split in providers_by_key.get("flow", ()):
+            _require_flow(source.of(split), split)
+
+
+def _require_flow(source: Source, split: Split) -> None:
+    """Raise DataError if a dataset has no flow files. The error names a store with flow, if any."""
+    # Any readable store with flow is worth naming, whatever its other differences.
+    need = StoreRequirements(
+        ["flow_picture"], accepts=frozenset(Kind) - {Kind.LACKS, Kind.UNREADABLE}
+    )
+    flow_store = open_dataset(source, split, need).store if split.flow is None else None
+    if flow_store is not None:
+        store = shorten_location(flow_store.url)
+        remedy = format_flow_remedy(split.original_name, source.root, manifest=source.local_file)
+        raise DataError(
+            f"{split.dataset} has no flow files, but {store} has flow. Train on that store with "
+            f"{shell('--manifest', store)}, name it in vsodpipe manifest, or compute the files. "
+            f"{remedy}"
+        )
+    require_flow(split, source.root, source.local_file)
+
+
+def check_current(source: Source, stages: Sequence[StageData]) -> None:
+    """Raise DataError if the manifest is outdated for the data in use."""
+    names = {name for data in stages for name in data.datasets}
+    names |= {split.dataset for data in stages for split in data.validation}
+    available_names = [
+        name for name in sorted(names) if hashing.is_data_available(source, source.split(name))
+    ]
+    freshness.check_up_to_date(source, available_names)
+
+
+def check_stored_maps(
+    stage: Stage, source: Source, splits: Sequence[Split], readers: Sequence[Reader]
+) -> None:
+    """Raise DataError if a map that the stage reads exists as files, but not in the store."""
+    for reader, split in zip(readers, splits, strict=True):
+        for key in filter(is_sparse_key, (*stage.data.inputs, *stage.data.aux_inputs)):
+            if FileReader(source, split).holds(key) and not reader.holds(key):
+                command = shell("vsodpipe", "pack", source.file)
+                raise DataError(f"the store of {split.dataset} has no {key} yet. Run: {command}")
+
+
+def check_same_recipe(job: Job) -> None:
+    """Raise UsageError on all ranks unless they have the same program, network and stages."""
+    if job.ranks.world == 1:
+        return
+    program = {
+        "vsodpipe": __version__,
+        "network": job.model,
+        "SHA-256 of its file": models.code(job.model).get("sha256"),
+        "SHA-256 of its modules": models.code(job.model).get("modules_sha256"),
+        "stages": ", ".join(stage.name for stage in job.stages),
+    }
+    remedy = "Start every node with the same command, version and files."
+    check_agreement(job.ranks, "recipe", program, remedy)
+    for stage in job.stages:
+        values = recipe.to_dict(stage)
+        values["network"].pop("backbone_weights", None)  # each node may keep them elsewhere
+        check_agreement(job.ranks, f"recipe of stage {stage.name}", values, remedy)
+
+
+def check_loss(job: Job, state: TrainState, batch: Sample, position: Position, loss: float) -> None:
+    """Raise VsodpipeError for a NaN or infinite loss, and list the samples in bad_batch.json."""
+    if math.isfinite(loss):
+        return
+    stage = state.stage
+    keys = ["/".join(key) for rank_keys in job.ranks.gather(batch["key"]) for key in rank_keys]
+    file = job.run / record_files.BAD_BATCH
+    details = {
+        "stage": stage.name,
+        "epoch": position.epoch,
+        "step": position.step,
+        "loss": str(loss),
+    }
+    if job.ranks.is_main:
+        write_bytes(file, json.dumps({**details, "keys": keys}, indent=1).encode() + b"\n")
+    remedy = _propose_remedy(job, state, has_stepped=position.epoch + position.step > 0)
+    raise VsodpipeError(
+        f"stage {stage.name}: the loss is {loss} for {keys[0]} (all samples: {file}). {remedy}"
+    )
+
+
+def check_weights(job: Job, state: TrainState) -> None:
+    """Raise VsodpipeError for NaN or infinite weights, which a finite loss can cause too."""
+    finite = [value.isfinite().all() for value in state.eval_network.state_dict().values()]
+    if not torch.stack(finite).all():
+        raise VsodpipeError(
+            f"stage {state.stage.name}: the weights became NaN or infinite and are not saved. "
+            f"{_propose_remedy(job, state, has_stepped=True)}"
+        )
+
+
+def _propose_remedy(job: Job, state: TrainState, *, has_stepped: bool) -> str:
+    """Return the remedy for a NaN loss, which resuming would not fix."""
+    if not state.is_mixed_precision and not has_stepped:  # so the learning rate is not the cause
+        return "This was the first step: check these frames and the initial weights."
+    lr_option = f"--set optim.lr={state.stage.optim.lr / 3:.1g}"
+    in_fp32 = ", or with --set precision=fp32" if state.is_mixed_precision else ""
+    return (
+        f"Start again with a lower learning rate, such as {lr_option}{in_fp32}; to keep its "
+        f"weights, add --stage {state.stage.name} --init {shell(job.run)}."
+    )

@@ -1,0 +1,382 @@
+"""What a training tells the user about its data and network: notes, warnings and advice.
+
+Nothing here affects the weights, so a first reading can skip this file.
+"""
+
+import math
+from collections.abc import Callable, Sequence
+
+import torch
+from torch import nn
+
+from vsodpipe import models
+from vsodpipe.arrays import SOFT_MASKS
+from vsodpipe.datasets.masks import mask_decoding
+from vsodpipe.errors import counted, few, shell
+from vsodpipe.io.files import shorten_location
+from vsodpipe.manifest import hashing, mask_encodings
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.models import choose, data_hooks
+from vsodpipe.models.optimisers import find_group, find_group_module
+from vsodpipe.models.provenance import TrainingProvenance
+from vsodpipe.models.recipe import Data, Optim, Stage
+from vsodpipe.provenance import changes
+from vsodpipe.runtime import devices
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.store.reader import Store
+from vsodpipe.stream import loader
+from vsodpipe.stream.loader import Clips
+from vsodpipe.stream.reading.file_reader import FileReader
+from vsodpipe.stream.sampling.order import REMOTE_WINDOW
+from vsodpipe.train.run_provenance import account_for_datasets, find_changed_data
+from vsodpipe.train.settings import Job, Position, StageData, StageRun
+from vsodpipe.train.state import TrainState, find_updating_layers
+
+FEW_VIDEOS = 500
+"""Videos or still images below which a recipe that lacks some of its datasets gets a warning."""
+WATCHED_STEPS = 3
+"""Steps after which a parameter must have had a gradient; a branch may be skipped in some."""
+
+
+def warn_of_changed_sources(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
+    """Warn if something has changed from which a dataset in use was made."""
+    if job.ranks.is_main:
+        names = [name for stage_data in data for name in stage_data.datasets]
+        names += [split.dataset for stage_data in data for split in stage_data.validation]
+        changes.warn_of_changes(job.source, names, reporter.warn)
+
+
+def review_new_run(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
+    """Say what the user may want to change before the run has cost any time."""
+    report_missing_datasets(job, data, reporter)
+    warn_of_dropped_init(job, reporter.warn)
+    _propose_tf32(job, reporter)
+
+
+def report_finished_run(
+    job: Job, data: Sequence[StageData], provenance: TrainingProvenance, reporter: Reporter
+) -> None:
+    if changed := find_changed_data(job, data, provenance):
+        reporter.warn(f"frames or masks of {few(changed)} have changed since this run.")
+    reporter.say(f"{job.run} is finished. To train again, choose another run folder.")
+
+
+def announce_resuming(job: Job, start: Position, reporter: Reporter) -> None:
+    reporter.say(
+        f"{job.run}: continuing stage {job.stages[start.stage].name} at epoch "
+        f"{start.epoch + 1}, step {start.step + 1}"
+    )
+
+
+def announce_stage(run: StageRun, state: TrainState) -> None:
+    """Say what a stage trains on, and what it does that the user may not expect."""
+    job = run.job
+    stage = run.stage
+    reporter = run.reporter
+    store_names = [shorten_location(r.packing.url) for r in run.clips.readers if r.packing]
+    for line in describe_data(stage, run.data, store_names):
+        reporter.say(line)
+    is_built_in = not models.is_own(job.model)
+    note = describe_changing_statistics(state.network, stage.optim, is_built_in=is_built_in)
+    if note:
+        reporter.say(f"stage {stage.name}: {note}")
+    warn_of_narrow_batch_norm(run, state.network)
+    if job.ranks.is_main:
+        report_datasets(stage, run.data, run.clips, reporter)
+        report_masks(stage, run.clips, run.data, reporter)
+        if not is_built_in:
+            data_hooks.warn_of_unused_hooks(job.model, state.network, stage, reporter.warn)
+
+
+def warn_of_dropped_init(job: Job, warn: Callable[[str], None]) -> None:
+    """Warn if a later stage starts from scratch, and so drops weights of `--init`."""
+    restarting = [stage.name for stage in job.stages[1:] if stage.from_scratch]
+    if job.init and restarting and job.ranks.is_main:
+        warn(
+            f"--init applies to stage {job.stages[0].name}, but stage {restarting[0]} starts "
+            "again without those weights. To fine-tune all of them, run only the last stage: "
+            f"--stage {job.stages[-1].name}"
+        )
+
+
+def _propose_tf32(job: Job, reporter: Reporter) -> None:
+    """Suggest precision tf32 if the job trains in fp32 on a GPU that supports tf32."""
+    is_fp32 = any(stage.precision == "fp32" for stage in job.stages)
+    if is_fp32 and devices.has_tf32(torch.device(job.device)):
+        reporter.say(
+            "note: precision fp32 turns off the TF32 convolutions of this GPU, which PyTorch uses "
+            "by default. They are usually faster: --set precision=tf32"
+        )
+
+
+def describe_data(stage: Stage, data: StageData, stores: Sequence[str] = ()) -> list[str]:
+    """Return a line that describes the data of a stage, and a line per doubtful setting.
+
+    `stores` are the names of the stores that the stage reads.
+    """
+    lacking = (
+        f" (not in the manifest: {', '.join(data.missing_datasets)})"
+        if data.missing_datasets
+        else ""
+    )
+    facts = [f"trains on {', '.join(data.datasets)}{lacking}"]
+    if stores:
+        facts.append(f"streams from {', '.join(stores)}")
+    for key in stage.data.aux_inputs:
+        splits = [data.training.split(name) for name in data.datasets]
+        providers = [s.dataset for s in splits if FileReader(data.training, s).provides(key)]
+        facts.append(f"{key} for the loss: {', '.join(providers) or 'none'}")
+    notes = []
+    drops = stage.optim.step_epochs if stage.optim.schedule == "step" else ()
+    if max(drops, default=0) >= stage.epochs:
+        notes.append(
+            f"optim.step_epochs={list(drops)} is after its {stage.epochs} epochs, so the learning "
+            "rate will not drop there"
+        )
+    if data.validation:
+        facts.append(_describe_validation(stage, data.validation))
+    elif stage.validate.split == "val":
+        facts.append("no validation data, so no best.pt (--set validate.split=train adds it)")
+    return [f"stage {stage.name}: {note}" for note in ("; ".join(facts), *notes)]
+
+
+def report_missing_datasets(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
+    """Say if built-in stages lack datasets of their recipe; warn if little data is left."""
+    built_in = models.stages(job.model)
+    recipe_datasets: dict[str, None] = {}  # an ordered set
+    for stage in job.stages:
+        if stage.name in built_in:
+            default_datasets = built_in[stage.name].data.datasets
+            if stage.data.datasets in ((), default_datasets):  # not chosen by the user
+                recipe_datasets |= dict.fromkeys(default_datasets)
+    used_datasets = dict.fromkeys(name for stage_data in data for name in stage_data.datasets)
+    lacking = ", ".join(name for name in recipe_datasets if name not in used_datasets)
+    if not lacking:
+        return
+    if recipe_datasets.keys().isdisjoint(job.source.names()):
+        reporter.say(
+            f"note: the manifest has none of the recipe's datasets ({lacking}), so {job.model} "
+            f"trains on {', '.join(used_datasets)}"
+        )
+    video_count = sum(len(job.source.split(name).videos) for name in used_datasets)
+    cpu_stages = choose.name_cpu_stages(job.model)
+    if (
+        cpu_stages
+        and video_count < FEW_VIDEOS
+        and job.stages[0].name in models.load(job.model).CHAIN
+    ):
+        epochs = counted(sum(stage.epochs for stage in job.stages), "epoch")
+        flags = [word for name in cpu_stages for word in ("--stage", name)]
+        command = shell("vsodpipe", "train", job.model, *flags, "--manifest", job.source.file)
+        reporter.warn(
+            f"the recipe of {job.model} is meant for more data: without {lacking}, it runs "
+            f"{epochs} on {counted(video_count, 'video')}, and may overfit. For few videos, the "
+            f"measured choice is its small variant, on a GPU too: {command}"
+        )
+
+
+def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter) -> None:
+    """Warn of unusual masks, and say how masks are read if no earlier command has."""
+    if not stage.data.labels:
+        return
+    for reader in clips.readers:
+        split = data.training.split(reader.dataset)
+        is_known = mask_encodings.is_encoding_known(data.training, split)
+        reader.report_masks(split, reporter, is_known=is_known)
+
+
+def _describe_validation(stage: Stage, splits: Sequence[Split]) -> str:
+    names = ", ".join(split.dataset for split in splits)
+    is_held_out = stage.validate.split == "train"
+    if is_held_out:
+        text = f"validation holds out {' and '.join(map(_count_videos, splits))}"
+    else:
+        text = f"{stage.name}-best.pt is chosen on {names}"
+    if len(splits) > 1:
+        text += ", with equal weight per dataset"
+    if not is_held_out and any(split.split == "test" for split in splits):
+        text += " (this is test data, so its test scores will be biased)"
+    return text
+
+
+def _count_videos(split: Split) -> str:
+    """Return a text such as `3 videos of DAVIS_train` or `50 images of DUTS_train`."""
+    count = counted(len(split.videos), "image" if split.is_still else "video")
+    return f"{count} of {split.dataset}"
+
+
+def report_datasets(stage: Stage, data: StageData, clips: loader.Clips, reporter: Reporter) -> None:
+    """Print the samples per dataset. An unused dataset is a warning, unless the recipe omits it."""
+    usages = account_for_datasets(stage, data, clips)
+    counts = {name: usage["samples"] for name, usage in usages.items() if usage["samples"]}
+    counts_text = ", ".join(
+        f"{counted(count, 'sample')} of {name}" for name, count in counts.items()
+    )
+    steps_text = counted(clips.steps(), "step")
+    epoch_samples = clips.steps() * stage.batch
+    subset_note = (
+        f"; it takes {epoch_samples} of them at random"
+        if epoch_samples < sum(counts.values())
+        else ""
+    )
+    reporter.say(f"stage {stage.name}: an epoch has {counts_text}{subset_note}, in {steps_text}")
+    for name, usage in usages.items():
+        if "left_out" in usage:
+            is_intended = bool(stage.data.datasets) and name not in stage.data.datasets
+            report = reporter.say if is_intended else reporter.warn
+            report(f"stage {stage.name}: does not use {name}: {usage['left_out']}")
+
+
+def report_binary_masks(source: Source, split: Split, store: Store, reporter: Reporter) -> None:
+    """Warn that an earlier version of `pack` has, or may have, binarised soft masks."""
+    if "://" in source.root or not hashing.is_data_available(source, split):
+        reporter.say(
+            f"note: an earlier version has packed {store.url}. If its mask files have grey levels, "
+            "pack them again with --force to train on those."
+        )
+        return
+    encoding = mask_encodings.find_encoding(split, source.root)
+    for file in mask_encodings.list_masks(split.videos, source.root):
+        levels = mask_decoding.read_soft_mask(file, encoding)
+        if ((levels > 0) & (levels < 255)).any():
+            reporter.warn(
+                f"{store.url} only has binary masks, but the recipe has data.masks=soft, and "
+                f"{shorten_location(file)} is soft. Pack the store again with --force."
+            )
+            return
+
+
+def warn_of_unread_soft_masks(job: Job, source: Source, data: Data, reporter: Reporter) -> None:
+    """Warn if a store that is read frame by frame has grey levels, which the stage would use."""
+    if not (data.labels and data.masks == "soft" and source.store):
+        return
+    store = job.open_store(source.store.url)
+    if SOFT_MASKS in store.arrays:
+        reporter.warn(
+            f"with data.source=files, {store.url} only gives binary masks, but the recipe has "
+            "data.masks=soft. Use --set data.source=store."
+        )
+
+
+def warn_of_small_frames(store: Store, data: Data, reporter: Reporter) -> None:
+    """Warn if packing has resized frames to less than the stage takes."""
+    height, width = data.size
+    if store.find_resized_size() and (store.stored[0] < height or store.stored[1] < width):
+        remedy = store.choose_remedy(
+            f"Pack its source again with --size {height}x{width} --force.",
+            f"size=({height}, {width}) and force=True",
+        )
+        reporter.warn(
+            f"{store.url} has {store.stored[1]}x{store.stored[0]} px, enlarged to "
+            f"{width}x{height}. {remedy}"
+        )
+
+
+def describe_changing_statistics(
+    network: nn.Module, options: Optim, *, is_built_in: bool = False
+) -> str | None:
+    """Return a note if frozen layers still update their statistics, with the keys that stop it.
+
+    In a built-in network, only the recipe's groups count. Its constructor freezes just those
+    layers of the published checkpoints that `forward` never calls.
+    """
+    modules = []
+    for name, layer in find_updating_layers(network).items():
+        if find_group(name, options).frozen or (_is_frozen(layer) and not is_built_in):
+            modules.append(_find_frozen_parent(network, name, options))
+    modules = list(dict.fromkeys(modules))
+    if not modules:
+        return None
+    settings = " ".join(f"--set optim.groups.{name}.frozen_batch_norm=true" for name in modules)
+    return (
+        f"the batch norm of {few(modules)} is frozen, but its running statistics still change. To "
+        f"keep them: {settings}"
+    )
+
+
+def _is_frozen(module: nn.Module) -> bool:
+    """Return whether `module` has parameters, none of which is trainable."""
+    return {weight.requires_grad for weight in module.parameters()} == {False}
+
+
+def _find_frozen_parent(network: nn.Module, layer_name: str, options: Optim) -> str:
+    """Return the module to name in the note about a frozen layer.
+
+    For "encoder.layer1.bn", this is "encoder" if all its batch norm weights are frozen, else
+    "encoder.layer1", else the layer itself. The search does not go above the layer's group.
+    """
+    group_module = find_group_module(layer_name, options)
+    if find_group(layer_name, options).frozen:
+        return group_module
+    parts = layer_name.split(".")
+    group_depth = 1 + group_module.count(".")
+    for depth in range(group_depth, len(parts)):
+        name = ".".join(parts[:depth])
+        layers = find_updating_layers(network.get_submodule(name))
+        if all(_is_frozen(layer) for layer in layers.values()):
+            return name
+    return layer_name
+
+
+def warn_of_narrow_batch_norm(run: StageRun, network: nn.Module) -> None:
+    """Warn if batch norm sees few videos, because each micro-batch comes from few shards.
+
+    This happens when shuffling is limited to a window of shards, which the ranks and micro-batches
+    divide among themselves; see `stream.sampling.lanes`.
+    """
+    window = run.clips.shard_window
+    unsynchronised_norms = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d)
+    has_batch_norm = any(
+        isinstance(layer, unsynchronised_norms) and layer.training for layer in network.modules()
+    )
+    if window is None or not run.provenance.get("has_lanes") or not has_batch_norm:
+        return
+    micro_batch_count = run.job.ranks.world * run.stage.accumulate
+    # A whole batch draws on twice as many shards as the window's size.
+    shard_count = max(2, 2 * window.size // micro_batch_count)
+    min_shards = min(REMOTE_WINDOW, run.stage.batch // micro_batch_count)
+    if micro_batch_count > 1 and shard_count < min_shards:
+        run.reporter.warn(
+            f"stage {run.stage.name}: batch norm sees few videos, as each micro-batch comes from "
+            f"{shard_count} shards. For {min_shards}, start a run with "
+            f"--set data.window={math.ceil(min_shards * micro_batch_count / 2)}."
+        )
+
+
+class GradientWatch:
+    """Watches the trainable parameters of `network` in the first steps of a stage.
+
+    It reads no values, so it never waits for a GPU.
+    """
+
+    def __init__(self, network: nn.Module) -> None:
+        self._without_gradient = {
+            name: parameter
+            for name, parameter in network.named_parameters()
+            if parameter.requires_grad
+        }
+        self._total = len(self._without_gradient)
+        self._steps = 0
+
+    def check_step(self, is_last: bool) -> str | None:
+        """Note which parameters have a gradient. Call this after each training step.
+
+        Args:
+            is_last: Whether this is the last step of the stage, which ends the watch early.
+
+        Returns:
+            A warning, once, if some parameters had no gradient in `WATCHED_STEPS` steps; else None.
+        """
+        self._steps += 1
+        self._without_gradient = {
+            name: weight for name, weight in self._without_gradient.items() if weight.grad is None
+        }
+        if not self._without_gradient or (self._steps < WATCHED_STEPS and not is_last):
+            return None
+        names = list(self._without_gradient)
+        self._without_gradient = {}
+        return (
+            f"{len(names)} of {counted(self._total, 'trainable parameter')} got no gradient in "
+            f"{counted(self._steps, 'step')}, and will not learn: {few(names, 3)}. Check that the "
+            "loss depends on them, or freeze them with --set optim.groups.MODULE.frozen=true."
+        )

@@ -1,0 +1,381 @@
+"""The *provenance* of a training run: the data, flow and initial weights that it was trained on.
+
+`build_provenance` describes them for `run.json` and the checkpoints. `has_same_data` and
+`check_unchanged` compare the data with that record, so that a run is never resumed on other data.
+`check_same_*` compare the nodes of a run. The arguments `data_by_stage` and `clips` have an item
+per stage: its datasets, and its training samples.
+
+Most hashes cover the manifest's entry of each dataset; `hash_contents` looks at the files. For a
+store, which may have millions of frames, the *compact* encoding of an entry has the frame names
+instead of all paths. Runs of earlier versions hashed the full JSON text, so both encodings are
+supported.
+"""
+
+import hashlib
+import json
+from collections.abc import Callable, Container, Iterator, Sequence
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+from vsodpipe import models
+from vsodpipe.arrays import USUAL_MAPS
+from vsodpipe.errors import DataError, few, shell, use_slashes
+from vsodpipe.flows.records.remedy import format_flow_remedy
+from vsodpipe.io import derived
+from vsodpipe.manifest import hashing
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.models import checkpoint, recipe, trained
+from vsodpipe.models.provenance import (
+    INIT_STAGE,
+    DatasetUsage,
+    FlowProvenance,
+    InitialWeights,
+    ManifestHashes,
+    TrainingProvenance,
+    VideoHashes,
+    WeightsFile,
+)
+from vsodpipe.models.recipe import Stage
+from vsodpipe.predict.flow import settings as flow_settings
+from vsodpipe.redaction import redact
+from vsodpipe.stream import loader
+from vsodpipe.stream.loader import Clips
+from vsodpipe.train.distributed import check_agreement
+from vsodpipe.train.initial_weights import locate_initial_weights
+from vsodpipe.train.settings import Job, Position, StageData
+from vsodpipe.train.stage_data import format_datasets_option, is_unusable_still_dataset
+
+_UNHASHED_FIELDS = ("root", "store", "files")
+"""Fields of a `Split` that are not hashed: they give its location, or cover unlisted videos."""
+_DEFAULT_KINDS = ("img", "gt", "flow", *USUAL_MAPS)
+"""The kinds of files whose presence is hashed if a video does not list its `contents`."""
+_SAME_DATA = "Give every node the same manifest, files and stores, or name one store by its URL."
+
+
+def build_provenance(
+    job: Job, data_by_stage: Sequence[StageData], clips: Sequence[Clips]
+) -> TrainingProvenance:
+    """Return what `run.json` and every checkpoint record of the data and the initial weights."""
+    flow_entries = _describe_flow(job, data_by_stage, clips)
+    initial_weights = _describe_initial_weights(job)
+
+    # Each of these maps the name of a stage to facts about its datasets.
+    trained_on = {}
+    training_sets = {}
+    missing_datasets = {}
+    validated_on = {}
+    validation_videos = {}
+    if job.init:
+        init_files = locate_initial_weights(job)
+        trained_on[INIT_STAGE] = trained.read_training_videos(init_files)
+    stages_from_files = []
+    for stage, data, stage_clips in zip(job.stages, data_by_stage, clips, strict=True):
+        training_splits = [data.training.split(name) for name in data.datasets]
+        trained_on[stage.name] = _fingerprint_videos(job.source, training_splits)
+        training_sets[stage.name] = account_for_datasets(stage, data, stage_clips)
+        missing_datasets[stage.name] = list(data.missing_datasets)
+        validated_on[stage.name] = _fingerprint_videos(job.source, data.validation)
+        validation_videos[stage.name] = {
+            split.dataset: [video.name for video in split.videos] for split in data.validation
+        }
+        if not any(reader.packing for reader in stage_clips.readers):  # only stores have `packing`
+            stages_from_files.append(stage.name)
+
+    network_code = models.code(job.model)  # empty for a built-in network
+    network_entry: TrainingProvenance = {"network": network_code} if network_code else {}
+    return {
+        **network_entry,
+        "manifest": redact(use_slashes(str(job.source.file))),
+        **build_hash_entries(job.source, job.stages),
+        **flow_entries,
+        "initial_weights": initial_weights,
+        "trained_on": trained_on,
+        "training_sets": training_sets,
+        "frames_and_masks": _hash_frames_and_masks(job.source, data_by_stage),
+        "stores": describe_stores(clips),
+        "has_lanes": True,
+        "stages_from_files": stages_from_files,
+        "features": _describe_features(clips),
+        "recipe_also_names": missing_datasets,
+        "validated_on": validated_on,
+        "best_chosen_on": validation_videos,
+    }
+
+
+def describe_stores(clips: Sequence[Clips]) -> dict[str, str]:
+    """Return dataset -> image size and lossy compression, if any, of its training store."""
+    readers = (reader for stage_clips in clips for reader in stage_clips.readers)
+    return {reader.dataset: reader.packing.pixels for reader in readers if reader.packing}
+
+
+def hash_file(file: Path) -> str:
+    """Return the SHA-256 of the contents of `file`."""
+    return hashlib.sha256(file.read_bytes()).hexdigest()
+
+
+def _describe_flow(
+    job: Job, data_by_stage: Sequence[StageData], clips: Sequence[Clips]
+) -> FlowProvenance:
+    """Return the entries of the provenance about flow, without the zero flow of still images."""
+    names = dict.fromkeys(name for data in data_by_stage for name in data.datasets)
+    splits = {name: job.source.split(name) for name in names}
+    records = {name: split.flow for name, split in splits.items() if not split.is_still}
+    flows_at_cuts = []
+    for stage, stage_clips in zip(job.stages, clips, strict=True):
+        for reader in stage_clips.readers:
+            if reader.dataset in records:
+                flows_at_cuts.append(reader.read_flow_at_cuts())
+                # A manifest describes only flow images; the store describes the vectors.
+                if stage.data.needs_vectors and reader.packing:
+                    records[reader.dataset] = reader.packing.flow_records[stage.data.flow]
+    return {
+        "flow": {name: record["fingerprint"] for name, record in records.items() if record},
+        "flow_records": {name: record for name, record in records.items() if record},
+        "frame_rates": {name: flow_settings.name_frame_rate(splits[name]) for name in records},
+        "flow_stops_at_cuts": bool(flows_at_cuts)
+        and all(flow.stops_at_cuts for flow in flows_at_cuts),
+        "flow_crosses_cuts": any(flow.crossed_videos for flow in flows_at_cuts),
+    }
+
+
+def _describe_initial_weights(job: Job) -> InitialWeights:
+    """Return the initial checkpoints with their hashes, else the backbone weights or "random"."""
+    if job.init:
+        paths = locate_initial_weights(job)
+        files: list[WeightsFile] = [
+            {"file": use_slashes(str(path)), "sha256": hash_file(path)} for path in paths
+        ]
+        return files[0] if len(files) == 1 else files
+    stage = job.stages[0]
+    pretrained_file = checkpoint.locate_pretrained(stage)
+    if pretrained_file is not None:
+        return {"pretrained": stage.pretrained, "sha256": hash_file(pretrained_file)}
+    return recipe.to_dict(stage.network).get("backbone_weights") or "random"
+
+
+def _describe_features(clips: Sequence[Clips]) -> dict[str, dict[str, Any]]:
+    """Return dataset -> the description of the cached features in its store, if any."""
+    features = {}
+    for stage_clips in clips:
+        for reader in stage_clips.readers:
+            if reader.packing and reader.packing.features is not None:
+                features[reader.dataset] = reader.packing.features
+    return features
+
+
+def _fingerprint_videos(source: Source, splits: Sequence[Split]) -> dict[str, VideoHashes]:
+    """Return dataset -> video -> hash of the frames."""
+    return {split.dataset: hashing.hash_images_per_video(source, split) for split in splits}
+
+
+def _hash_frames_and_masks(source: Source, data_by_stage: Sequence[StageData]) -> dict[str, str]:
+    """Return dataset -> hash of its frames and masks, unless these files are gone."""
+    names = dict.fromkeys(name for data in data_by_stage for name in data.datasets)
+    hashes = {name: hash_contents(source, source.split(name)) for name in names}
+    return {name: digest for name, digest in hashes.items() if digest is not None}
+
+
+def account_for_datasets(
+    stage: Stage, data: StageData, clips: loader.Clips
+) -> dict[str, DatasetUsage]:
+    """Return the usage of each training dataset of the manifest: none is left out silently."""
+    usages: dict[str, DatasetUsage] = {}
+    for name, samples in zip(data.datasets, clips.count_by_dataset(), strict=True):
+        split = data.training.split(name)
+        usages[name] = {"samples": samples, "weight": split.weight or 1.0}
+        if not samples:
+            usages[name]["left_out"] = explain_omission(stage, data, split)
+    for name in data.left_out:
+        reason = explain_omission(stage, data, data.source.split(name))
+        usages[name] = {"samples": 0, "left_out": reason}
+    return usages
+
+
+def explain_omission(stage: Stage, data: StageData, split: Split) -> str:
+    """Return why a training set gives a stage no samples, and how to include it."""
+    if stage.data.labels and not split.has_any("gt"):
+        return "it has no masks. To include it, add masks, and write the manifest again"
+    if split.dataset in data.datasets:
+        return "its weight is too low for one sample. Raise it with vsodpipe manifest --weight"
+    reasons = []
+    options = []
+    used_split_names = {data.source.split(name).split for name in data.datasets}
+    has_dataset_list = bool(stage.data.datasets)
+    if has_dataset_list or split.split not in used_split_names:  # `split.split` is "train" or None
+        reasons.append(
+            "the recipe does not name it" if has_dataset_list else "it is no train split"
+        )
+        options.append(format_datasets_option([*data.datasets, split.dataset]))
+    flow_command = ""
+    if is_unusable_still_dataset(stage, split):
+        reasons.append("still images have no flow")
+        options.append("--set data.without_flow=zero")
+    elif split.flow is None and loader.needs_flow(stage, split):
+        reasons.append("it has no flow")
+        source = data.source.of(split)
+        remedy = format_flow_remedy(split.original_name, source.root, manifest=source.local_file)
+        flow_command = f", after computing its flow. {remedy}"
+    return f"{', and '.join(reasons)}. To include it: {' '.join(options)}{flow_command}"
+
+
+Encoder = Callable[[Source, Split], Iterator[bytes]]
+"""Serialises the manifest entry of a dataset for hashing."""
+
+
+def _encode_text(source: Source, split: Split) -> Iterator[bytes]:
+    yield split.model_dump_json(exclude={*_UNHASHED_FIELDS}, exclude_none=True).encode()
+
+
+def _encode_compactly(source: Source, split: Split) -> Iterator[bytes]:
+    """Yield the entry without its frames, then each video's frame names and which files exist.
+
+    A dataset that is no store is encoded as its full JSON text.
+    """
+    if source.of(split).store is None:
+        yield from _encode_text(source, split)
+        return
+    left_out: dict[str, Any] = dict.fromkeys(_UNHASHED_FIELDS, True)
+    left_out["videos"] = {"__all__": {"frames"}}  # pydantic's syntax for a field of every item
+    yield split.model_dump_json(exclude=left_out, exclude_none=True).encode()
+    for video in split.videos:
+        yield "/".join([*video.list_names(), ""]).encode()
+        yield from (video.list_present(kind).tobytes() for kind in video.contents or _DEFAULT_KINDS)
+
+
+def build_hash_entries(source: Source, stages: Sequence[Stage]) -> ManifestHashes:
+    """Return the entries of `run.json` that identify the manifest and its datasets."""
+    hashes = hash_manifest_entries(source, stages)
+    if _is_built_from_stores(source):  # there is no manifest file to hash
+        manifest_hash = hashlib.sha256("".join(hashes.values()).encode()).hexdigest()
+    else:
+        manifest_hash = source.sha256()
+    return {
+        "manifest_sha256": manifest_hash,
+        "training_data_sha256": hashes["training_data_sha256"],
+        "validation_data_sha256": hashes["validation_data_sha256"],
+        "has_compact_hashes": True,
+    }
+
+
+def hash_manifest_entries(
+    source: Source, stages: Sequence[Stage], encode: Encoder = _encode_compactly
+) -> dict[str, str]:
+    """Return hashes of the datasets that `stages` may train on, and may validate on."""
+
+    def hash_chosen(split_names: Container[str | None], names: Container[str]) -> str:
+        """Hash the datasets that have one of the splits (None: no split), or one of the names."""
+        splits = [
+            s for s in source.manifest.datasets if s.split in split_names or s.dataset in names
+        ]
+        return _hash_splits(source, splits, encode)
+
+    trained_names = {name for stage in stages for name in stage.data.datasets}
+    return {
+        "training_data_sha256": hash_chosen(("train", None), trained_names),
+        "validation_data_sha256": hash_chosen(("val",), {s.validate.split for s in stages}),
+    }
+
+
+def hash_contents(source: Source, split: Split) -> str | None:
+    """Return a hash of the frame and mask files of a dataset; None if these files are gone."""
+    if not hashing.is_data_available(source, split):
+        return None
+    contents = json.dumps(hashing.fingerprint_videos(source, split, ("img", "gt")), sort_keys=True)
+    return hashlib.sha256(contents.encode()).hexdigest()[:16]
+
+
+def has_same_data(
+    run_record: ManifestHashes, source: Source, stages: Sequence[Stage], is_finished: bool
+) -> bool:
+    """Return whether `source` has the data whose hashes are in `run_record`, the `run.json`.
+
+    Test data may change at any time, and validation data once the run `is_finished`.
+    """
+    keys = ["training_data_sha256"]
+    if not is_finished:
+        keys.append("validation_data_sha256")
+    is_compact = bool(run_record.get("has_compact_hashes"))
+    # Shortcut: an identical manifest has identical entries.
+    has_hash_of_text = not (is_compact and _is_built_from_stores(source))
+    if has_hash_of_text and run_record.get("manifest_sha256") == source.sha256():
+        return True
+    hashes = hash_manifest_entries(
+        source, stages, _encode_compactly if is_compact else _encode_text
+    )
+    return all(run_record.get(key) == hashes[key] for key in keys)
+
+
+def _is_built_from_stores(source: Source) -> bool:
+    """Return whether the manifest exists only in memory, and lists at least one store."""
+    return source.is_built and any(source.of(split).store for split in source.manifest.datasets)
+
+
+def _hash_splits(source: Source, splits: Sequence[Split], encode: Encoder) -> str:
+    digest = hashlib.sha256()
+    for split in splits:
+        for part in encode(source, split):
+            digest.update(part)
+    return digest.hexdigest()
+
+
+def check_unchanged(
+    job: Job,
+    data_by_stage: Sequence[StageData],
+    clips: Sequence[Clips],
+    provenance: TrainingProvenance,
+) -> None:
+    """Raise DataError if frames, masks or stores have changed since the run started."""
+    if changed := find_changed_data(job, data_by_stage, provenance):
+        raise DataError(
+            f"{job.run}: frames or masks of {few(changed)} have changed since the run started. "
+            f"Start a new run; to keep the weights, add --init {shell(job.run)}."
+        )
+    stores = describe_stores(clips)
+    old = provenance.get("stores", stores)
+    if repacked := derived.list_changed_keys(old, stores):
+        changes = few([derived.describe_change(name, old, stores) for name in repacked])
+        raise DataError(
+            f"{job.run}: the stores were packed in another way when this run began: {changes}. "
+            f"Pack them as before, or start a new run; --init {shell(job.run)} takes over its "
+            "weights."
+        )
+
+
+def find_changed_data(
+    job: Job, data_by_stage: Sequence[StageData], provenance: TrainingProvenance
+) -> list[str]:
+    """Return the datasets whose frames or masks have changed since the run started."""
+    old = provenance.get("frames_and_masks", {})
+    new = _hash_frames_and_masks(job.source, data_by_stage)
+    return [name for name, digest in new.items() if old.get(name, digest) != digest]
+
+
+def identify_data(job: Job, data_by_stage: Sequence[StageData]) -> dict[str, str]:
+    """Return the names and hashes of a run's data, without paths, for comparison between nodes."""
+    names = {name for data in data_by_stage for name in data.datasets}
+    content_hashes = _hash_frames_and_masks(job.source, data_by_stage)
+    return {
+        "datasets": ", ".join(sorted(names)),
+        **hash_manifest_entries(job.source, job.stages),
+        **{f"frames and masks of {name}": digest for name, digest in content_hashes.items()},
+    }
+
+
+def check_same_data(job: Job, data: Sequence[StageData]) -> None:
+    """Raise UsageError on all ranks unless their datasets have the same content."""
+    if job.ranks.world == 1:
+        return
+    with job.ranks.fail_together():
+        values = identify_data(job, data)
+    check_agreement(job.ranks, "data", values, _SAME_DATA)
+
+
+def check_same_position(job: Job, clips: Sequence[Clips], position: Position) -> None:
+    """Raise UsageError on all ranks unless the same samples come next, from the same stores."""
+    if job.ranks.world == 1:
+        return
+    values: dict[str, Any] = {**asdict(position), **describe_stores(clips)}
+    for stage, stage_clips in zip(job.stages, clips, strict=True):
+        values[f"samples of stage {stage.name}"] = stage_clips.state(epoch=0, step=0).order
+    check_agreement(job.ranks, "position in the data", values, _SAME_DATA)

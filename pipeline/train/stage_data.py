@@ -1,0 +1,219 @@
+"""Select the datasets of a training stage (`select_data`), and open them (`open_clips`).
+
+Nothing here packs: `open_clips` gets its stores from `packing.py`. *Aux inputs* are read only by
+the loss.
+"""
+
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+
+import numpy as np
+import torch
+
+from vsodpipe import models
+from vsodpipe.errors import DataError, shell
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.models.checkpoint import Checkpoint
+from vsodpipe.models.data_hooks import NO_HOOKS, DataHooks
+from vsodpipe.models.recipe import Stage
+from vsodpipe.store import view
+from vsodpipe.store.reader import Store
+from vsodpipe.stream import loader
+from vsodpipe.stream.loader import Clips
+from vsodpipe.stream.reading.file_reader import FileReader
+from vsodpipe.stream.reading.readers import Reader
+from vsodpipe.stream.reading.store_reader import StoreReader
+from vsodpipe.train.checks import check_inputs, check_stored_maps
+from vsodpipe.train.settings import Job, StageData
+
+
+def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageData:
+    """Return the data of `stage` in a manifest.
+
+    Raises DataError if the manifest has none of the recipe's datasets, or with `strict` not all of
+    them, and if flow is missing.
+    """
+    recipe_datasets = stage.data.datasets or _find_train_splits(stage, source)
+    datasets = tuple(name for name in recipe_datasets if name in source.names())
+    lacking = tuple(name for name in recipe_datasets if name not in source.names())
+    if not datasets or (strict and lacking):
+        needs = f"all of {', '.join(lacking)}" if datasets else f"one of {', '.join(lacking)}"
+        raise DataError(
+            f"{source.file}: stage {stage.name} needs {needs}; the manifest has "
+            f"{', '.join(source.names())}. To train on these: {_propose_datasets(stage, source)}"
+        )
+    training, validation = _split_off_validation(stage, source, datasets)
+    check_inputs(stage, source, datasets, validation)
+    used_datasets = {*datasets, *(split.dataset for split in validation)}
+    left_out = tuple(
+        split.dataset
+        for split in source.manifest.datasets
+        if split.split in ("train", None) and split.dataset not in used_datasets
+    )
+    held_out: set[tuple[str, str]] = set()
+    if stage.validate.split == "train":
+        for split in validation:
+            held_out.update((split.dataset, video.name) for video in split.videos)
+    return StageData(
+        stage, datasets, lacking, source, training, validation, left_out, frozenset(held_out)
+    )
+
+
+def open_clips(
+    job: Job,
+    data: StageData,
+    stores: Mapping[str, Store],
+    hooks: DataHooks = NO_HOOKS,
+    saved: Checkpoint | None = None,
+) -> Clips:
+    """Return the training samples of this rank. Datasets that are not in `stores` give their files.
+
+    For a GPU, images stay uint8 until they are on the device, which saves 3/4 of the copy. A run
+    that resumes from `saved` keeps its way of shuffling; see `stream.sampling.lanes`.
+    """
+    stage = data.stage
+    if job.device != "cpu" and stage.data.without_flow != "zero":
+        stage = replace(stage, data=replace(stage.data, uint8=True))
+    splits = [data.source.split(name) for name in data.datasets]
+    readers: list[Reader] = []
+    for split in splits:
+        if split.dataset in stores:
+            readers.append(StoreReader(view.select_frames(stores[split.dataset], split)))
+        else:  # files are listed without the held-out videos; a store has them all
+            readers.append(FileReader(data.training, data.training.split(split.dataset)))
+    check_stored_maps(stage, data.source, splits, readers)
+    weights = [data.training.split(name).weight or 1.0 for name in data.datasets]
+    return Clips(
+        readers,
+        stage,
+        weights,
+        rank=job.ranks.rank,
+        world=job.ranks.world,
+        held_out=data.held_out,
+        has_lanes=saved is None or bool(saved.provenance.get("has_lanes")),
+        may_pin=torch.device(job.device).type == "cuda",
+        hooks=hooks,
+    )
+
+
+def apply_training_inputs(model: str, stage: Stage) -> Stage:
+    """Return `stage` with the inputs that the network takes during training.
+
+    A network's module may override the recipe's inputs with `TRAINS_ON`: a tuple of input names, or
+    a function of the stage that returns them.
+    """
+    trains_on = getattr(models.load(model), "TRAINS_ON", stage.data.inputs)
+    inputs = trains_on(stage) if callable(trains_on) else trains_on
+    return replace(stage, data=replace(stage.data, inputs=inputs))
+
+
+def add_ignored_pixels(model: str, stage: Stage, source: Source) -> Stage:
+    """Add the aux input `ignore`, the mask of void pixels, if any training dataset has it.
+
+    This only applies to networks with the default loss, which skips these pixels.
+    """
+    data = stage.data
+    is_read = "ignore" in (*data.inputs, *data.aux_inputs)
+    if is_read or not getattr(models.load(model), "has_default_loss", False):
+        return stage
+    recipe_datasets = data.datasets or _find_train_splits(stage, source)
+    splits = (split for split in source.manifest.datasets if split.dataset in recipe_datasets)
+    if not any(FileReader(source, split).holds("ignore") for split in splits):
+        return stage
+    return replace(stage, data=replace(data, aux_inputs=(*data.aux_inputs, "ignore")))
+
+
+def _find_train_splits(stage: Stage, source: Source) -> tuple[str, ...]:
+    """Return the names of the default training sets: the train splits, else those without a split.
+
+    Raises DataError if there are neither.
+    """
+    splits = source.manifest.datasets
+    for split_name in ("train", None):
+        candidates = [split for split in splits if split.split == split_name]
+        # still images have no flow, so a stage that needs it takes the videos among them
+        with_flow = [s for s in candidates if not is_unusable_still_dataset(stage, s)]
+        if candidates:
+            return tuple(split.dataset for split in with_flow or candidates)
+    raise DataError(
+        f"{source.file}: has no train split, only {', '.join(source.names())}. Choose the "
+        f"training data: {_propose_datasets(stage, source)}"
+    )
+
+
+def _propose_datasets(stage: Stage, source: Source) -> str:
+    """Return the command-line option that selects the usable data of a manifest."""
+    splits = source.manifest.datasets
+    usable = [split for split in splits if _is_usable(stage, split)] or splits
+    training = [split for split in usable if split.split == "train"] or usable
+    return format_datasets_option(split.dataset for split in training)
+
+
+def _is_usable(stage: Stage, split: Split) -> bool:
+    """Return whether a dataset has the flow and masks that `stage` needs."""
+    if stage.data.labels and not split.has_any("gt"):
+        return False
+    return split.flow is not None or not loader.needs_flow(stage, split)
+
+
+def _split_off_validation(
+    stage: Stage, source: Source, datasets: tuple[str, ...]
+) -> tuple[Source, tuple[Split, ...]]:
+    """Return the manifest to train on, and the validation datasets.
+
+    The recipe key `validate.split` decides: "none", "val" (the val splits of the manifest), "train"
+    (random videos of `datasets` are held out), or the name of a dataset.
+    """
+    choice = stage.validate.split
+    if choice == "none":
+        return source, ()
+    if choice == "val":
+        return source, tuple(split for split in source.manifest.datasets if split.split == "val")
+    if choice != "train":  # the name of a dataset
+        return source, (source.split(choice),)
+    held_out = {name: _sample_held_out(source.split(name), stage) for name in datasets}
+    training = tuple(
+        _filter_videos(split, held_out.get(split.dataset, set()), keep=False)
+        for split in source.manifest.datasets
+    )
+    validation = tuple(
+        _filter_videos(source.split(name), videos, keep=True) for name, videos in held_out.items()
+    )
+    manifest = source.manifest.model_copy(update={"datasets": training})
+    return replace(source, manifest=manifest), validation
+
+
+def is_unusable_still_dataset(stage: Stage, split: Split) -> bool:
+    """Return whether a dataset of still images is unusable because `stage` needs flow.
+
+    Still images are usable if the recipe substitutes zero flow, or if zero vectors were written.
+    """
+    data = stage.data
+    has_zero_vectors = data.needs_vectors and split.flow is not None  # from `flow --tail zero`
+    needs_real_flow = data.takes_flow and data.without_flow != "zero"
+    return needs_real_flow and not has_zero_vectors and split.is_still
+
+
+def format_datasets_option(names: Iterable[str]) -> str:
+    """Return the command-line option that chooses these training sets."""
+    return shell("--set", f"data.datasets={json.dumps(list(names), ensure_ascii=False)}")
+
+
+def _sample_held_out(split: Split, stage: Stage) -> set[str]:
+    """Return the names of randomly held-out videos."""
+    names = sorted(video.name for video in split.videos)
+    if len(names) < 2:
+        raise DataError(
+            f"{split.dataset}: has only one video, so none can be held out for validation. "
+            "Use --set validate.split=none."
+        )
+    count = max(1, round(stage.validate.held_out * len(names)))
+    order = np.random.default_rng(stage.seed).permutation(len(names))
+    return {names[i] for i in order[: min(count, len(names) - 1)]}
+
+
+def _filter_videos(split: Split, names: set[str], *, keep: bool) -> Split:
+    """Return `split` with only the videos `names` if `keep`, else without them."""
+    videos = tuple(video for video in split.videos if (video.name in names) == keep)
+    return split.model_copy(update={"videos": videos})
