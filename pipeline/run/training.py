@@ -20,9 +20,9 @@ from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime import devices, own_code
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import saved
+from vsodpipe.train import continuing, run_folder
 from vsodpipe.train import job as train_job
 from vsodpipe.train.job import A2S_V2
-from vsodpipe.train.outputs import continuing, run_folder
 
 DEFAULT_NETWORK = "dbsnet"
 REFERENCE = "objects"

@@ -14,11 +14,12 @@ from vsodpipe.arrays import is_sparse_key
 from vsodpipe.errors import DataError, VsodpipeError, shell
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io.files import shorten_location, write_bytes
-from vsodpipe.manifest import freshness, hashing
-from vsodpipe.manifest.schema import Source, Split, require_flow
+from vsodpipe.manifest import freshness
+from vsodpipe.manifest.schema import Source
 from vsodpipe.models import recipe
 from vsodpipe.models.recipe import Stage
-from vsodpipe.resolve.choice import open_dataset
+from vsodpipe.resolve.choice import choose_store
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import Kind, StoreRequirements
 from vsodpipe.stream import loader
 from vsodpipe.stream.reading.file_reader import FileReader
@@ -28,70 +29,64 @@ from vsodpipe.train.settings import Job, Position, StageData
 from vsodpipe.train.state import TrainState
 
 
-def check_inputs(
-    stage: Stage, source: Source, datasets: Sequence[str], validation: Sequence[Split]
-) -> None:
+def check_inputs(stage: Stage, training: Sequence[Dataset], validation: Sequence[Dataset]) -> None:
     """Raise DataError if the datasets lack an array that the network or the loss reads."""
-    splits = [source.split(name) for name in datasets]
-    all_splits = [*splits, *validation]
+    readers = [FileReader(dataset) for dataset in training]
     aux_inputs = stage.data.aux_inputs
     # Called only for the errors that they raise.
-    find_sparse_maps(
-        [FileReader(source, split) for split in splits], aux_inputs, optional=aux_inputs
-    )
-    find_sparse_maps([FileReader(source, split) for split in all_splits], stage.data.inputs)
-    providers_by_key = {}
-    for key in aux_inputs:
-        providers_by_key[key] = [
-            split for split in splits if FileReader(source, split).provides(key)
-        ]
+    find_sparse_maps(readers, aux_inputs, optional=aux_inputs)
+    find_sparse_maps([*readers, *map(FileReader, validation)], stage.data.inputs)
+    providers_by_key = {
+        key: [reader.origin for reader in readers if reader.provides(key)] for key in aux_inputs
+    }
     if providers_by_key and not any(providers_by_key.values()):
+        names = ", ".join(dataset.name for dataset in training)
         raise DataError(
-            f"{source.file}: stage {stage.name} needs {', '.join(providers_by_key)} for its loss, "
-            f"but {', '.join(datasets)} has none. To train without: --set data.aux_inputs=[]."
+            f"{training[0].source.file}: stage {stage.name} needs {', '.join(providers_by_key)} "
+            f"for its loss, but {names} has none. To train without: --set data.aux_inputs=[]."
         )
-    for split in all_splits:
-        if loader.needs_flow(stage, split) or split in providers_by_key.get("flow", ()):
-            _require_flow(source.of(split), split)
+    for dataset in (*training, *validation):
+        if loader.needs_flow(stage, dataset.split) or dataset in providers_by_key.get("flow", ()):
+            _require_flow(dataset)
 
 
-def _require_flow(source: Source, split: Split) -> None:
+def _require_flow(dataset: Dataset) -> None:
     """Raise DataError if a dataset has no flow files. The error names a store with flow, if any."""
     # Any readable store with flow is worth naming, whatever its other differences.
     need = StoreRequirements(
         ["flow_picture"], accepts=frozenset(Kind) - {Kind.LACKS, Kind.UNREADABLE}
     )
-    flow_store = open_dataset(source, split, need).store if split.flow is None else None
+    flow_store = choose_store(dataset, need).store if dataset.split.flow is None else None
     if flow_store is not None:
         store = shorten_location(flow_store.url)
-        remedy = format_flow_remedy(split.original_name, source.root, manifest=source.local_file)
+        remedy = format_flow_remedy(
+            dataset.split.original_name, dataset.root, manifest=dataset.source.local_file
+        )
         raise DataError(
-            f"{split.dataset} has no flow files, but {store} has flow. Train on that store with "
+            f"{dataset.name} has no flow files, but {store} has flow. Train on that store with "
             f"{shell('--manifest', store)}, name it in vsodpipe manifest, or compute the files. "
             f"{remedy}"
         )
-    require_flow(split, source.root, source.local_file)
+    dataset.require_flow()
 
 
 def check_current(source: Source, stages: Sequence[StageData]) -> None:
     """Raise DataError if the manifest is outdated for the data in use."""
     names = {name for data in stages for name in data.datasets}
-    names |= {split.dataset for data in stages for split in data.validation}
+    names |= {dataset.name for data in stages for dataset in data.validation}
     available_names = [
-        name for name in sorted(names) if hashing.is_data_available(source, source.split(name))
+        name for name in sorted(names) if Dataset.from_name(source, name).is_available()
     ]
     freshness.check_up_to_date(source, available_names)
 
 
-def check_stored_maps(
-    stage: Stage, source: Source, splits: Sequence[Split], readers: Sequence[Reader]
-) -> None:
+def check_stored_maps(stage: Stage, datasets: Sequence[Dataset], readers: Sequence[Reader]) -> None:
     """Raise DataError if a map that the stage reads exists as files, but not in the store."""
-    for reader, split in zip(readers, splits, strict=True):
+    for reader, dataset in zip(readers, datasets, strict=True):
         for key in filter(is_sparse_key, (*stage.data.inputs, *stage.data.aux_inputs)):
-            if FileReader(source, split).holds(key) and not reader.holds(key):
-                command = shell("vsodpipe", "pack", source.file)
-                raise DataError(f"the store of {split.dataset} has no {key} yet. Run: {command}")
+            if FileReader(dataset).holds(key) and not reader.holds(key):
+                command = shell("vsodpipe", "pack", dataset.source.file)
+                raise DataError(f"the store of {dataset.name} has no {key} yet. Run: {command}")
 
 
 def check_same_recipe(job: Job) -> None:

@@ -169,8 +169,8 @@ def _select_data(job: Job, reporter: Reporter) -> list[StageData]:
 def _pack_validation_vectors(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
     for stage, stage_data in zip(job.stages, data, strict=True):
         with job.ranks.fail_together():
-            for split in stage_data.validation:
-                validate.prepare_vectors(job, stage, split, reporter)
+            for dataset in stage_data.validation:
+                validate.prepare_vectors(job, stage, dataset, reporter)
 
 
 def _create_stage_state(job: Job, stage_index: int, network: nn.Module) -> TrainState:

@@ -6,11 +6,11 @@ searched after the first epoch, and very large datasets are compared only by nam
 """
 
 from vsodpipe.errors import DataError, counted, shell
-from vsodpipe.manifest import hashing
 from vsodpipe.manifest.schema import Split
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats.leaks import Leak, LeakSearch, find_named_leaks
-from vsodpipe.stats.readers import DatasetReader, open_reader
+from vsodpipe.stream.reading.store_reader import StoreReader
 from vsodpipe.train.settings import StageRun
 
 MAX_FRAMES_AT_START = 5000
@@ -32,8 +32,9 @@ def report_leaks(run: StageRun, *, may_defer: bool) -> bool:
         True if `may_defer` is set and the search would delay the first step. The caller must then
         call again later, without `may_defer`.
     """
-    training_splits = [run.data.training.split(name) for name in run.data.datasets]
-    evaluation_splits = _list_evaluated(run)
+    training_splits = [dataset.split for dataset in run.data.training]
+    evaluated = _list_evaluated(run)
+    evaluation_splits = [dataset.split for dataset in evaluated]
     if not (run.job.ranks.is_main and evaluation_splits):
         return False
     frame_count = sum(split.frames for split in (*training_splits, *evaluation_splits))
@@ -42,9 +43,10 @@ def report_leaks(run: StageRun, *, may_defer: bool) -> bool:
     skip_reason = "there are too many frames"
     try:
         if frame_count <= MAX_FRAMES:
-            training_readers = [_open_frames(run, split) for split in training_splits]
-            evaluation_readers = [_open_frames(run, split) for split in evaluation_splits]
-            search = LeakSearch(training_readers, evaluation_readers)
+            search = LeakSearch(
+                [_locate_frames(run, dataset) for dataset in run.data.training],
+                [_locate_frames(run, dataset) for dataset in evaluated],
+            )
             is_quick = search.unread_frames <= MAX_UNREAD_AT_START
             if may_defer and not is_quick:
                 return True
@@ -69,26 +71,24 @@ def _report_by_name(
     run.reporter.say(f"note: leaks between the splits were not searched, as {reason}. Run: {check}")
 
 
-def _list_evaluated(run: StageRun) -> list[Split]:
+def _list_evaluated(run: StageRun) -> list[Dataset]:
     """Return the validation data, and the manifest's other val and test data that still exists."""
-    source = run.data.source
-    used_names = {*run.data.datasets, *(split.dataset for split in run.data.validation)}
-    splits = list(run.data.validation)
-    for split in source.manifest.datasets:
-        is_candidate = split.split in ("val", "test") and split.dataset not in used_names
-        if is_candidate and hashing.is_data_available(source.of(split), split):
-            splits.append(split)
-    return splits
+    used_names = {dataset.name for dataset in (*run.data.training, *run.data.validation)}
+    datasets = list(run.data.validation)
+    for dataset in list_datasets(run.job.source):
+        is_candidate = dataset.split.split in ("val", "test") and dataset.name not in used_names
+        if is_candidate and dataset.is_available():
+            datasets.append(dataset)
+    return datasets
 
 
-def _open_frames(run: StageRun, split: Split) -> DatasetReader:
-    """Return a reader of a dataset's files, or of its store if the files are gone."""
-    source = run.data.source.of(split)
-    if not hashing.is_data_available(source, split):
+def _locate_frames(run: StageRun, dataset: Dataset) -> Dataset:
+    """Return `dataset`, read from its training store if its files are gone."""
+    if not dataset.is_available():
         for reader in run.clips.readers:
-            if reader.dataset == split.dataset:
-                return reader.open_for_statistics(split)
-    return open_reader(source, split, frames_only=True)
+            if reader.dataset == dataset.name and isinstance(reader, StoreReader):
+                return dataset.switch_to_store(reader.store)
+    return dataset
 
 
 def _warn_of_leaks(run: StageRun, evaluation_splits: list[Split], leaks: list[Leak]) -> None:

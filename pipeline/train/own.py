@@ -27,11 +27,12 @@ from vsodpipe.errors import (
 )
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import hashing, saving, subset
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Source
 from vsodpipe.models import contract, own_file, recipe
 from vsodpipe.models.choose import check_losses
 from vsodpipe.models.recipe_toml import list_assignments
 from vsodpipe.resolve import compact, names
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.global_state import keep_global_state
 from vsodpipe.runtime.progress import Reporter, is_main_process
 from vsodpipe.store.reader import Store
@@ -210,15 +211,16 @@ def _join_data(
     parts: list[Source] = []
     for role, items in (("train", training), ("val", validation)):
         for item in items:
-            for source, split in _list_splits(item, role, with_val=not validation):
+            for dataset in _open_datasets(item, role, with_val=not validation):
+                split = dataset.split
                 if any(split.dataset in part.names() for part in parts):
                     # Names must be unique, also if a dataset serves for training and validation.
                     name = f"{split.dataset}_{role}"
                     split = split.model_copy(
                         update={"dataset": name, "origin": split.original_name}
                     )
-                manifest = source.manifest.model_copy(update={"datasets": (split,)})
-                parts.append(replace(source, manifest=manifest, roots={}))
+                manifest = dataset.source.manifest.model_copy(update={"datasets": (split,)})
+                parts.append(replace(dataset.source, manifest=manifest, roots={}))
                 if isinstance(item, VideoDataset) and role == "train":
                     stage = _adopt_sampling(stage, item, split.dataset)
     return _save_joined_manifest(parts), stage
@@ -236,8 +238,8 @@ def _save_joined_manifest(parts: list[Source]) -> Source:
     return compact.load_manifest(file)
 
 
-def _list_splits(item: DataArgument, role: str, with_val: bool) -> list[tuple[Source, Split]]:
-    """Return (manifest, dataset) for each dataset that a data argument contributes.
+def _open_datasets(item: DataArgument, role: str, with_val: bool) -> list[Dataset]:
+    """Return the datasets that a data argument contributes.
 
     Args:
         item: One item of the argument `source` or `validation` of `fit`.
@@ -245,38 +247,38 @@ def _list_splits(item: DataArgument, role: str, with_val: bool) -> list[tuple[So
         with_val: Whether to take the val splits of such a manifest, too.
     """
     if isinstance(item, VideoDataset):
-        pairs = _list_selected_videos(item)
+        datasets = _list_selected_videos(item)
     elif isinstance(item, Store):
-        pairs = [StoreReader(item).describe_source()]
+        datasets = [StoreReader(item).origin]
     else:
         item_source = names.open_source(item)
-        pairs = [(item_source.of(split), split) for split in item_source.manifest.datasets]
-        if len({split.split for _, split in pairs}) > 1:
-            if not any(split.split == role for _, split in pairs):
+        datasets = list_datasets(item_source)
+        if len({dataset.split.split for dataset in datasets}) > 1:
+            if not any(dataset.split.split == role for dataset in datasets):
                 raise UsageError(
                     f"{item}: has no split {role}, only {', '.join(item_source.names())}. Choose "
                     f"one: VideoDataset({os.fspath(item)!r}, {item_source.names()[-1]!r})"
                 )
             split_names = {role, "val"} if with_val else {role}
-            return [(source, split) for source, split in pairs if split.split in split_names]
+            return [dataset for dataset in datasets if dataset.split.split in split_names]
     # Data without a choice of splits is used whole, and relabelled as `role`.
-    if tests := [split.dataset for _, split in pairs if split.split == "test"]:
+    if tests := [dataset.name for dataset in datasets if dataset.split.split == "test"]:
         Reporter().warn(
             f"{', '.join(tests)} is test data but serves as {role}: its scores will be biased."
         )
-    return [(source, split.model_copy(update={"split": role})) for source, split in pairs]
+    return [dataset.replace_entry(split=role) for dataset in datasets]
 
 
-def _list_selected_videos(dataset: VideoDataset) -> list[tuple[Source, Split]]:
-    """Return (manifest, dataset) for each source of a VideoDataset, with only the videos in use."""
-    pairs = []
+def _list_selected_videos(dataset: VideoDataset) -> list[Dataset]:
+    """Return the datasets of a VideoDataset, with only the videos in use."""
+    datasets = []
     video_names = set(dataset.videos)
     for reader in dataset.readers:
-        source, split = reader.describe_source()
-        videos = tuple(v for v in split.videos if f"{split.dataset}/{v.name}" in video_names)
+        origin = reader.origin
+        videos = tuple(v for v in origin.videos if f"{origin.name}/{v.name}" in video_names)
         if videos:
-            pairs.append((source, split.model_copy(update={"videos": videos})))
-    return pairs
+            datasets.append(origin.select_videos(videos))
+    return datasets
 
 
 def _adopt_sampling(stage: recipe.Stage, dataset: VideoDataset, name: str) -> recipe.Stage:

@@ -27,7 +27,6 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.images import JPEG_SUFFIXES
-from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.provenance import TrainingProvenance
 from vsodpipe.models.recipe import Data, Stage
@@ -47,10 +46,11 @@ from vsodpipe.provenance.records.store_record import parse_settings
 from vsodpipe.resolve import store_names
 from vsodpipe.resolve.choice import (
     StoreChoice,
+    choose_store,
     derive_requirements,
     needs_exact_store,
-    open_dataset,
 )
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.store_inputs import has_vector_files
 from vsodpipe.runtime.cores import count_cores, use_cores
 from vsodpipe.runtime.progress import Reporter
@@ -78,14 +78,11 @@ def pack_missing_stores(
     `saved` is the checkpoint that the run resumes from, if any.
     """
     stage = data.stage
-    splits = [data.source.split(name) for name in data.datasets]
     stores_by_name: dict[str, Store] = {}
     # Whether to read stores or files is decided per data root.
-    for _, group in groupby(splits, lambda split: data.source.of(split).root):
-        stage_stores = [
-            StageStore(job, data.source.of(split), split, stage.data, reporter) for split in group
-        ]
-        first = stage_stores[0].source
+    for _, group in groupby(data.whole_training, lambda dataset: dataset.root):
+        datasets = list(group)
+        stage_stores = [StageStore(job, dataset, stage.data, reporter) for dataset in datasets]
         if stage.data.features:
             assert encoder is not None
             stores = [_pack_with_features(stage_store, encoder) for stage_store in stage_stores]
@@ -93,29 +90,29 @@ def pack_missing_stores(
             stores = list(map(_provide_both_directions, stage_stores))
             _review_given_stores(stage_stores, stores)
         elif stage.data.source == "files":
-            review.warn_of_unread_soft_masks(job, first, stage.data, reporter)
+            review.warn_of_unread_soft_masks(job, datasets[0], stage.data, reporter)
             stores = []
-        elif stage.data.source == "store" or first.store:
+        elif stage.data.source == "store" or datasets[0].is_stored:
             stores = list(map(_require_store, stage_stores))
             _review_given_stores(stage_stores, stores)
         else:
             stores = _pack_or_fall_back(job, stage, stage_stores, saved, reporter)
         if stores:
-            names = [stage_store.split.dataset for stage_store in stage_stores]
+            names = [dataset.name for dataset in datasets]
             stores_by_name.update(zip(names, stores, strict=True))
     return stores_by_name
 
 
-def provide_vectors(job: Job, data: Data, split: Split, reporter: Reporter) -> None:
-    """Prepare the store from which validation reads the flow vectors of `split`.
+def provide_vectors(job: Job, data: Data, dataset: Dataset, reporter: Reporter) -> None:
+    """Prepare the store from which validation reads the flow vectors of `dataset`.
 
     An existing store is protected from repacking; otherwise vector files are packed. Nothing
     happens if there is neither.
     """
-    source = job.source.of(split)
-    vector_store = store_choice.find_vectors(source, split, data)
-    if vector_store is not None or has_vector_files(split, source.root):
-        StageStore(job, source, source.split(split.dataset), data, reporter).provide(vector_store)
+    vector_store = store_choice.find_vectors(dataset, data)
+    if vector_store is not None or has_vector_files(dataset.split, dataset.root):
+        whole = Dataset.from_name(job.source, dataset.name)  # `dataset` may be its held-out part
+        StageStore(job, whole, data, reporter).provide(vector_store)
 
 
 @dataclass
@@ -123,8 +120,7 @@ class StageStore:
     """Finds or packs the store of one dataset for one training stage."""
 
     job: Job
-    source: Source
-    split: Split
+    dataset: Dataset
     data: Data
     """The data settings of the stage's recipe, such as the input size."""
     reporter: Reporter
@@ -132,25 +128,27 @@ class StageStore:
     @cached_property
     def stem(self) -> str:
         """The path or URL of the store, without size and suffix."""
-        return store_names.locate_stem(self.source, self.split)
+        return self.dataset.locate_stem()
 
     @property
     def size(self) -> store_names.StageSize:
         """The size in the name of the store: (height, width) or "exact"."""
-        is_exact = needs_exact_store(self.data) and self.source.store is None
+        is_exact = needs_exact_store(self.data) and not self.dataset.is_stored
         return "exact" if is_exact else self.data.size
 
     @cached_property
     def _settings(self) -> PackSettings:
-        settings = for_stage.choose_options(self.data, self.split)
+        settings = for_stage.choose_options(self.data, self.dataset.split)
         if self.size == "exact":
-            return make_settings_exact(settings, self.split, self.source.root)
+            return make_settings_exact(settings, self.dataset.split, self.dataset.root)
         return settings
 
     @cached_property
     def bytes(self) -> int:
         """The estimated size on disk. Raises DataError if required flow vectors are missing."""
-        return estimate_pack(open_listed_source(self.split, self.source.root, self._settings)).bytes
+        return estimate_pack(
+            open_listed_source(self.dataset.split, self.dataset.root, self._settings)
+        ).bytes
 
     def find(self, *, is_required: bool = False) -> StoreChoice:
         """Look for an existing store that fits the stage. Without one, `.store` is None.
@@ -158,8 +156,8 @@ class StageStore:
         `is_required` says that only an existing store will do, so any frame size is accepted. A
         damaged store that `train` can pack again counts as missing.
         """
-        need = derive_requirements(self.split, self.data, is_required=is_required)
-        choice = open_dataset(self.source, self.split, need, self.job.open_store)
+        need = derive_requirements(self.dataset.split, self.data, is_required=is_required)
+        choice = choose_store(self.dataset, need, self.job.open_store)
         url = choice.store.url if choice.store else ""
         is_repairable = store_names.is_sized(url) and Path(url, journal.DAMAGED).exists()
         return StoreChoice(store=None, accepted=[], refused=[]) if is_repairable else choice
@@ -171,7 +169,7 @@ class StageStore:
         """
         if store is not None and not self._needs_claim(store):
             return store
-        store_ledger = ledger.Ledger(os.path.dirname(self.stem), self.split.original_name)
+        store_ledger = ledger.Ledger(os.path.dirname(self.stem), self.dataset.split.original_name)
         if "://" in self.stem or not store_ledger.is_writable:  # no claim is possible
             return store or self._pack(self._choose_url())
         with store_ledger.hold(self.reporter.say):
@@ -191,7 +189,7 @@ class StageStore:
         """Return whether another training might update `store`, so that it needs a claim."""
         if store_names.is_sized(store.url):  # NAME.SIZE.zarr, as `train` names its stores
             return True
-        if self.source.store:  # the store is the dataset itself
+        if self.dataset.is_stored:  # the store is the dataset itself
             return False
         # `train` updates a store of the user only to keep its cached encoder features.
         return bool(self.data.features) or has_features(store.url)
@@ -201,7 +199,7 @@ class StageStore:
         existing_urls = store_names.list_sized_stores(self.stem, self.size)
         if self.data.features:  # an update of NAME.zarr keeps its cached features
             default_url = for_stage.choose_target(
-                self.source, self.split, self.data, self._settings
+                self.dataset.source, self.dataset.split, self.data, self._settings
             )
             if has_features(default_url):
                 existing_urls.insert(0, default_url)
@@ -236,10 +234,10 @@ class StageStore:
             size = "its native size" if self.size == "exact" else format_size(self.data.size)
             times = "again" if os.path.exists(url) else "once"
             self.reporter.say(
-                f"{shorten_location(url)}: packing {self.split.dataset} at {size}, {times} "
+                f"{shorten_location(url)}: packing {self.dataset.name} at {size}, {times} "
                 f"(about {filesize.decimal(self.bytes)})"
             )
-        arguments = (self.split, self.source.root, url, self._settings, self.reporter)
+        arguments = (self.dataset.split, self.dataset.root, url, self._settings, self.reporter)
         with use_cores(count_cores()):  # the other ranks of this machine wait for the store
             pack_job.pack(*arguments, where=self.job.compute.cluster, force=force)
         return self.job.open_store(url)
@@ -249,17 +247,21 @@ class StageStore:
 
         The result is empty if the dataset cannot be named apart from the rest of its manifest.
         """
-        name = str(self.source.file)
-        folder = Path(self.source.root, self.split.dataset)
-        if catalogue.is_dataset(folder) and not store_names.is_part(self.source, self.split):
+        name = str(self.dataset.source.file)
+        folder = Path(self.dataset.root, self.dataset.name)
+        if catalogue.is_dataset(folder) and not self.dataset.is_part():
             name = shorten_location(str(folder))
-        elif len(self.source.names()) > 1:
+        elif len(self.dataset.source.names()) > 1:
             return ""
-        flow = "vectors" if for_stage.choose_options(self.data, self.split).has_vectors else None
+        flow = (
+            "vectors"
+            if for_stage.choose_options(self.data, self.dataset.split).has_vectors
+            else None
+        )
         size = format_size(self.data.size)
         if self.size == "exact":  # detect JPEG by extension, as the files may be remote
             size = "native"
-            first = self.split.videos[0].frames[0]
+            first = self.dataset.videos[0].frames[0]
             files = filter(None, (first.img, first.flow))
             are_jpegs = all(file.lower().endswith(JPEG_SUFFIXES) for file in files)
             options["compression"] = "jpeg" if are_jpegs else "lossless"
@@ -287,7 +289,7 @@ def _pack_or_fall_back(
         for candidate in choice.refused:
             if candidate.store is None:  # it could not even be opened
                 damage = candidate.differences[0]
-                reporter.warn(f"a store of {stage_store.split.dataset} cannot be used: {damage}")
+                reporter.warn(f"a store of {stage_store.dataset.name} cannot be used: {damage}")
     missing_stores = [stage_store for stage_store, choice in choices if choice.store is None]
 
     # All ranks must read the same source, so one rank that cannot pack decides for all.
@@ -312,7 +314,7 @@ def _began_with_files(
     if stage.name in provenance.get("stages_from_files", ()):
         return True
     stored_names = provenance.get("stores", ())
-    return any(stage_store.split.dataset not in stored_names for stage_store in stage_stores)
+    return any(stage_store.dataset.name not in stored_names for stage_store in stage_stores)
 
 
 def _review_given_stores(stage_stores: Sequence[StageStore], stores: Sequence[Store]) -> None:
@@ -320,35 +322,29 @@ def _review_given_stores(stage_stores: Sequence[StageStore], stores: Sequence[St
     for stage_store, store in zip(stage_stores, stores, strict=True):
         data = stage_store.data
         if data.labels and data.masks == "soft" and store.may_lack_soft_masks:
-            review.report_binary_masks(
-                stage_store.source, stage_store.split, store, stage_store.reporter
-            )
+            review.report_binary_masks(stage_store.dataset, store, stage_store.reporter)
         review.warn_of_small_frames(store, data, stage_store.reporter)
 
 
 def _require_store(stage_store: StageStore) -> Store:
     """Return an existing store of the dataset, of any frame size. Raises if there is none."""
     choice = stage_store.find(is_required=True)
-    if stage_store.source.store and choice.refused:
+    if stage_store.dataset.is_stored and choice.refused:
         manifest_store = choice.refused[0].store
         if manifest_store:
             return manifest_store  # the reader will report which array is missing
-    return stage_store.provide(
-        remedies.require_store(choice, stage_store.source, stage_store.split)
-    )
+    return stage_store.provide(remedies.require_store(choice, stage_store.dataset))
 
 
 def _provide_both_directions(stage_store: StageStore) -> Store:
     """Return the store for a network that takes backward flow, which files lack."""
     if stage_store.data.source == "files":
         raise UsageError("recipe key source: backward flow needs --set data.source=store.")
-    if is_zero_flow("flow_backward", stage_store.split, stage_store.data):
+    if is_zero_flow("flow_backward", stage_store.dataset.split, stage_store.data):
         # This dataset gets zeros as flow, so a store of its images is enough.
         image_store = replace(stage_store, data=replace(stage_store.data, inputs=("img",)))
         return image_store.provide(image_store.find().store)
-    return store_choice.open_both_directions(
-        stage_store.source, stage_store.split, stage_store.job.open_store
-    )
+    return store_choice.open_both_directions(stage_store.dataset, stage_store.job.open_store)
 
 
 def _pack_with_features(stage_store: StageStore, encoder: nn.Module) -> Store:
@@ -384,11 +380,11 @@ def explain_why_not_packable(stores: Sequence[StageStore]) -> str | None:
     """
     if not stores:
         return None
-    root = stores[0].source.root
+    root = stores[0].dataset.root
     if "://" in root or not os.access(root, os.W_OK):
         cause = f"their root is {'at a URL' if '://' in root else 'read-only'}."
         purpose = "To stream, pack elsewhere and train on that store"
-        commands = [store.format_command(out=f"{store.split.dataset}.zarr") for store in stores]
+        commands = [store.format_command(out=f"{store.dataset.name}.zarr") for store in stores]
     else:
         needed_bytes = sum(store.bytes for store in stores)
         free_bytes = shutil.disk_usage(root).free

@@ -14,13 +14,14 @@ from vsodpipe.arrays import SOFT_MASKS
 from vsodpipe.datasets.masks import mask_decoding
 from vsodpipe.errors import counted, few, shell
 from vsodpipe.io.files import shorten_location
-from vsodpipe.manifest import hashing, mask_encodings
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest import mask_encodings
+from vsodpipe.manifest.schema import Split
 from vsodpipe.models import choose, data_hooks
 from vsodpipe.models.optimisers import find_group, find_group_module
 from vsodpipe.models.provenance import TrainingProvenance
 from vsodpipe.models.recipe import Data, Optim, Stage
 from vsodpipe.provenance import changes
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
@@ -42,7 +43,7 @@ def warn_of_changed_sources(job: Job, data: Sequence[StageData], reporter: Repor
     """Warn if something has changed from which a dataset in use was made."""
     if job.ranks.is_main:
         names = [name for stage_data in data for name in stage_data.datasets]
-        names += [split.dataset for stage_data in data for split in stage_data.validation]
+        names += [dataset.name for stage_data in data for dataset in stage_data.validation]
         changes.warn_of_changes(job.source, names, reporter.warn)
 
 
@@ -123,8 +124,7 @@ def describe_data(stage: Stage, data: StageData, stores: Sequence[str] = ()) -> 
     if stores:
         facts.append(f"streams from {', '.join(stores)}")
     for key in stage.data.aux_inputs:
-        splits = [data.training.split(name) for name in data.datasets]
-        providers = [s.dataset for s in splits if FileReader(data.training, s).provides(key)]
+        providers = [dataset.name for dataset in data.training if FileReader(dataset).provides(key)]
         facts.append(f"{key} for the loss: {', '.join(providers) or 'none'}")
     notes = []
     drops = stage.optim.step_epochs if stage.optim.schedule == "step" else ()
@@ -134,7 +134,7 @@ def describe_data(stage: Stage, data: StageData, stores: Sequence[str] = ()) -> 
             "rate will not drop there"
         )
     if data.validation:
-        facts.append(_describe_validation(stage, data.validation))
+        facts.append(_describe_validation(stage, [dataset.split for dataset in data.validation]))
     elif stage.validate.split == "val":
         facts.append("no validation data, so no best.pt (--set validate.split=train adds it)")
     return [f"stage {stage.name}: {note}" for note in ("; ".join(facts), *notes)]
@@ -179,10 +179,8 @@ def report_masks(stage: Stage, clips: Clips, data: StageData, reporter: Reporter
     """Warn of unusual masks, and say how masks are read if no earlier command has."""
     if not stage.data.labels:
         return
-    for reader in clips.readers:
-        split = data.training.split(reader.dataset)
-        is_known = mask_encodings.is_encoding_known(data.training, split)
-        reader.report_masks(split, reporter, is_known=is_known)
+    for reader, dataset in zip(clips.readers, data.training, strict=True):
+        reader.report_masks(dataset.split, reporter, is_known=dataset.is_encoding_known())
 
 
 def _describe_validation(stage: Stage, splits: Sequence[Split]) -> str:
@@ -227,16 +225,16 @@ def report_datasets(stage: Stage, data: StageData, clips: loader.Clips, reporter
             report(f"stage {stage.name}: does not use {name}: {usage['left_out']}")
 
 
-def report_binary_masks(source: Source, split: Split, store: Store, reporter: Reporter) -> None:
+def report_binary_masks(dataset: Dataset, store: Store, reporter: Reporter) -> None:
     """Warn that an earlier version of `pack` has, or may have, binarised soft masks."""
-    if "://" in source.root or not hashing.is_data_available(source, split):
+    if not (dataset.has_local_files and dataset.is_available()):
         reporter.say(
             f"note: an earlier version has packed {store.url}. If its mask files have grey levels, "
             "pack them again with --force to train on those."
         )
         return
-    encoding = mask_encodings.find_encoding(split, source.root)
-    for file in mask_encodings.list_masks(split.videos, source.root):
+    encoding = dataset.mask_encoding
+    for file in mask_encodings.list_masks(dataset.videos, dataset.root):
         levels = mask_decoding.read_soft_mask(file, encoding)
         if ((levels > 0) & (levels < 255)).any():
             reporter.warn(
@@ -246,11 +244,11 @@ def report_binary_masks(source: Source, split: Split, store: Store, reporter: Re
             return
 
 
-def warn_of_unread_soft_masks(job: Job, source: Source, data: Data, reporter: Reporter) -> None:
+def warn_of_unread_soft_masks(job: Job, dataset: Dataset, data: Data, reporter: Reporter) -> None:
     """Warn if a store that is read frame by frame has grey levels, which the stage would use."""
-    if not (data.labels and data.masks == "soft" and source.store):
+    if not (data.labels and data.masks == "soft" and dataset.source.store):
         return
-    store = job.open_store(source.store.url)
+    store = job.open_store(dataset.source.store.url)
     if SOFT_MASKS in store.arrays:
         reporter.warn(
             f"with data.source=files, {store.url} only gives binary masks, but the recipe has "

@@ -23,8 +23,7 @@ from vsodpipe.arrays import USUAL_MAPS
 from vsodpipe.errors import DataError, few, shell, use_slashes
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io import derived
-from vsodpipe.manifest import hashing
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, recipe, trained
 from vsodpipe.models.provenance import (
     INIT_STAGE,
@@ -39,6 +38,7 @@ from vsodpipe.models.provenance import (
 from vsodpipe.models.recipe import Stage
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.redaction import redact
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.stream import loader
 from vsodpipe.stream.loader import Clips
 from vsodpipe.train.distributed import check_agreement
@@ -71,13 +71,12 @@ def build_provenance(
         trained_on[INIT_STAGE] = trained.read_training_videos(init_files)
     stages_from_files = []
     for stage, data, stage_clips in zip(job.stages, data_by_stage, clips, strict=True):
-        training_splits = [data.training.split(name) for name in data.datasets]
-        trained_on[stage.name] = _fingerprint_videos(job.source, training_splits)
+        trained_on[stage.name] = _fingerprint_videos(data.training)
         training_sets[stage.name] = account_for_datasets(stage, data, stage_clips)
         missing_datasets[stage.name] = list(data.missing_datasets)
-        validated_on[stage.name] = _fingerprint_videos(job.source, data.validation)
+        validated_on[stage.name] = _fingerprint_videos(data.validation)
         validation_videos[stage.name] = {
-            split.dataset: [video.name for video in split.videos] for split in data.validation
+            dataset.name: [video.name for video in dataset.videos] for dataset in data.validation
         }
         if not any(reader.packing for reader in stage_clips.readers):  # only stores have `packing`
             stages_from_files.append(stage.name)
@@ -92,7 +91,7 @@ def build_provenance(
         "initial_weights": initial_weights,
         "trained_on": trained_on,
         "training_sets": training_sets,
-        "frames_and_masks": _hash_frames_and_masks(job.source, data_by_stage),
+        "frames_and_masks": _hash_frames_and_masks(data_by_stage),
         "stores": describe_stores(clips),
         "has_lanes": True,
         "stages_from_files": stages_from_files,
@@ -164,43 +163,40 @@ def _describe_features(clips: Sequence[Clips]) -> dict[str, dict[str, Any]]:
     return features
 
 
-def _fingerprint_videos(source: Source, splits: Sequence[Split]) -> dict[str, VideoHashes]:
+def _fingerprint_videos(datasets: Sequence[Dataset]) -> dict[str, VideoHashes]:
     """Return dataset -> video -> hash of the frames."""
-    return {split.dataset: hashing.hash_images_per_video(source, split) for split in splits}
+    return {dataset.name: dataset.hash_images_per_video() for dataset in datasets}
 
 
-def _hash_frames_and_masks(source: Source, data_by_stage: Sequence[StageData]) -> dict[str, str]:
+def _hash_frames_and_masks(data_by_stage: Sequence[StageData]) -> dict[str, str]:
     """Return dataset -> hash of its frames and masks, unless these files are gone."""
-    names = dict.fromkeys(name for data in data_by_stage for name in data.datasets)
-    hashes = {name: hash_contents(source, source.split(name)) for name in names}
+    datasets = {dataset.name: dataset for data in data_by_stage for dataset in data.whole_training}
+    hashes = {name: hash_contents(dataset) for name, dataset in datasets.items()}
     return {name: digest for name, digest in hashes.items() if digest is not None}
 
 
-def account_for_datasets(
-    stage: Stage, data: StageData, clips: loader.Clips
-) -> dict[str, DatasetUsage]:
+def account_for_datasets(stage: Stage, data: StageData, clips: Clips) -> dict[str, DatasetUsage]:
     """Return the usage of each training dataset of the manifest: none is left out silently."""
     usages: dict[str, DatasetUsage] = {}
-    for name, samples in zip(data.datasets, clips.count_by_dataset(), strict=True):
-        split = data.training.split(name)
-        usages[name] = {"samples": samples, "weight": split.weight or 1.0}
+    for dataset, samples in zip(data.training, clips.count_by_dataset(), strict=True):
+        usages[dataset.name] = {"samples": samples, "weight": dataset.split.weight or 1.0}
         if not samples:
-            usages[name]["left_out"] = explain_omission(stage, data, split)
-    for name in data.left_out:
-        reason = explain_omission(stage, data, data.source.split(name))
-        usages[name] = {"samples": 0, "left_out": reason}
+            usages[dataset.name]["left_out"] = explain_omission(stage, data, dataset)
+    for dataset in data.left_out:
+        usages[dataset.name] = {"samples": 0, "left_out": explain_omission(stage, data, dataset)}
     return usages
 
 
-def explain_omission(stage: Stage, data: StageData, split: Split) -> str:
+def explain_omission(stage: Stage, data: StageData, dataset: Dataset) -> str:
     """Return why a training set gives a stage no samples, and how to include it."""
+    split = dataset.split
     if stage.data.labels and not split.has_any("gt"):
         return "it has no masks. To include it, add masks, and write the manifest again"
     if split.dataset in data.datasets:
         return "its weight is too low for one sample. Raise it with vsodpipe manifest --weight"
     reasons = []
     options = []
-    used_split_names = {data.source.split(name).split for name in data.datasets}
+    used_split_names = {used.split.split for used in data.training}
     has_dataset_list = bool(stage.data.datasets)
     if has_dataset_list or split.split not in used_split_names:  # `split.split` is "train" or None
         reasons.append(
@@ -213,32 +209,32 @@ def explain_omission(stage: Stage, data: StageData, split: Split) -> str:
         options.append("--set data.without_flow=zero")
     elif split.flow is None and loader.needs_flow(stage, split):
         reasons.append("it has no flow")
-        source = data.source.of(split)
+        source = dataset.source
         remedy = format_flow_remedy(split.original_name, source.root, manifest=source.local_file)
         flow_command = f", after computing its flow. {remedy}"
     return f"{', and '.join(reasons)}. To include it: {' '.join(options)}{flow_command}"
 
 
-Encoder = Callable[[Source, Split], Iterator[bytes]]
+Encoder = Callable[[Dataset], Iterator[bytes]]
 """Serialises the manifest entry of a dataset for hashing."""
 
 
-def _encode_text(source: Source, split: Split) -> Iterator[bytes]:
-    yield split.model_dump_json(exclude={*_UNHASHED_FIELDS}, exclude_none=True).encode()
+def _encode_text(dataset: Dataset) -> Iterator[bytes]:
+    yield dataset.split.model_dump_json(exclude={*_UNHASHED_FIELDS}, exclude_none=True).encode()
 
 
-def _encode_compactly(source: Source, split: Split) -> Iterator[bytes]:
+def _encode_compactly(dataset: Dataset) -> Iterator[bytes]:
     """Yield the entry without its frames, then each video's frame names and which files exist.
 
     A dataset that is no store is encoded as its full JSON text.
     """
-    if source.of(split).store is None:
-        yield from _encode_text(source, split)
+    if not dataset.is_stored:
+        yield from _encode_text(dataset)
         return
     left_out: dict[str, Any] = dict.fromkeys(_UNHASHED_FIELDS, True)
     left_out["videos"] = {"__all__": {"frames"}}  # pydantic's syntax for a field of every item
-    yield split.model_dump_json(exclude=left_out, exclude_none=True).encode()
-    for video in split.videos:
+    yield dataset.split.model_dump_json(exclude=left_out, exclude_none=True).encode()
+    for video in dataset.videos:
         yield "/".join([*video.list_names(), ""]).encode()
         yield from (video.list_present(kind).tobytes() for kind in video.contents or _DEFAULT_KINDS)
 
@@ -265,10 +261,12 @@ def hash_manifest_entries(
 
     def hash_chosen(split_names: Container[str | None], names: Container[str]) -> str:
         """Hash the datasets that have one of the splits (None: no split), or one of the names."""
-        splits = [
-            s for s in source.manifest.datasets if s.split in split_names or s.dataset in names
-        ]
-        return _hash_splits(source, splits, encode)
+        digest = hashlib.sha256()
+        for dataset in list_datasets(source):
+            if dataset.split.split in split_names or dataset.name in names:
+                for part in encode(dataset):
+                    digest.update(part)
+        return digest.hexdigest()
 
     trained_names = {name for stage in stages for name in stage.data.datasets}
     return {
@@ -277,11 +275,11 @@ def hash_manifest_entries(
     }
 
 
-def hash_contents(source: Source, split: Split) -> str | None:
+def hash_contents(dataset: Dataset) -> str | None:
     """Return a hash of the frame and mask files of a dataset; None if these files are gone."""
-    if not hashing.is_data_available(source, split):
+    if not dataset.is_available():
         return None
-    contents = json.dumps(hashing.fingerprint_videos(source, split, ("img", "gt")), sort_keys=True)
+    contents = json.dumps(dataset.fingerprint_videos(("img", "gt")), sort_keys=True)
     return hashlib.sha256(contents.encode()).hexdigest()[:16]
 
 
@@ -308,15 +306,7 @@ def has_same_data(
 
 def _is_built_from_stores(source: Source) -> bool:
     """Return whether the manifest exists only in memory, and lists at least one store."""
-    return source.is_built and any(source.of(split).store for split in source.manifest.datasets)
-
-
-def _hash_splits(source: Source, splits: Sequence[Split], encode: Encoder) -> str:
-    digest = hashlib.sha256()
-    for split in splits:
-        for part in encode(source, split):
-            digest.update(part)
-    return digest.hexdigest()
+    return source.is_built and any(dataset.is_stored for dataset in list_datasets(source))
 
 
 def check_unchanged(
@@ -347,14 +337,14 @@ def find_changed_data(
 ) -> list[str]:
     """Return the datasets whose frames or masks have changed since the run started."""
     old = provenance.get("frames_and_masks", {})
-    new = _hash_frames_and_masks(job.source, data_by_stage)
+    new = _hash_frames_and_masks(data_by_stage)
     return [name for name, digest in new.items() if old.get(name, digest) != digest]
 
 
 def identify_data(job: Job, data_by_stage: Sequence[StageData]) -> dict[str, str]:
     """Return the names and hashes of a run's data, without paths, for comparison between nodes."""
     names = {name for data in data_by_stage for name in data.datasets}
-    content_hashes = _hash_frames_and_masks(job.source, data_by_stage)
+    content_hashes = _hash_frames_and_masks(data_by_stage)
     return {
         "datasets": ", ".join(sorted(names)),
         **hash_manifest_entries(job.source, job.stages),

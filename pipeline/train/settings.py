@@ -9,10 +9,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from vsodpipe import record_files
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Source
 from vsodpipe.models.provenance import TrainingProvenance
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import ComputeResources
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import CACHE_BYTES, Store
 from vsodpipe.stream.loader import Clips
@@ -84,20 +85,29 @@ class StageData:
 
     stage: Stage
     """The stage with the inputs that training reads, which may differ from those of its recipe."""
-    datasets: tuple[str, ...]
-    """Datasets of the recipe that are in the manifest."""
-    missing_datasets: tuple[str, ...]
-    """Datasets of the recipe that are missing in the manifest."""
-    source: Source
-    """The whole manifest."""
-    training: Source
-    """The manifest without held-out videos."""
-    validation: tuple[Split, ...]
-    """Validation data; empty if the manifest has none."""
-    left_out: tuple[str, ...] = ()
+    training: tuple[Dataset, ...]
+    """The datasets of the recipe that are in the manifest, without their held-out videos."""
+    whole_training: tuple[Dataset, ...]
+    """The same datasets with all their videos, as a store has them."""
+    validation: tuple[Dataset, ...] = ()
+    left_out: tuple[Dataset, ...] = ()
     """Training sets of the manifest, and datasets without a split, that the stage does not use."""
-    held_out: frozenset[tuple[str, str]] = frozenset()
-    """(dataset, video) of the training videos that serve for validation."""
+    missing_datasets: tuple[str, ...] = ()
+    """Datasets of the recipe that are missing in the manifest."""
+
+    @property
+    def datasets(self) -> tuple[str, ...]:
+        """The names of the training sets."""
+        return tuple(dataset.name for dataset in self.training)
+
+    @property
+    def held_out(self) -> frozenset[tuple[str, str]]:
+        """(dataset, video) of the training videos that serve for validation."""
+        if self.stage.validate.split != "train":
+            return frozenset()
+        return frozenset(
+            (dataset.name, video.name) for dataset in self.validation for video in dataset.videos
+        )
 
 
 @dataclass(frozen=True, kw_only=True)

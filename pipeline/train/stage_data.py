@@ -17,6 +17,7 @@ from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.data_hooks import NO_HOOKS, DataHooks
 from vsodpipe.models.recipe import Stage
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader
@@ -35,7 +36,7 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
     them, and if flow is missing.
     """
     recipe_datasets = stage.data.datasets or _find_train_splits(stage, source)
-    datasets = tuple(name for name in recipe_datasets if name in source.names())
+    datasets = list_datasets(source, [name for name in recipe_datasets if name in source.names()])
     lacking = tuple(name for name in recipe_datasets if name not in source.names())
     if not datasets or (strict and lacking):
         needs = f"all of {', '.join(lacking)}" if datasets else f"one of {', '.join(lacking)}"
@@ -43,21 +44,15 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
             f"{source.file}: stage {stage.name} needs {needs}; the manifest has "
             f"{', '.join(source.names())}. To train on these: {_propose_datasets(stage, source)}"
         )
-    training, validation = _split_off_validation(stage, source, datasets)
-    check_inputs(stage, source, datasets, validation)
-    used_datasets = {*datasets, *(split.dataset for split in validation)}
+    training, validation = split_off_validation(stage, source, datasets)
+    check_inputs(stage, datasets, validation)
+    used_names = {dataset.name for dataset in (*datasets, *validation)}
     left_out = tuple(
-        split.dataset
-        for split in source.manifest.datasets
-        if split.split in ("train", None) and split.dataset not in used_datasets
+        dataset
+        for dataset in list_datasets(source)
+        if dataset.split.split in ("train", None) and dataset.name not in used_names
     )
-    held_out: set[tuple[str, str]] = set()
-    if stage.validate.split == "train":
-        for split in validation:
-            held_out.update((split.dataset, video.name) for video in split.videos)
-    return StageData(
-        stage, datasets, lacking, source, training, validation, left_out, frozenset(held_out)
-    )
+    return StageData(stage, tuple(training), tuple(datasets), tuple(validation), left_out, lacking)
 
 
 def open_clips(
@@ -75,15 +70,14 @@ def open_clips(
     stage = data.stage
     if job.device != "cpu" and stage.data.without_flow != "zero":
         stage = replace(stage, data=replace(stage.data, uint8=True))
-    splits = [data.source.split(name) for name in data.datasets]
     readers: list[Reader] = []
-    for split in splits:
-        if split.dataset in stores:
-            readers.append(StoreReader(view.select_frames(stores[split.dataset], split)))
+    for dataset, whole in zip(data.training, data.whole_training, strict=True):
+        if dataset.name in stores:
+            readers.append(StoreReader(view.select_frames(stores[dataset.name], whole.split)))
         else:  # files are listed without the held-out videos; a store has them all
-            readers.append(FileReader(data.training, data.training.split(split.dataset)))
-    check_stored_maps(stage, data.source, splits, readers)
-    weights = [data.training.split(name).weight or 1.0 for name in data.datasets]
+            readers.append(FileReader(dataset))
+    check_stored_maps(stage, data.whole_training, readers)
+    weights = [dataset.split.weight or 1.0 for dataset in data.training]
     return Clips(
         readers,
         stage,
@@ -118,8 +112,8 @@ def add_ignored_pixels(model: str, stage: Stage, source: Source) -> Stage:
     if is_read or not getattr(models.load(model), "has_default_loss", False):
         return stage
     recipe_datasets = data.datasets or _find_train_splits(stage, source)
-    splits = (split for split in source.manifest.datasets if split.dataset in recipe_datasets)
-    if not any(FileReader(source, split).holds("ignore") for split in splits):
+    datasets = (dataset for dataset in list_datasets(source) if dataset.name in recipe_datasets)
+    if not any(FileReader(dataset).holds("ignore") for dataset in datasets):
         return stage
     return replace(stage, data=replace(data, aux_inputs=(*data.aux_inputs, "ignore")))
 
@@ -157,31 +151,30 @@ def _is_usable(stage: Stage, split: Split) -> bool:
     return split.flow is not None or not loader.needs_flow(stage, split)
 
 
-def _split_off_validation(
-    stage: Stage, source: Source, datasets: tuple[str, ...]
-) -> tuple[Source, tuple[Split, ...]]:
-    """Return the manifest to train on, and the validation datasets.
+def split_off_validation(
+    stage: Stage, source: Source, datasets: list[Dataset]
+) -> tuple[list[Dataset], list[Dataset]]:
+    """Return the datasets to train on, and those to validate on.
 
     The recipe key `validate.split` decides: "none", "val" (the val splits of the manifest), "train"
     (random videos of `datasets` are held out), or the name of a dataset.
     """
     choice = stage.validate.split
     if choice == "none":
-        return source, ()
+        return datasets, []
     if choice == "val":
-        return source, tuple(split for split in source.manifest.datasets if split.split == "val")
+        return datasets, [other for other in list_datasets(source) if other.split.split == "val"]
     if choice != "train":  # the name of a dataset
-        return source, (source.split(choice),)
-    held_out = {name: _sample_held_out(source.split(name), stage) for name in datasets}
-    training = tuple(
-        _filter_videos(split, held_out.get(split.dataset, set()), keep=False)
-        for split in source.manifest.datasets
-    )
-    validation = tuple(
-        _filter_videos(source.split(name), videos, keep=True) for name, videos in held_out.items()
-    )
-    manifest = source.manifest.model_copy(update={"datasets": training})
-    return replace(source, manifest=manifest), validation
+        return datasets, [Dataset.from_name(source, choice)]
+    training = []
+    validation = {}  # by name, since a recipe may name a dataset twice
+    for dataset in datasets:
+        names = _sample_held_out(dataset.split, stage)
+        kept_videos = [video for video in dataset.videos if video.name not in names]
+        held_out_videos = [video for video in dataset.videos if video.name in names]
+        training.append(dataset.select_videos(kept_videos))
+        validation[dataset.name] = dataset.select_videos(held_out_videos)
+    return training, list(validation.values())
 
 
 def is_unusable_still_dataset(stage: Stage, split: Split) -> bool:
@@ -211,9 +204,3 @@ def _sample_held_out(split: Split, stage: Stage) -> set[str]:
     count = max(1, round(stage.validate.held_out * len(names)))
     order = np.random.default_rng(stage.seed).permutation(len(names))
     return {names[i] for i in order[: min(count, len(names) - 1)]}
-
-
-def _filter_videos(split: Split, names: set[str], *, keep: bool) -> Split:
-    """Return `split` with only the videos `names` if `keep`, else without them."""
-    videos = tuple(video for video in split.videos if (video.name in names) == keep)
-    return split.model_copy(update={"videos": videos})

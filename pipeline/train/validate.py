@@ -19,12 +19,12 @@ from numpy.typing import NDArray
 from torch import nn
 
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.manifest.schema import Split
 from vsodpipe.models import outputs
 from vsodpipe.models.recipe import Augment, Stage
 from vsodpipe.predict.flow import stored
 from vsodpipe.predict.inference.frame_predictor import FramePredictor, Saliency, eval_mode
 from vsodpipe.provenance import remedies
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
@@ -44,34 +44,34 @@ PREVIEWS = 4
 """Number of samples whose predictions are logged as images every epoch."""
 
 
-def prepare_vectors(job: Job, stage: Stage, split: Split, reporter: Reporter) -> None:
+def prepare_vectors(job: Job, stage: Stage, dataset: Dataset, reporter: Reporter) -> None:
     """Pack any flow vectors that validation needs. Raises DataError if the dataset has none."""
-    if stored.needs_vectors(split, stage.data):
-        packing.provide_vectors(job, stage.data, split, reporter)
-        _open_split(job, stage, split)  # fail now, not after the first epoch
+    if stored.needs_vectors(dataset.split, stage.data):
+        packing.provide_vectors(job, stage.data, dataset, reporter)
+        _open_reader(stage, dataset)  # fail now, not after the first epoch
 
 
-def _open_split(job: Job, stage: Stage, split: Split) -> FileReader:
+def _open_reader(stage: Stage, dataset: Dataset) -> FileReader:
     """Return a reader of a validation dataset, with flow vectors if the network takes them."""
-    if not stored.needs_vectors(split, stage.data):
-        return FileReader(job.source, split)
-    if (reader := stored.open_vectors(job.source, split, stage.data)) is None:
+    if not stored.needs_vectors(dataset.split, stage.data):
+        return FileReader(dataset)
+    if (reader := stored.open_vectors(dataset, stage.data)) is None:
         raise DataError(
-            f"{split.dataset}: validation needs flow vectors for all frames, or --set "
-            f"validate.split=none. {remedies.propose_vectors(job.source, split)}"
+            f"{dataset.name}: validation needs flow vectors for all frames, or --set "
+            f"validate.split=none. {remedies.propose_vectors(dataset)}"
         )
     return reader
 
 
 def compute_metrics(
-    job: Job, state: TrainState, splits: Sequence[Split], say: Callable[[str], None]
+    job: Job, state: TrainState, datasets: Sequence[Dataset], say: Callable[[str], None]
 ) -> dict[str, float]:
-    """Return the mean metrics on `splits`: over frames, then videos, then datasets.
+    """Return the mean metrics on `datasets`: over frames, then videos, then datasets.
 
     Maps are 8-bit at mask size, as from `vsodpipe test`. The ranks share the videos. Raises
     UsageError if there are no masks.
     """
-    readers = [_open_split(job, state.stage, split) for split in splits]
+    readers = [_open_reader(state.stage, dataset) for dataset in datasets]
     videos = [
         (reader, video_index) for reader in readers for video_index in range(len(reader.videos))
     ]
@@ -91,7 +91,7 @@ def compute_metrics(
             if metrics:
                 by_dataset.setdefault(dataset, []).append(metrics)
     if not by_dataset:
-        names = ", ".join(split.dataset for split in splits)
+        names = ", ".join(dataset.name for dataset in datasets)
         raise UsageError(
             f"recipe key validate.split: {names} has no masks. Choose another split, or none."
         )

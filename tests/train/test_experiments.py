@@ -55,7 +55,7 @@ def mixture(source):
 
 def account(stage, source):
     data = select_data(stage, source)
-    readers = [FileReader(source, source.split(name)) for name in data.datasets]
+    readers = [FileReader(dataset) for dataset in data.training]
     clips = Clips(readers, stage, [reader.weight for reader in readers])
     accounts = run_provenance.account_for_datasets(stage, data, clips)
     drawn = [data.datasets[number] for number in clips.anchors[clips.epoch_order(0), 0]]
@@ -77,7 +77,10 @@ def test_every_training_set_has_samples_or_advice_that_includes_it(mixture, sett
 
 def test_flow_vectors_leave_out_the_same_datasets_as_flow_images(mixture):
     vectors = override(STAGE, ["data.flow=vectors"])
-    assert select_data(vectors, mixture).left_out == ("stills", "plain")
+    assert [dataset.name for dataset in select_data(vectors, mixture).left_out] == [
+        "stills",
+        "plain",
+    ]
 
 
 @pytest.mark.parametrize("by_recipe", [True, False])

@@ -58,6 +58,10 @@ def test_init_names_the_earlier_stages_in_order_or_the_stage_itself(make_job, fi
 def test_the_frozen_encoder_is_built_with_the_weights_of_its_stage(make_job, files, monkeypatch):
     monkeypatch.setattr(initial_weights.frozen, "require_encoder", lambda network: network.body)
     job = make_job("debug", "other", "wide", init=[files["debug"]])
+    assert initial_weights.build_encoder(job, 0, None) is None
+    job = replace(
+        job, stages=[recipe.override(stage, ["data.features=true"]) for stage in job.stages]
+    )
     saved = checkpoint.read(files["other"], NETWORK)
     assert initial_weights.build_encoder(job, 0, saved).weight.eq(1).all()
     assert initial_weights.build_encoder(job, 1, saved).weight.eq(2).all()

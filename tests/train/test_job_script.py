@@ -16,8 +16,9 @@ import vsodpipe as vp
 from vsodpipe import models
 from vsodpipe.io import torch_file
 from vsodpipe.models import checkpoint
-from vsodpipe.runtime import locks, signals
+from vsodpipe.runtime import devices, locks, signals
 from vsodpipe.train import epoch_loop, validate
+from vsodpipe.train.state import TrainState
 
 NETWORK = """
 import os
@@ -177,7 +178,7 @@ def test_fp32_asks_for_exact_convolutions(train, monkeypatch, precision, tf32):
         asked.add(tf32)
         return nullcontext()
 
-    monkeypatch.setattr(train_job.devices, "convolution_precision", note)
+    monkeypatch.setattr(devices, "convolution_precision", note)
     train("--run", "run", "--set", f"precision={precision}", "--set", "epochs=1")
     assert asked == {tf32}
 
@@ -193,7 +194,7 @@ def test_what_never_fits_gets_a_remedy(train, monkeypatch):
     def fail(*arguments):
         raise torch.OutOfMemoryError("CUDA out of memory.")
 
-    monkeypatch.setattr(train_job.TrainState, "optimizer_step", fail)
+    monkeypatch.setattr(TrainState, "optimizer_step", fail)
     assert "out of memory on cpu. Free the device" in train("--run", "run", code=1)
 
 

@@ -256,7 +256,7 @@ def test_held_out_videos_are_not_trained_on(source: Source, tmp_path: Path, devi
     held = ("validate.split=train", "batch=2")
     stage = chosen(*held)[0]
     data = train_data.select_data(stage, source)
-    kept = [video.name for video in data.training.split("TINY_train").videos]
+    kept = [video.name for video in data.training[0].videos]
     out = [video.name for split in data.validation for video in split.videos]
     assert sorted(kept + out) == ["ball", "cube"] and len(out) == 1
     assert [v.name for v in train_data.select_data(stage, source).validation[0].videos] == out

@@ -23,6 +23,7 @@ from vsodpipe.manifest.schema import Manifest, Source, dump, read_manifest
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.models.choose import choose_stages
 from vsodpipe.models.recipe import Optim
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.stored_frames import StoredFrames
@@ -443,7 +444,7 @@ def test_batch_norm_on_few_lanes_gets_a_warning(source: Source, tmp_path: Path, 
     run = SimpleNamespace(
         job=settings,
         stage=stage,
-        clips=Clips([FileReader(source, source.split("TINY_train"))], stage),
+        clips=Clips([FileReader(Dataset.from_name(source, "TINY_train"))], stage),
         provenance={"has_lanes": True},
         reporter=SimpleNamespace(warn=warnings.append),
     )

@@ -12,6 +12,7 @@ from helpers import small_job
 from helpers.made_frames import Made
 from vsodpipe import models
 from vsodpipe.errors import DataError
+from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.stream.loader import Clips
 from vsodpipe.train import stage_data as train_data
 from vsodpipe.train import validate
@@ -38,8 +39,10 @@ def test_a_share_of_the_videos_is_held_out(source, share, count):
     videos = tuple(video.model_copy(update={"name": name}) for name in "abcdefghij")
     data = copy_split(source, ten={"videos": videos}, one={"videos": videos[:1]})
     (stage,) = small_job.stages("validate.split=train", f"validate.held_out={share}")
-    training, (validation,) = train_data._split_off_validation(stage, data, ("ten",))
-    names = [video.name for video in (*training.split("ten").videos, *validation.videos)]
+    (training,), (validation,) = train_data.split_off_validation(
+        stage, data, list_datasets(data, ["ten"])
+    )
+    names = [video.name for video in (*training.videos, *validation.videos)]
     assert len(validation.videos) == count and sorted(names) == [*"abcdefghij"]
     with pytest.raises(DataError, match="only one video"):
         train_data._split_off_validation(stage, data, ("one",))
@@ -58,8 +61,8 @@ def test_data_is_selected_by_its_split(source):
     )
     chosen = select_data(*small_job.stages("data.datasets=[]"), data)
     assert (chosen.datasets, chosen.held_out) == (("train",), set())
-    assert chosen.left_out == ("plain", "no_flow", "no_masks")
-    assert chosen.validation == (data.split("val"),)
+    assert [dataset.name for dataset in chosen.left_out] == ["plain", "no_flow", "no_masks"]
+    assert [dataset.split for dataset in chosen.validation] == [data.split("val")]
 
 
 def test_metrics_are_means_over_videos_then_datasets_of_all_ranks(source, tmp_path, monkeypatch):
@@ -70,7 +73,7 @@ def test_metrics_are_means_over_videos_then_datasets_of_all_ranks(source, tmp_pa
     ranks = SimpleNamespace(rank=1, world=2, gather=lambda own: [others, own])
     monkeypatch.setattr(validate, "_evaluate_video", lambda predictor, files, video: score(video))
     job = replace(small_job.job(source, tmp_path), ranks=ranks)
-    both = [source.split("TINY_train"), source.split("TINY_test")]
+    both = list_datasets(source, ["TINY_train", "TINY_test"])
     state = make_state()
     assert validate.compute_metrics(job, state, both, print) == score((0.75 + 0.25) / 2)
     assert state.network.training

@@ -32,7 +32,8 @@ from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.pack import job as pack_job
 from vsodpipe.predict import job as predict_job
 from vsodpipe.provenance import remedies
-from vsodpipe.resolve.choice import open_dataset
+from vsodpipe.resolve.choice import choose_store
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.differences import StoreRequirements
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime import devices
@@ -211,9 +212,9 @@ def _run_task(
     data = replace(stage.data, datasets=tuple(pseudo_source.names()), anchor_stride={})
     stage = replace(stage, data=data)
     if stage.data.source == "store":
-        for name, original in zip(pseudo_source.names(), datasets, strict=True):
-            store = label_dir / f"{name}.zarr"
-            _pack_pseudo_dataset(chain.source, original, pseudo_source, name, store, reporter)
+        originals = list_datasets(chain.source, datasets)
+        for original, labelled in zip(originals, list_datasets(pseudo_source), strict=True):
+            _pack_pseudo_dataset(original, labelled, label_dir / f"{labelled.name}.zarr", reporter)
 
     model = a2s_tasks.TASKS[letter].network
     run = chain.run / f"stage2-{letter}"
@@ -263,25 +264,16 @@ def _train_stage(
 
 
 def _pack_pseudo_dataset(
-    source: Source,
-    original_name: str,
-    pseudo_source: Source,
-    name: str,
-    store: Path,
-    reporter: Reporter,
+    original: Dataset, labelled: Dataset, store: Path, reporter: Reporter
 ) -> None:
-    """Pack the pseudo-labelled dataset `name` into `store`.
-
-    Frame size and compression are copied from the store of the dataset `original_name`.
-    """
-    split = source.split(original_name)
-    choice = open_dataset(source, split, StoreRequirements(is_required=True))
-    original_store = view.select_frames(remedies.require_store(choice, source, split), split)
+    """Pack `labelled` into `store`, with the size and compression of the store of `original`."""
+    choice = choose_store(original, StoreRequirements(is_required=True))
+    original_store = view.select_frames(remedies.require_store(choice, original), original.split)
     video_starts = original_store.offsets[:-1].tolist()
     sizes = {original_store.stored_size(row) for row in video_starts}
     size = original_store.find_resized_size() if len(sizes) == 1 else None
     options = PackSettings(size, original_store.attributes["compression"])
-    pack_job.pack(pseudo_source.split(name), pseudo_source.root, store, options, reporter)
+    pack_job.pack(labelled.split, labelled.root, store, options, reporter)
 
 
 def _evaluate_task(
@@ -316,7 +308,7 @@ def _evaluate_task(
         annotated_folders = [
             replace(maps, method=method)
             for maps in match_maps.find_folders([folder], [source])
-            if any(frame.gt for video in maps.split.videos for frame in video.frames)
+            if any(frame.gt for video in maps.dataset.videos for frame in video.frames)
         ]
         if not annotated_folders:
             continue

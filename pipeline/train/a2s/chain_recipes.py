@@ -9,12 +9,12 @@ from dataclasses import replace
 
 from vsodpipe import models
 from vsodpipe.errors import DataError
-from vsodpipe.manifest.schema import require_flow
 from vsodpipe.models import recipe
 from vsodpipe.models.choose import (
     choose_stages,
 )
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.train.a2s.chain_options import (
     Chain,
     ChainOptions,
@@ -97,7 +97,7 @@ def check_second_input(chain: Chain, letter: str) -> None:
     names = (*list_training_sets(chain.options, letter), *task.test)
     for split in (source.split(name) for name in names if name in source.names()):
         if task.second == "flow":
-            require_flow(split, source.of(split).root, source.local_file)
+            Dataset(source, split).require_flow()
         for video in split.videos:
             for frame in video.frames:
                 if not getattr(frame, task.second):

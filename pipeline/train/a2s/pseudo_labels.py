@@ -19,7 +19,6 @@ from vsodpipe.errors import UsageError, shell
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import link_or_copy, read_bytes, replace_atomically
-from vsodpipe.manifest import hashing
 from vsodpipe.manifest.saving import write_into_locked_folder
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video, read_manifest
 from vsodpipe.models import checkpoint
@@ -27,6 +26,7 @@ from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.predict import crf
 from vsodpipe.predict import job as predict_job
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
@@ -97,12 +97,11 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
 
 def _check_local_files(source: Source) -> None:
     """Raise unless all datasets are local files, to which the new dataset can link."""
-    for split in source.manifest.datasets:
-        split_source = source.of(split)
-        if split_source.store is not None:
-            raise make_store_error(split_source.location)
-        if "://" in split_source.root:
-            raise UsageError(f"{split_source.root}: pseudo labels need local data.")
+    for dataset in list_datasets(source):
+        if dataset.is_stored:
+            raise make_store_error(dataset.location)
+        if not dataset.has_local_files:
+            raise UsageError(f"{dataset.root}: pseudo labels need local data.")
 
 
 def _choose_datasets(options: LabelOptions, source: Source) -> list[str]:
@@ -136,7 +135,7 @@ def _write_labels(
         owns_out=True,
     )
     predict_job.test(test_options, reporter)
-    splits = tuple(_write_dataset(source, source.split(name), draft) for name in names)
+    splits = tuple(_write_dataset(dataset, draft) for dataset in list_datasets(source, names))
     inputs = ("--checkpoint", teacher.file, "--manifest", source.file)
     command = shell("vsodpipe", "pseudo-labels", *inputs, "--out", options.out)
     manifest = Manifest(name=NAME, root=".", made_by=command, datasets=splits)
@@ -168,26 +167,28 @@ def _hash_inputs(source: Source, datasets: list[str]) -> dict[str, str]:
     """Return the digests of all images of the datasets."""
     hashes = {}
     for name in datasets:
-        video_digests = hashing.fingerprint_videos(source, source.split(name), tuple(FOLDERS))
+        video_digests = Dataset.from_name(source, name).fingerprint_videos(tuple(FOLDERS))
         for video, digests in video_digests.items():
             for kind, digest in digests.items():
                 hashes[f"{name}/{video}/{kind}"] = digest
     return hashes
 
 
-def _write_dataset(source: Source, split: Split, draft: Path) -> Split:
+def _write_dataset(dataset: Dataset, draft: Path) -> Split:
     """Write a labelled copy of one training set: links to images, and copies of labels."""
-    labels = draft / LABELS / split.dataset
-    target = draft / a2s_tasks.name_pseudo_dataset(split.dataset)
+    labels = draft / LABELS / dataset.name
+    target = draft / a2s_tasks.name_pseudo_dataset(dataset.name)
     with replace_atomically(target) as temporary_dir:
-        videos = [_write_video(source, v, labels, temporary_dir, target.name) for v in split.videos]
-    return split.model_copy(
+        videos = [
+            _write_video(dataset, v, labels, temporary_dir, target.name) for v in dataset.videos
+        ]
+    return dataset.split.model_copy(
         update={"dataset": target.name, "split": "train", "files": None, "videos": tuple(videos)}
     )
 
 
 def _write_video(
-    source: Source, video: Video, label_dir: Path, dataset_dir: Path, dataset_name: str
+    original: Dataset, video: Video, label_dir: Path, dataset_dir: Path, dataset_name: str
 ) -> Video:
     """Copy the labels of a video into `dataset_dir`, and link its input files there.
 
@@ -201,7 +202,7 @@ def _write_video(
         )
         for kind, subfolder in FOLDERS.items():
             if (relative := frame.get_file(kind)) is not None:
-                file = Path(source.path(relative)).resolve()
+                file = Path(original.locate_file(relative)).resolve()
                 paths[kind] = f"{video.name}/{subfolder}/{frame.name}{file.suffix}"
                 link_or_copy(file, _create_parent(dataset_dir / paths[kind]))
         frames.append(

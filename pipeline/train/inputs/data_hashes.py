@@ -1,8 +1,8 @@
 # FORWARD
-from vsodpipe.train.run_provenance import (
-    Encoder,  # noqa: F401
-    build_hash_entries,  # noqa: F401
-    has_same_data,  # noqa: F401
-    hash_contents,  # noqa: F401
-    hash_manifest_entries,  # noqa: F401
-)
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.train import run_provenance
+
+
+def hash_contents(source: Source, split: Split) -> str | None:
+    return run_provenance.hash_contents(Dataset(source, split))

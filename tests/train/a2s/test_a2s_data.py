@@ -28,6 +28,7 @@ from vsodpipe.models.recipe import Augment, Stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.predict import crf
 from vsodpipe.predict.inference.batches import load_sample
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream.loader import Clips
@@ -111,7 +112,7 @@ def test_a_test_sample_as_published(network: str, files: Source, expected: Expec
     for task, dataset in (("c", "ECSSD_test"), ("d", "RGBD-TR_train")):
         if network == "midnet" and task == "c":
             continue
-        read = FileReader(files, files.split(dataset))
+        read = FileReader(Dataset.from_name(files, dataset))
         sample = load_sample(read, 0, [0], data)
         same(sample["img"], expected, f"test/{task}/image")
         if "depth" in keys:

@@ -11,6 +11,7 @@ from helpers import small_job, write_video
 from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import Data
 from vsodpipe.provenance.pack_options import PackOptions
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.names import open_source
 from vsodpipe.store.reader import Store
 from vsodpipe.train import epoch_loop, packing
@@ -64,7 +65,7 @@ def test_the_store_of_the_user_is_read_but_never_changed(train, vsodpipe):
 @pytest.mark.slow
 def test_a_store_takes_a_quarter_of_the_free_space_at_most(train, vsodpipe, source, monkeypatch):
     data = Data(size=(32, 32))
-    needed = packing.StageStore(None, source, source.split("TINY_train"), data, None).bytes
+    needed = packing.StageStore(None, Dataset.from_name(source, "TINY_train"), data, None).bytes
     set_free_bytes(monkeypatch, 4 * needed - 1)
     err = train()
     assert "more than 25% of the free" in err and not STORE.exists()
@@ -138,7 +139,7 @@ def test_still_images_are_packed_without_backward_flow(tmp_path, quiet):
     write_video(tmp_path / "stills" / "a", 0, 1)
     source = open_source(tmp_path / "stills")
     changes = ('data.inputs=["img","flow_backward"]', "data.without_flow=zero")
-    job = small_job.job(source, tmp_path, *changes)
+    job = small_job.job(source, tmp_path, "data.datasets=[]", *changes)
     store = open_store(job, quiet)
     assert set(store.arrays) == {"img", "gt"}
 

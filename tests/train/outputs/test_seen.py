@@ -15,6 +15,8 @@ from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Source, read_manifest
 from vsodpipe.models import checkpoint, trained
 from vsodpipe.models.checkpoint import Checkpoint
+from vsodpipe.predict.seen_videos import find_seen_videos
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train import epoch_loop, review, run_provenance
 from vsodpipe.train import job as train_job
@@ -37,16 +39,16 @@ def test_videos_are_known_by_name_and_as_copies(source: Source, tmp_path: Path) 
     run = tmp_path / "run"
     train_job.train(job(source, run, "steps_per_epoch=1"), QUIET)
     saved = read(run)
-    assert trained.find_seen_videos(saved, source, source.split("TINY_train")) == ["ball", "cube"]
-    assert trained.find_seen_videos(saved, source, source.split("TINY_test")) == []
+    assert find_seen_videos(saved, Dataset.from_name(source, "TINY_train")) == ["ball", "cube"]
+    assert find_seen_videos(saved, Dataset.from_name(source, "TINY_test")) == []
     root = tmp_path / "datasets"
     shutil.copytree(root / "TINY_train" / "cube", root / "mine" / "first")
     shutil.copytree(root / "TINY_test" / "dice", root / "mine" / "second")
     mine = written(root, tmp_path / "other", "mine")
-    assert trained.find_seen_videos(saved, mine, mine.split("mine")) == ["first"]
+    assert find_seen_videos(saved, Dataset.from_name(mine, "mine")) == ["first"]
     later = job(source, tmp_path / "b", "steps_per_epoch=1", 'data.datasets=["TINY_test"]')
     train_job.train(replace(later, init=(run,)), QUIET)
-    assert trained.find_seen_videos(read(tmp_path / "b"), mine, mine.split("mine")) == [
+    assert find_seen_videos(read(tmp_path / "b"), Dataset.from_name(mine, "mine")) == [
         "first",
         "second",
     ]
@@ -58,7 +60,7 @@ def test_held_out_videos_are_not_seen(source: Source, tmp_path: Path) -> None:
     train_job.train(job(source, run, "steps_per_epoch=1", "validate.split=train"), QUIET)
     note = json.loads((run / "run.json").read_text())
     (held,) = note["best_chosen_on"]["debug"]["TINY_train"]
-    (known,) = trained.find_seen_videos(read(run), source, source.split("TINY_train"))
+    (known,) = find_seen_videos(read(run), Dataset.from_name(source, "TINY_train"))
     assert {held, known} == {"ball", "cube"}
 
 

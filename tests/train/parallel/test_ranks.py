@@ -9,7 +9,6 @@ import torch
 
 from helpers import small_job
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
-from vsodpipe.resolve import store_names
 from vsodpipe.train import (
     checks,
     distributed,
@@ -109,13 +108,15 @@ def test_nodes_may_keep_the_backbone_weights_of_a_recipe_elsewhere(source, tmp_p
     ],
 )
 def test_rank_0_computes_remote_features_first(backend, monkeypatch, quiet, place, rank, expected):
-    monkeypatch.setattr(store_names, "locate_stem", lambda *_: f"{place}/set")
+    dataset = Mock(locate_stem=lambda: f"{place}/set")
     monkeypatch.setattr(packing.StageStore, "find", Mock())
     monkeypatch.setattr(packing.StageStore, "provide", backend.pack)
     monkeypatch.setattr(packing, "add_features", backend.add_features)
     (stage,) = small_job.stages("data.features=true")
     job = Mock(ranks=Distributed(rank, 2))
-    packing.pack_missing_stores(job, Mock(stage=stage, datasets=["set"]), quiet, encoder=Mock())
+    packing.pack_missing_stores(
+        job, Mock(stage=stage, whole_training=[dataset]), quiet, encoder=Mock()
+    )
     assert [name for name, _, _ in backend.method_calls] == expected
 
 
