@@ -8,6 +8,7 @@ reads these files for the page. `list_fingerprints` makes the page's table of ha
 import json
 import math
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import fields
 from pathlib import Path
 from typing import Any, TypedDict
 
@@ -19,9 +20,9 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.models.provenance import RunRecord, read_run_json
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.score import saved
-from vsodpipe.score.frames import VALUES
 from vsodpipe.score.map_records import get_settings
 from vsodpipe.score.match_maps import Folder
+from vsodpipe.score.metrics.frame import FrameScores
 
 MAX_CURVE_POINTS = 400
 """Maximum number of points in a training curve; each is the mean of several steps."""
@@ -108,7 +109,8 @@ def read_curves(file: Path) -> list[StageCurves]:
 def _build_curves(stage: str, steps: Sequence[Event], validations: Sequence[Event]) -> StageCurves:
     """Downsample the training `steps` and the `validations` of one stage to curves."""
     means = _average_rows(steps, ("loss", "lr"))
-    metrics = [key for key in VALUES if all(key in row for row in validations)]
+    keys = (field.name for field in fields(FrameScores))
+    metrics = [key for key in keys if all(key in row for row in validations)]
     validation_means = None
     if validations and metrics:
         validation_means = _average_rows(validations, ("step", *metrics))

@@ -17,15 +17,6 @@ from vsodpipe.score.metrics.frame import a2s_f_curve
 from vsodpipe.score.protocols import METRICS, Protocol
 from vsodpipe.score.results import DatasetMetrics, GroupMeans, MetricRow
 
-FRAME_MEANS = {
-    "mae": "mae",
-    "s_measure": "s",
-    "adaptive_f": "f_adaptive",
-    "adaptive_e": "e_adaptive",
-    "weighted_f": "f_weighted",
-}
-"""Key in the result -> metric of a frame, for simple means over frames."""
-
 Values = dict[str, float | None]
 
 
@@ -37,14 +28,16 @@ class Averages:
     values: Values
     curves: dict[str, NDArray[np.float64]]
 
-    def to_row(self) -> MetricRow:
-        """Return the metrics in the order of METRICS."""
+    def to_row(self, protocol: Protocol) -> MetricRow:
+        """Return the metrics that `protocol` defines, in the order of METRICS."""
         scores = dict(self.values)
         for name in ("f", "e"):
             if (curve := self.curves.get(f"{name}_curve")) is not None:
                 scores[f"max_{name}"] = float(curve.max())
                 scores.setdefault(f"mean_{name}", float(curve.mean()))
-        return {"frames": self.frames, **{key: scores[key] for key in METRICS if key in scores}}
+        keys = [key for key, metric in METRICS.items() if protocol.defines(metric)]
+        assert scores.keys() >= set(keys), f"metrics without `of_frame`: {set(keys) - set(scores)}"
+        return {"frames": self.frames, **{key: scores[key] for key in keys}}
 
 
 def average_videos(
@@ -70,28 +63,28 @@ def average_videos(
             groups.setdefault(protocols.class_of(video), []).append(videos[video])
         means["class"] = _average_groups(_average_groups(members) for members in groups.values())
     group_means: GroupMeans = {
-        "frame_mean": means["frame"].to_row(),
-        "video_mean": means["video"].to_row(),
+        "frame_mean": means["frame"].to_row(protocol),
+        "video_mean": means["video"].to_row(protocol),
     }
     if groups:
-        group_means["class_mean"] = means["class"].to_row()
+        group_means["class_mean"] = means["class"].to_row(protocol)
         group_means["classes"] = {
-            name: _average_groups(members).to_row() for name, members in groups.items()
+            name: _average_groups(members).to_row(protocol) for name, members in groups.items()
         }
     total = means[protocol.average]
     return {
-        "total": {"videos": len(videos), **total.to_row()},
+        "total": {"videos": len(videos), **total.to_row(protocol)},
         **group_means,
-        "videos": {video: averages.to_row() for video, averages in videos.items()},
+        "videos": {video: averages.to_row(protocol) for video, averages in videos.items()},
         "curves": {name: curve.tolist() for name, curve in total.curves.items()},
     }
 
 
 def _average_frames(part: FrameTotals, protocol: Protocol, *, ordered: bool = True) -> Averages:
     """Average over frames; `ordered` if they are from one video, for which decay is defined."""
-    values: Values = {key: _average_values(part.values[name]) for key, name in FRAME_MEANS.items()}
-    for name, key in (("j", "j"), ("f", "f_boundary")):
-        statistics = davis_statistics(part.values[key])
+    values: Values = {key: _average_values(by_frame) for key, by_frame in part.values.items()}
+    for name in ("j", "f"):
+        statistics = davis_statistics(part.values[f"{name}_mean"])
         values |= {f"{name}_mean": statistics.mean, f"{name}_recall": statistics.recall}
         values[f"{name}_decay"] = statistics.decay if ordered else None
     values["jf"] = _average_values([values["j_mean"], values["f_mean"]])

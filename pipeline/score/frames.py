@@ -29,10 +29,9 @@ from vsodpipe.runtime.signals import end_with_parent, ignore_interrupt
 from vsodpipe.score.metrics.boundary import binarise
 from vsodpipe.score.metrics.frame import ALL, OF_MASKS, a2s_scores, frame_scores
 from vsodpipe.score.metrics.objects import ObjectScores, measure_objects
+from vsodpipe.score.metrics.table import METRICS, ScoredFrame
 from vsodpipe.score.protocols import Protocol
 
-VALUES = ("mae", "s", "f_adaptive", "e_adaptive", "f_weighted", "j", "f_boundary")
-"""Metrics of a frame, as fields of `FrameScores`."""
 CURVES = ("f_curve", "e_curve", "precision", "recall")
 """Curves over the thresholds; A2S-v2 only has precision and recall."""
 FRAMES_PER_TASK = 8
@@ -84,7 +83,8 @@ class FrameToScore:
 class FrameTotals:
     """Metrics of a frame, or totals over frames of a video."""
 
-    values: dict[str, list[float]] = field(default_factory=lambda: {name: [] for name in VALUES})
+    values: dict[str, list[float]] = field(default_factory=dict)
+    """The value of each frame, by the key of the metric."""
     curves: dict[str, NDArray[np.float64]] = field(default_factory=dict)
     """Sums over the frames."""
     scored: int = 0
@@ -105,7 +105,7 @@ class FrameTotals:
     def add(self, other: Self) -> None:
         """Add the metrics of the following frames."""
         for name, values in other.values.items():
-            self.values[name] += values
+            self.values.setdefault(name, []).extend(values)
         self.objects += other.objects
         for name, total in other.curves.items():
             self.curves[name] = self.curves.get(name, 0.0) + total
@@ -172,11 +172,9 @@ def evaluate_map(prediction: NDArray[np.uint8], gt: NDArray[np.bool_], rules: Ru
     scores = frame_scores(prediction, gt, OF_MASKS if rules.a2s else ALL)
     if rules.a2s:
         scores = replace(a2s_scores(prediction, gt), j=scores.j, f_boundary=scores.f_boundary)
-    values: dict[str, list[float]] = {name: [getattr(scores, name)] for name in VALUES}
-    # without the last digits of a float32 sum, which depend on the memory alignment of the frame
-    values["f_weighted"] = [round(values["f_weighted"][0], 7)]
+    frame = ScoredFrame(prediction, gt, scores)
     return FrameTotals(
-        values,
+        {key: [metric.of_frame(frame)] for key, metric in METRICS.items() if metric.of_frame},
         {name: curve for name in CURVES if (curve := getattr(scores, name)) is not None},
         scored=1,
         empty=int(empty),

@@ -13,6 +13,7 @@ from typing import Literal, cast, get_args
 from vsodpipe.datasets import card
 from vsodpipe.errors import UsageError, unknown
 from vsodpipe.io.text import read_toml
+from vsodpipe.score.metrics.table import METRICS, Metric
 from vsodpipe.score.results import ProtocolFacts
 
 Frames = Literal["trim", "all", "non-empty"]
@@ -20,25 +21,6 @@ Average = Literal["frame", "video", "class", "object"]
 
 OBJECT_METRICS = ("jf", "j_mean", "j_recall", "j_decay", "f_mean", "f_recall", "f_decay")
 """The metrics of a protocol that evaluates by object."""
-
-
-@dataclass(frozen=True, slots=True)
-class Metric:
-    """A metric: its key in results, its heading in tables, and which direction is better."""
-
-    key: str
-    heading: str
-    less: bool = False
-    """Whether lower is better."""
-    latex: str = ""
-    """Heading in LaTeX, if different."""
-
-
-METRICS: Mapping[str, Metric] = {
-    key: Metric(key, **table)
-    for key, table in read_toml(Path(__file__).with_name("metrics.toml")).items()
-}
-"""All metrics by key. The protocol decides how they are computed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

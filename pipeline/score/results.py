@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Any, NotRequired, TypedDict
 
 MetricRow = dict[str, Any]
-"""Key of a metric in `metrics.toml` -> its value, None if undefined. A row also has counts such as
+"""Key of a metric in `METRICS` -> its value, None if undefined. A row also has counts such as
 `frames`. The protocol decides which keys exist."""
 
 

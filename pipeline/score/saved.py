@@ -24,6 +24,7 @@ from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, tables
 from vsodpipe.score.map_records import get_details, get_settings
 from vsodpipe.score.match_maps import Folder, Title
+from vsodpipe.score.metrics.table import METRICS
 from vsodpipe.score.protocols import Frames, Protocol
 from vsodpipe.score.results import Coverage, DatasetResult, EvalRecord, EvalResult
 
@@ -61,6 +62,9 @@ def load(folder: Folder, protocol: Protocol, reporter: Reporter) -> DatasetResul
         is_same_protocol = scores["protocol"] == json.loads(json.dumps(protocol.facts()))
         details = scores["objects"] if protocol.is_by_object else scores["curves"]
         is_complete = all((scores["total"], scores["videos"], details, scores["record"]["inputs"]))
+        is_complete &= all(
+            m.key in scores["total"] for m in METRICS.values() if protocol.defines(m)
+        )
         json.dumps(scores, allow_nan=False)  # raises for NaN
     except (DataError, KeyError, TypeError, ValueError, AttributeError):
         return None

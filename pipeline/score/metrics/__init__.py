@@ -1,4 +1,4 @@
 """The metrics of the field, as pure functions of arrays.
 
-Read `frame` first.
+Read `table` first.
 """
