@@ -232,7 +232,8 @@ def command(
                 raise UsageError(f"--json and --format {form} exclude each other. Remove one.")
             reporter = Reporter(quiet)
             if job:
-                outcome = _run_job(job, options, reporter)
+                run_job, job_options = _load_job(job, options)
+                outcome = run_job(job_options, reporter)
             else:
                 outcome = function(reporter=reporter, **options)
             if is_main_process():
@@ -260,8 +261,8 @@ def _build_signature(function: Callable[..., Any]) -> inspect.Signature:
     return signature.replace(parameters=parameters, return_annotation=None)
 
 
-def _run_job(job: str, options: dict[str, Any], reporter: Reporter) -> Outcome:
-    """Run a job, whose options have the names of the command's parameters."""
+def _load_job(job: str, options: dict[str, Any]) -> tuple[Callable[..., Outcome], Any]:
+    """Import a job, and build its options, which have the names of the command's parameters."""
     is_rank = "WORLD_SIZE" in os.environ  # ranks stop together, once they have connected
     if isinstance(manifest := options.get("manifest"), str) and not is_rank:
         from vsodpipe.resolve.names import check_manifest_exists
@@ -272,7 +273,7 @@ def _run_job(job: str, options: dict[str, Any], reporter: Reporter) -> Outcome:
         run = getattr(import_module(f"vsodpipe.{module}"), name)  # imports torch, unlike --help
     options_class = get_type_hints(run)["options"]
     values = {key: value for key, value in options.items() if value is not None}
-    return run(options_class(**values), reporter)
+    return run, options_class(**values)
 
 
 def print_outcome(outcome: Outcome, reporter: Reporter, *, as_json: bool) -> None:

@@ -14,17 +14,57 @@ from numpy.typing import NDArray
 
 from vsodpipe.curate import file_check
 from vsodpipe.curate.faults import Fault
+from vsodpipe.curate.options import ManifestOptions
 from vsodpipe.datasets.masks.background_value import UnclearMasksError
 from vsodpipe.datasets.pixels import pixel_check
 from vsodpipe.datasets.pixels.sampled_video import CheckedVideo, StoredVideo
+from vsodpipe.errors import UsageError
 from vsodpipe.manifest import pixels
 from vsodpipe.manifest.schema import Source
 from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.resolve.names import (
+    open_source,
+)
+from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stats.leaks import LeakSearch
 
 _UNREADABLE = ("missing", "damaged", "size")
 """Kinds of faults that keep frames from being compared."""
+
+
+def run_check(options: ManifestOptions, root: Path, reporter: Reporter) -> Outcome:
+    """Check the manifests that `options` name."""
+    if options.preview is not None:
+        raise UsageError("--check writes nothing. Remove --preview.")
+    if options.selects_subset or options.name or options.layout or options.masks_as:
+        raise UsageError("--check only works on whole manifests. Remove the other options.")
+    locations = [_locate_manifest(name, options.out) for name in options.names]
+    locations = locations or sorted(map(str, options.out.glob("*.json")))
+    if not locations:
+        raise UsageError(f"no manifest in {options.out}. Write one with vsodpipe manifest.")
+    sources = [
+        open_source(location, reporter, data=root, start=options.start) for location in locations
+    ]
+    for source in sources:  # one error for a changed store, not one for each of its frames
+        for dataset in list_datasets(source):
+            dataset.open_store()
+    verdict = check_sources(sources, reporter, quick=options.quick, data=root)
+    if not verdict.ok:
+        fault = f"{', '.join(locations)}: {verdict.summarise()}."
+        return Outcome(verdict.as_dict(), tuple(verdict.format_faults()), fault=fault)
+    lines = [
+        *verdict.format_faults(),
+        *(f"warning: {n} {kind}" for kind, n in verdict.warnings.items()),
+    ]
+    return Outcome(verdict.as_dict(), (*lines, f"ok: {verdict.summarise()}"))
+
+
+def _locate_manifest(name: str, out: Path) -> str:
+    """Return the manifest `name` in `out`, or else `name` itself: a file, folder or URL."""
+    file = out / f"{name}.json"
+    in_out = "://" not in name and not Path(name).exists() and file.is_file()
+    return str(file) if in_out else name
 
 
 def check_sources(

@@ -1,0 +1,161 @@
+"""What `vsodpipe manifest` refuses, reports and advises. Nothing here changes a manifest.
+
+Datasets from txt lists (a row of paths per frame) need other `flow` commands than folders, which
+`_propose_flow_of_lists` builds.
+"""
+
+import os
+import shlex
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from vsodpipe.curate import hold_out
+from vsodpipe.curate.options import ManifestOptions, build_command
+from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.hints import flow_hints, manifest_commands
+from vsodpipe.datasets.lists.videos import is_list
+from vsodpipe.errors import UsageError, counted, few, shell
+from vsodpipe.flows.records.remedy import format_flow_remedy
+from vsodpipe.manifest import pixels, progress, saving, subset
+from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.stats.leaks import find_named_leaks
+
+
+def check_options(options: ManifestOptions) -> None:
+    """Raise UsageError for an option that lacks another."""
+    if options.seed is not None and options.sample is None and options.hold_out is None:
+        raise UsageError("--seed needs --sample N or --hold-out FRACTION.")
+    if options.hold_out is not None:
+        hold_out.check_fraction(options.hold_out)
+    if options.quick and not options.check:
+        raise UsageError("--quick needs --check.")
+
+
+def check_lists_not_overwritten(source: Source, options: ManifestOptions) -> None:
+    """Raise UsageError if a txt file written for `source` would replace a list of the user.
+
+    The user's lists are the inputs, and the lists beside them in a folder without any manifest.
+    """
+    lists = [Path(name) for name in options.names if is_list(name)]
+    for file in filter(is_list, saving.locate_txt_lists(source.manifest, options.out).values()):
+        is_beside = any(file.parent.samefile(input_list.parent) for input_list in lists)
+        is_input = any(file.samefile(input_list) for input_list in lists)
+        manifest_headers = map(manifest_commands.read_head, options.out.glob("*.json"))
+        if is_input or (is_beside and not any(manifest_headers)):
+            raise UsageError(f"{file} would be overwritten. Choose another folder with --out.")
+
+
+def report_manifest(
+    source: Source, files: Sequence[str], options: ManifestOptions, reporter: Reporter
+) -> None:
+    """Print a summary of each dataset, and warn of mixed flow, leaks and wrongly paired frames."""
+    is_settled = options.masks_as is not None
+    for dataset in list_datasets(source):
+        split = dataset.split
+        flow_text = "no flow"
+        if split.flow is not None:
+            flow_text = f"flow from {flow_hints.name_engine(split.flow)}"
+        weight = "" if split.weight is None else f", weight {split.weight:g}"
+        count = f"{counted(len(split.videos), 'video')}, {counted(split.frames, 'frame')}"
+        if split.is_still:
+            count = counted(split.frames, "image")
+        reporter.say(f"{split.dataset}: {count}, {flow_text}{weight}")
+        is_known = not is_settled and dataset.is_encoding_known()
+        dataset.report_masks(reporter, is_settled=is_settled, is_known=is_known)
+    reporter.say(f"wrote {', '.join(files)}")
+    if problem := subset.describe_mixed_flow(source.manifest):
+        reporter.warn(problem)
+    _warn_of_named_leaks(source, reporter)
+    for dataset in list_datasets(source):
+        pixels.warn_of_files(dataset.split, dataset.root, reporter)
+
+
+def _warn_of_named_leaks(source: Source, reporter: Reporter) -> None:
+    """Warn of videos that by name are in training and evaluation data. No pixels are compared."""
+    splits = source.manifest.datasets
+    training = [split for split in splits if split.split == "train"]
+    evaluated = [split for split in splits if split.split in ("val", "test")]
+    if leaks := [str(leak) for leak in find_named_leaks(training, evaluated)]:
+        reporter.warn(f"{source.manifest.name}: its splits leak: {few(leaks, 3)}.")
+
+
+def propose_next_step(source: Source, file: Path, options: ManifestOptions) -> str:
+    """Return the command to run after `source` was saved as `file`; empty if there is none."""
+    if command := _propose_flow_of_lists(list_datasets(source), options):
+        return command
+    rewrite = ""
+    # A complete manifest records no command, so its --masks-as could not be reconstructed.
+    if options.masks_as is not None and source.manifest.made_by is None:
+        rewrite = shell(*build_command(options), *manifest_commands.list_out_option(options.out))
+    return progress.propose_after(replace(source, file=file, is_built=False), command=rewrite)
+
+
+def list_missing_flow(source: Source, options: ManifestOptions) -> list[tuple[Split, str]]:
+    """Return (dataset, advice on computing flow) for each video dataset that has no flow."""
+    if isinstance(source.file, Path) and source.file.is_dir():
+        return []  # a folder that is read in place, into which no flow is written
+    root = catalogue.data_root(options.data)
+    missing = []
+    for dataset in list_datasets(source):
+        split = dataset.split
+        if split.flow is not None:
+            continue
+        state = progress.inspect_dataset(source, split)
+        if state.has_videos and state.flow == "none":
+            displayed_root = root if dataset.root == os.path.realpath(root) else dataset.root
+            remedy = format_flow_remedy(split.original_name, displayed_root)
+            if command := _propose_flow_of_lists([dataset], options):
+                remedy = f"Run: {command}"
+            missing.append((split, remedy))
+    return missing
+
+
+def warn_of_missing_flow(
+    missing: Sequence[tuple[Split, str]], next_step: str, reporter: Reporter
+) -> None:
+    """Warn of each dataset without flow, without repeating advice.
+
+    Args:
+        missing: The result of `list_missing_flow`. Advice has the form
+            `[ADVICE ON ENGINES] Run: COMMAND`, whose first part is shown only once.
+        next_step: The command that is printed after the warnings, which therefore omit it.
+        reporter: Receives the warnings.
+    """
+    first_command, _, _ = next_step.partition(" && ")
+    words = shlex.split(first_command)
+    next_flow_args = words[2:] if words[:2] == ["vsodpipe", "flow"] else []
+    has_offered_engines = False
+    for split, remedy in missing:
+        if "Run: " in remedy:
+            engine_advice, _, command = remedy.partition("Run: ")
+            remedy = "" if has_offered_engines else engine_advice
+            has_offered_engines |= bool(engine_advice)
+            is_next_step = command == next_step or split.original_name in next_flow_args
+            if not is_next_step:
+                remedy += f"Run: {command}"
+        reporter.warn(f"{split.dataset} has no flow yet. {remedy}".rstrip())
+
+
+def _propose_flow_of_lists(datasets: Sequence[Dataset], options: ManifestOptions) -> str:
+    """Return `vsodpipe flow LIST && vsodpipe manifest ...` for txt lists whose videos lack flow.
+
+    Returns "" if none of the `datasets`, which share a manifest, is such a list.
+    """
+    input_lists = {Path(name).stem.lower(): Path(name) for name in options.names if is_list(name)}
+    output_lists = saving.locate_txt_lists(datasets[0].source.manifest, options.out)
+    lists = []
+    for split in (dataset.split for dataset in datasets):
+        input_list = input_lists.get(split.original_name.lower())
+        if split.flow is None and input_list is not None and not split.is_still:
+            # `flow` has no --root (`options.start`). If the user's list needs that option, name
+            # the list that was just written, whose paths are complete.
+            lists.append(output_lists[split.dataset] if options.start else input_list)
+    if not lists:
+        return ""
+    flow_options = flow_hints.propose_options("", lists[0])
+    flow_command = shell("vsodpipe", "flow", *dict.fromkeys(lists), *flow_options)
+    out_option = manifest_commands.list_out_option(options.out)
+    return f"{flow_command} && {shell(*build_command(options), *out_option)}"
