@@ -2,6 +2,6 @@
 
 Read `schema.py` first, which defines the format. `build`, `txt` and `layouts` make manifests from
 dataset folders, txt lists and the folders of published code. `subset` selects and joins them.
-`hashing` hashes the listed files, `freshness` finds outdated manifests, and `check` validates all
-listed files. `saving` writes manifests to disk.
+`hashing` hashes the listed files, `freshness` finds outdated manifests, and `saving` writes
+manifests to disk.
 """

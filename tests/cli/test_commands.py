@@ -83,11 +83,11 @@ def received(monkeypatch):
     """The options that jobs get, in place of their work."""
     calls = []
 
-    def note(job, options, reporter):
+    def note(options, reporter):
         calls.append(options)
         return Outcome({})
 
-    monkeypatch.setattr("vsodpipe.cli.app._run_job", note)
+    monkeypatch.setattr("vsodpipe.cli.app._load_job", lambda job, options: (note, options))
     return calls
 
 
@@ -185,7 +185,8 @@ def test_torch_is_not_left_seeded_if_a_command_imports_it(tmp_path):
     program = (
         "import vsodpipe as vp\n"
         "from vsodpipe.cli import app\n"
-        "app._run_job = lambda *_: app.Outcome({'seed': __import__('torch').manual_seed(5)})\n"
+        "job = lambda *_: app.Outcome({'seed': __import__('torch').manual_seed(5)})\n"
+        "app._load_job = lambda *_: (job, None)\n"
         "vp.commands.flow('a')\n"
         "print(__import__('torch').initial_seed() != 5)\n"
     )

@@ -31,6 +31,7 @@ from vsodpipe.runtime import devices, hints
 from vsodpipe.runtime.devices import ACCELERATORS, count_devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema as store_schema
+from vsodpipe.store.filesystem import StoreFiles
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream import video_loader
 
@@ -268,3 +269,11 @@ def one_store(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def packed(one_store: Path, tmp_path: Path) -> Path:
     """A copy of that store, to be damaged."""
     return Path(shutil.copytree(one_store / "TINY_train.zarr", tmp_path / "t.zarr"))
+
+
+@pytest.fixture(autouse=True)
+def _refuse_stored_frames_as_files(monkeypatch):
+    """Only users' programs may read a store through its file system, which encodes each frame."""
+    monkeypatch.setattr(
+        StoreFiles, "cat_file", lambda _, path, *a, **k: pytest.fail(f"{path} is read as a file")
+    )

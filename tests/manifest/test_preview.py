@@ -6,6 +6,7 @@ from pathlib import Path
 
 import numpy as np
 
+from vsodpipe.curate.preview import _select_frames
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest import preview as manifest_preview
@@ -27,13 +28,13 @@ def test_sheet_beside_the_manifest(vsodpipe: Run, with_flow: Path, tmp_path: Pat
 
 def test_frames_are_evenly_spaced(source: Source) -> None:
     split = source.split("TINY_train")  # videos of 5 and 4 frames
-    chosen = manifest_preview._select_frames(split, 3)
+    chosen = _select_frames(split, 3)
     assert [(video, frame.name) for video, frame in chosen] == [
         ("ball", "00001"),
         ("ball", "00004"),
         ("cube", "00002"),
     ]
-    assert len(manifest_preview._select_frames(split, 50)) == 9
+    assert len(_select_frames(split, 50)) == 9
 
 
 def test_masks_are_tinted() -> None:

@@ -144,7 +144,7 @@ def test_names_of_a_dataset(tmp_path: Path, name: str) -> None:
     write(tmp_path / "mine" / name / "dog" / "00000.png", columns(1))
     for path in (tmp_path / "mine", tmp_path / "mine" / name):
         (found,) = match_maps.find_folders([path], [source])
-        assert (found.method, found.split.dataset) == ("mine", "DAVIS_test")
+        assert (found.method, found.dataset.name) == ("mine", "DAVIS_test")
         assert found.path == tmp_path / "mine" / name
 
 
@@ -170,7 +170,7 @@ def test_a_folder_of_videos_and_no_folder(tmp_path: Path) -> None:
     source = make_source(tmp_path, DATA)
     write(tmp_path / "results" / "dog" / "00000.png", columns(1))
     (found,) = match_maps.find_folders([tmp_path / "results"], [source])
-    assert (found.method, found.split.dataset) == ("results", "DAVIS_test")
+    assert (found.method, found.dataset.name) == ("results", "DAVIS_test")
     with pytest.raises(DataError, match="DAVIS_test is in 2 manifests"):
         match_maps.find_folders([tmp_path / "results"], [source, source])
     with pytest.raises(DataError, match="no such folder"):
@@ -192,7 +192,7 @@ def test_davsod_is_easy35(tmp_path: Path) -> None:
     for name, split in (("DAVSOD", "easy35"), ("DAVSOD-Difficult-20", "difficult20")):
         write(tmp_path / split / name / "select_0606" / "00000.png", columns(1))
         (found,) = match_maps.find_folders([tmp_path / split], [source])
-        assert found.split.dataset == f"DAVSOD_{split}"
+        assert found.dataset.name == f"DAVSOD_{split}"
 
 
 def test_links_in_circles_pipes_and_links_to_nothing(tmp_path: Path) -> None:

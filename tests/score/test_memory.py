@@ -124,3 +124,16 @@ def test_levels_of_0_and_1_are_a_warning() -> None:
     scores.update(np.eye(16, dtype=np.uint8), np.eye(16))
     with pytest.warns(UserWarning, match="Multiply uint8 masks by 255"):
         scores.compute()
+
+
+@pytest.mark.parametrize("protocol", ["davis16", "davsod", "pysod", "a2s"])
+def test_a_row_of_the_table_is_all_that_a_metric_needs(protocol, monkeypatch):
+    masks = np.arange(48).reshape(6, 8) < np.array([6, 1, 11, 6])[:, None, None]
+    area = protocols.Metric("area", "area", of_frame=lambda frame: float(frame.gt.sum()))
+    monkeypatch.setitem(protocols.METRICS, "area", area)
+    scores = Scores(protocol)
+    scores.update(np.full(masks.shape, 0.7, np.float32), masks, video="a")
+    assert scores.compute()["area"] == 6
+    monkeypatch.setitem(protocols.METRICS, "idle", protocols.Metric("idle", "idle"))
+    with pytest.raises(AssertionError, match="without `of_frame`.*idle"):
+        scores.compute()
