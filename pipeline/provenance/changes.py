@@ -20,6 +20,7 @@ from typing import NamedTuple
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
+from vsodpipe.datasets.hints.pack_commands import format_pack_command
 from vsodpipe.datasets.importing import repair
 from vsodpipe.errors import DataError, few, shell, use_slashes
 from vsodpipe.flows.records import record as flow_record
@@ -28,7 +29,6 @@ from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Source, Video
 from vsodpipe.provenance import dataset_changes, origin_changes, video_changes
 from vsodpipe.provenance.dataset_changes import format_commands
-from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.provenance.records import stored_maps
 from vsodpipe.provenance.update_commands import (
     MAX_NAMED_VIDEOS,
@@ -291,7 +291,7 @@ def _find_changed_sources(
             store, video_comparison, folder_comparison.folder.parent
         )
     if changed_map_folders and not commands:  # every update of a store reads its maps again
-        commands = [PackOptions(use_slashes(location)).format_command()]
+        commands = [format_pack_command(use_slashes(location))]
     # Shortening is slow, and the message shows only the first paths.
     changed_paths[:MAX_NAMED_VIDEOS] = map(shorten_location, changed_paths[:MAX_NAMED_VIDEOS])
     return Change(

@@ -8,16 +8,16 @@ into text with a `vsodpipe pack` command that the user can run as printed. They 
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.engine_options import RECORDED_OPTIONS
 from vsodpipe.datasets.hints import flow_hints
+from vsodpipe.datasets.hints.pack_commands import format_pack_command
 from vsodpipe.errors import DataError, shell, use_slashes
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest import inheritance
-from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.provenance.records.store_record import has_computed_flow, read_attributes
 from vsodpipe.resolve.choice import Candidate, StoreChoice
 from vsodpipe.resolve.dataset import Dataset
@@ -27,10 +27,10 @@ from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
 
 
-def _make_options(name: object, root: str | Path, **options: Any) -> PackOptions:
-    """Return the options of `pack NAME`, with `--data` unless `root` is the default data root."""
+def _format_pack(name: object, root: str | Path, **options: Any) -> str:
+    """Return the command `pack NAME`, with `--data` unless `root` is the default data root."""
     data = shorten_path(Path(root)) if catalogue.data_option(root) else None
-    return PackOptions(use_slashes(str(name)), data=data, **options)
+    return format_pack_command(use_slashes(str(name)), data=data, **options)
 
 
 def format_update(
@@ -59,17 +59,16 @@ def format_update(
             removed_videos += difference.names
     default_path = Path(root, default_stem or "").resolve()
     has_default_path = Path(store.url).with_suffix("").resolve() == default_path
-    options = _make_options(
+    return _format_pack(
         name,
         root,
-        container="hdf5" if store.container == "hdf5" else "zarr",
+        container="hdf5" if store.container == "hdf5" else None,
         out=None if has_default_path or "://" in store.url else shorten_location(store.url),
         masks=masks,
         remove=removed_videos,
         # If a kind of file was added or deleted, the store may lose an array, which needs --force.
         force=Kind.OTHER_FILES in kinds and not is_decoded(store),
     )
-    return options.format_command()
 
 
 def explain_refusal(refused: Candidate, dataset: Dataset) -> str:
@@ -130,7 +129,7 @@ def require_store(choice: StoreChoice, dataset: Dataset) -> Store:
     if choice.refused:
         raise DataError(explain_refusal(choice.refused[0], dataset))
     url = shorten_location(f"{dataset.locate_stem()}.zarr")
-    command = PackOptions(use_slashes(str(dataset.source.file))).format_command()
+    command = format_pack_command(use_slashes(str(dataset.source.file)))
     raise DataError(f"{url}: no such store. Run: {command}")
 
 
@@ -149,12 +148,12 @@ def propose_vectors(dataset: Dataset, record: Mapping[str, Any] | None = None) -
             arguments = schema.WITH_VECTORS if split.flow else schema.WITH_FLOW
             return dataset.store.choose_remedy(remedy, arguments)
         return remedy
-    options = _make_options(name, root, flow="both")
+    options: dict[str, Any] = {"flow": "both"}
     if (root / f"{name}.zarr").exists():
-        options = replace(options, force=True)
+        options["force"] = True
     elif (root / f"{name}.h5").exists():
-        options = replace(options, container="hdf5", force=True)
-    commands = [options.format_command()]
+        options |= {"container": "hdf5", "force": True}
+    commands = [_format_pack(name, root, **options)]
     if not has_vector_files(split, dataset.root):
         settings = (
             flow_hints.read_options(record) if record else flow_hints.propose_settings(name, root)
@@ -176,19 +175,19 @@ def explain_missing_backward_flow(dataset: Dataset) -> str:
     url = dataset.location if dataset.is_stored else f"{dataset.root}/{name}.zarr"
     path = Path(f"{name}.zarr" if "://" in url else url)
     root = path.parent
-    has_folder = catalogue.is_dataset(root / name)
-    # Without a dataset folder, the user has to fill in the placeholder VIDEOS.
-    options = _make_options(name, root) if has_folder else PackOptions("VIDEOS")
+    options: dict[str, Any] = {"direction": "both"}
     attributes = read_attributes(url) if "://" not in url and path.is_dir() else None
     if attributes and has_computed_flow(attributes):  # it keeps its engine and other settings
-        options = replace(options, force=True)
+        options["force"] = True
     else:
-        defaults = flow_hints.ENGINE_OPTIONS
-        settings = {"engine": defaults["engine"], **flow_hints.propose_settings(name, root)}
-        engine_options = {key: value for key, value in settings.items() if key in defaults}
-        options = replace(options, **engine_options)
+        settings = {"engine": RECORDED_OPTIONS["engine"], **flow_hints.propose_settings(name, root)}
+        options |= {key: value for key, value in settings.items() if key in RECORDED_OPTIONS}
         if path.exists():  # keep the existing store, and write a second one
             path = root / f"{name}.both.zarr"
-    command = options.format_command(direction="both", out=shorten_path(path))
+    options["out"] = shorten_path(path)
+    if catalogue.is_dataset(root / name):
+        command = _format_pack(name, root, **options)
+    else:  # the user has to fill in the placeholder
+        command = format_pack_command("VIDEOS", **options)
     remedy = f"Pack a store with it, and name that store: {command}"
     return f"{dataset.name}: has no backward flow. {remedy}"

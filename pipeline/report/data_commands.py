@@ -9,13 +9,15 @@ from pathlib import Path
 from typing import NamedTuple
 
 from vsodpipe.datasets import card, catalogue
+from vsodpipe.datasets.engine_options import RECORDED_OPTIONS
+from vsodpipe.datasets.frame_selection import FRAME_OPTIONS
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.importing.import_record import read_calls
 from vsodpipe.errors import few
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.pack import plan
-from vsodpipe.provenance.records.store_record import parse_settings
+from vsodpipe.provenance.records.store_record import DECODE_KEYS, parse_settings
 from vsodpipe.report.runs import locate_manifest
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.store.settings import FLOW_WORDS, format_size
@@ -40,7 +42,7 @@ def build_data_commands(source: Source) -> Iterator[ShellCommand]:
         if dataset.is_stored:
             location = dataset.location
             store = location if "://" in location else shorten_path(Path(location))
-            engine = _list_flow_options(split, flow_hints.ENGINE_OPTIONS) if has_engine else []
+            engine = _list_flow_options(split, RECORDED_OPTIONS) if has_engine else []
             masks = ["--masks", "MASKS"] if split.masks else []
             settings = _list_store_options(dataset)
             yield ShellCommand(
@@ -89,7 +91,7 @@ def _list_store_options(dataset: Dataset) -> list[str]:
     store = dataset.open_store()
     assert store is not None
     settings = parse_settings(store.attributes, store.url)
-    values = plan.settings_to_dict(settings, ("stride", "fps", "direction", "occlusion"))
+    values = plan.settings_to_dict(settings, (*FRAME_OPTIONS, *sorted(DECODE_KEYS)))
     values = {"size": format_size(settings.size), "compression": settings.compression, **values}
     if store.holds("flow"):
         values["flow"] = FLOW_WORDS[settings.flow]

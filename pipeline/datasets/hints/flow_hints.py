@@ -6,18 +6,17 @@ is the flow.json beside computed flow.
 - For a dataset, `propose_settings` finds the nearest record and returns options as a dict.
   `propose_options` formats that dict for the shell, and `propose_arguments` for HTTP.
 - For a given record, `read_options` returns the options as a dict, and `reproduce_options` for the
-  shell. `read_engine` and `name_engine` cover only the engine.
+  shell. `name_engine` covers only the engine.
 """
 
-import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from vsodpipe import record_files
 from vsodpipe.datasets import video_layouts
+from vsodpipe.datasets.engine_options import RECORDED_OPTIONS, list_missing_files, read_engine
 from vsodpipe.datasets.lists.videos import is_list, read_list
 from vsodpipe.datasets.naming import flat, folders
 from vsodpipe.errors import DataError
@@ -25,18 +24,8 @@ from vsodpipe.io import derived
 from vsodpipe.runtime import hints, own_code
 from vsodpipe.runtime.progress import Reporter
 
-ENGINE_OPTIONS = {
-    "engine": "raft_large",
-    "preset": "medium",
-    "weights": "C_T_SKHT_V2",
-    "updates": 20,
-    "tolerance": None,
-    "precision": None,
-    "max_side": None,
-}
-"""Options of the engine that are in a record, with their defaults."""
 OPTIONS = {
-    **ENGINE_OPTIONS,
+    **RECORDED_OPTIONS,
     "direction": "forward",
     "gap": 1,
     "tail": "backward",
@@ -45,46 +34,8 @@ OPTIONS = {
 """Options of `vsodpipe flow` that are in a record, with their defaults."""
 FILES = "files"
 """The key under which a record's details (`made`) keep the paths of `--engine` and `--weights`."""
-_PUBLISHED_WEIGHTS = re.compile("[A-Z0-9_]+")
-"""The name of weights that can be downloaded, such as C_T_V2."""
 VECTOR_FOLDERS = ("_RAW", "_FLO", "_KITTI")
 """Endings of the folders with flow vectors, beside FLOW."""
-
-
-@dataclass(frozen=True)
-class RecordedEngine:
-    """The engine that has computed some flow."""
-
-    options: dict[str, Any]
-    """The engine's name and options, as `EngineOptions` takes them."""
-    missing: tuple[str, ...]
-    """The options, `engine` or `weights`, that were files and that the user must name again."""
-
-
-def read_engine(
-    fingerprint: Mapping[str, Any], files: Mapping[str, str] | None = None
-) -> RecordedEngine:
-    """Reconstruct the options of the engine that a record describes.
-
-    Args:
-        fingerprint: The entry `engine` of the record's settings.
-        files: Option name -> recorded path, for an engine or weights from the user's files. A path
-            that still exists becomes the value of its option.
-    """
-    options = {key: fingerprint[key] for key in ENGINE_OPTIONS if fingerprint.get(key) is not None}
-    file_options = []
-    # An engine from the user's Python file has the entry `source`, or is named after that file.
-    if "source" in fingerprint or own_code.parse_file_spec(str(options.get("engine"))):
-        file_options.append("engine")
-    if "weights" in options and not _PUBLISHED_WEIGHTS.fullmatch(str(options["weights"])):
-        file_options.append("weights")
-    paths = files.items() if isinstance(files, Mapping) else ()
-    existing_files = {
-        key: path for key, path in paths if key in options and Path(str(path)).exists()
-    }
-    return RecordedEngine(
-        options | existing_files, tuple(key for key in file_options if key not in existing_files)
-    )
 
 
 def propose_settings(dataset: str, root: Path) -> dict[str, Any]:
@@ -113,9 +64,9 @@ def describe_choice(dataset: str, root: Path) -> str:
 
 def name_engine(settings: Mapping[str, Any]) -> str:
     """Return the engine in the `settings` of a record, as in `raft_small --max-side 448`."""
-    options = read_engine(settings.get("engine") or {}).options
+    options = read_engine(settings.get("engine") or {}).engine_arguments
     name = options.pop("engine", "unknown")
-    defaults = {**ENGINE_OPTIONS, "precision": "fp32"}
+    defaults = {**RECORDED_OPTIONS, "precision": "fp32"}
     non_defaults = {key: value for key, value in options.items() if value != defaults[key]}
     return (
         "another program" if name == "unknown" else " ".join([name, *format_settings(non_defaults)])
@@ -165,10 +116,11 @@ def read_options(
 
     `files` is as in `read_engine`. A lost engine file becomes the placeholder `FILE.py`.
     """
-    values = {key: settings.get(key) for key in OPTIONS if key not in ENGINE_OPTIONS}
-    engine = read_engine(settings.get("engine") or {}, files)
-    values |= engine.options
-    if "engine" in engine.missing and not own_code.parse_file_spec(str(values.get("engine"))):
+    values = {key: settings.get(key) for key in OPTIONS if key not in RECORDED_OPTIONS}
+    fingerprint = settings.get("engine") or {}
+    values |= read_engine(fingerprint, files).engine_arguments
+    is_lost = "engine" in list_missing_files(fingerprint, files)
+    if is_lost and not own_code.parse_file_spec(str(values.get("engine"))):
         values["engine"] = "FILE.py"
     options = {key: values[key] for key in OPTIONS if values.get(key) is not None}
     if settings.get("format") == "png":

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from vsodpipe import flows, models
+from vsodpipe.datasets.engine_options import list_missing_files, read_engine
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import UsageError, WeightsError, few, shell
 from vsodpipe.flows.compute.engine_creation import create_engine
@@ -43,7 +44,7 @@ def format_flow_options(saved: Checkpoint) -> str:
     trained = read_trained_flow(saved)
     settings = dict(trained.get("engine", {}))
     name = str(settings.get("engine"))
-    if "engine" in flow_hints.read_engine(settings).missing:
+    if "engine" in list_missing_files(settings):
         settings = {"engine": "FILE.py"}  # never propose code because of a checkpoint
     elif name not in flows.names():
         return ""
@@ -57,7 +58,7 @@ def format_flow_options(saved: Checkpoint) -> str:
 
 def needs_own_file(saved: Checkpoint) -> bool:
     """Return whether the flow of the training is of an engine or weights in a file of the user."""
-    return bool(flow_hints.read_engine(read_trained_flow(saved).get("engine", {})).missing)
+    return bool(list_missing_files(read_trained_flow(saved).get("engine", {})))
 
 
 def chooses_own_flow(saved: Checkpoint) -> bool:
@@ -88,7 +89,7 @@ def describe_difference(saved: Checkpoint, record: Mapping[str, Any], frame_rate
         settings = {key: flow.get(key) for key in ("engine", "direction", "gap")}
         if chooses_own_flow(saved):
             # only options: the shipped weights do not record the versions of libraries
-            options = flow_hints.read_engine(settings["engine"] or {}).options
+            options = read_engine(settings["engine"] or {}).engine_arguments
             return {"engine": {**options, "max_side": None}}
         if saved.stage.data.flow == "picture":
             settings["colour"] = flow.get("colour", FlowOptions.colour)
@@ -176,15 +177,15 @@ def choose_engine(
             name = None  # with the options of the training
     if name is not None or not trained:
         return name or DEFAULT_ENGINE, dict(chosen)
-    recorded = flow_hints.read_engine(trained)
-    engine_options = dict(recorded.options)
+    missing_files = list_missing_files(trained)
+    engine_options = read_engine(trained).engine_arguments
     name = str(engine_options.pop("engine", DEFAULT_ENGINE))
-    if "engine" in recorded.missing:  # never run code because of a checkpoint
+    if "engine" in missing_files:  # never run code because of a checkpoint
         raise UsageError(
             f"{saved.file}: was trained with flow from your own engine {name}. Add its file: "
             "--engine FILE.py."
         )
-    if "weights" in recorded.missing and "weights" not in chosen:
+    if "weights" in missing_files and "weights" not in chosen:
         raise UsageError(
             f"{saved.file}: was trained with flow from {name} with the weights "
             f"{engine_options['weights']}. Add that file with --weights, or choose another "
