@@ -43,7 +43,7 @@ InitialWeights = WeightsFile | list[WeightsFile] | str
 
 
 class ManifestHashes(TypedDict, total=False):
-    """The hashes of the manifest and of its entries, from `train.inputs.data_hashes`."""
+    """The hashes of the manifest and of its entries, from `train.run_provenance`."""
 
     manifest_sha256: str
     training_data_sha256: str

@@ -1,12 +1,13 @@
-"""The training loop (`train`). Stages run in order, each from the weights of the previous stage.
+"""Build the network of a training stage with its initial weights (`initialise_network`).
 
-    check the data -> load the network -> lock the run folder
-    for each stage: `epoch_loop.train_epochs`
+A run trains the stages of a recipe in order. A stage starts from `--init`, from earlier stages,
+from a pretrained checkpoint, or from random weights. If the architecture changes between stages,
+the recipe key `transfer` names a function in the network's file that converts the weights:
 
-`checkpoints/last.pt` has everything needed to resume. Samples and random numbers depend only on
-seed, epoch and step, so a resumed run gives the same result, with any number of workers.
-A `Position` is the (stage, epoch, step) to train next, and the *provenance* is the record of the
-run's data and initial weights. `job.ranks` coordinates the processes of DDP.
+    function(states, initial) -> state dict of the stage's network
+
+`states` are the state dicts of the stages in `init_from` (default: the previous stage), and
+`initial` is the state dict of the new network with random weights.
 """
 
 import inspect

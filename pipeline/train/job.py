@@ -33,12 +33,7 @@ from vsodpipe.train import (
     validate,
 )
 from vsodpipe.train.epoch_loop import start_stage
-from vsodpipe.train.options import (
-    TrainOptions,
-    explain_errors,
-    prepare_job,
-    summarise_run,
-)
+from vsodpipe.train.options import TrainOptions, explain_errors, prepare_job, summarise_run
 from vsodpipe.train.settings import Job, Position, StageData, StageRun
 from vsodpipe.train.stage_data import (
     add_ignored_pixels,
@@ -85,6 +80,7 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
             hooks = data_hooks.get_data_hooks(job.model, stage_data.stage)
             stores = packing.pack_missing_stores(job, stage_data, reporter, encoder, saved)
             clips.append(open_clips(job, stage_data, stores, hooks, saved))
+            del encoder  # it may be on the GPU, and training has its own
         _pack_validation_vectors(job, data, reporter)
         run_provenance.check_same_position(job, clips, start)
         if saved is not None:
@@ -97,12 +93,13 @@ def train(job: Job, reporter: Reporter, *, resume: bool = False) -> Path:
             _restore_progress(saved, state, clips[start.stage])
         stage_runs = _create_stage_runs(job, data, clips, saved, reporter)
 
-        # 4. Loop over the stages and their epochs. Only now is the run folder written to.
+        # 4. Loop over the stages and their epochs. Until here, the run folder is untouched.
         with run_folder.open_run_folder(stage_runs[0], state, start, resume=resume) as loggers:
             for index, stage_run in enumerate(stage_runs[start.stage :], start.stage):
                 if index > start.stage:
-                    weights = state.eval_network.state_dict()
-                    network = initial_weights.initialise_network(job, index, weights)
+                    network = initial_weights.initialise_network(
+                        job, index, state.eval_network.state_dict()
+                    )
                     state = _create_stage_state(job, index, network)
                     start = Position(index)
                 review.announce_stage(stage_run, state)

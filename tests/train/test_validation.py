@@ -45,7 +45,7 @@ def test_a_share_of_the_videos_is_held_out(source, share, count):
     names = [video.name for video in (*training.videos, *validation.videos)]
     assert len(validation.videos) == count and sorted(names) == [*"abcdefghij"]
     with pytest.raises(DataError, match="only one video"):
-        train_data._split_off_validation(stage, data, ("one",))
+        train_data.split_off_validation(stage, data, list_datasets(data, ["one"]))
 
 
 def test_data_is_selected_by_its_split(source):
