@@ -24,6 +24,7 @@ from vsodpipe.models import checkpoint
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.predict import crf, manifest_maps
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import reader
 from vsodpipe.store.settings import PackSettings
@@ -354,8 +355,8 @@ def test_the_chain_of_video_from_stores_and_files(
         force=True,
     )
     labelled = read_manifest(Path("of store/pseudo-o/pseudo.json"))
-    given = (source, "DAVIS_train", labelled, "DAVIS_pseudo", tmp_path / "like.zarr", quiet)
-    a2s_chain._pack_pseudo_dataset(*given)
+    given = Dataset.from_name(source, "DAVIS_train"), Dataset.from_name(labelled, "DAVIS_pseudo")
+    a2s_chain._pack_pseudo_dataset(*given, tmp_path / "like.zarr", quiet)
     assert reader.Store(str(tmp_path / "like.zarr")).stored == (40, 56)
 
 
