@@ -18,8 +18,9 @@ from vsodpipe.datasets.naming.folders import locate_flow_record
 from vsodpipe.flows.records.cuts import CUTS, FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
-from vsodpipe.manifest.schema import Split, Video
+from vsodpipe.manifest.schema import Video
 from vsodpipe.provenance.records.store_record import COPY_OF, has_computed_flow
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.store.reader import Store
 
 
@@ -38,19 +39,16 @@ def read_from_store(store: Store) -> FlowAtCuts:
 
 
 def read_from_files(
-    split: Split, root: str, record: Mapping[str, Any] | None, folders: Mapping[str, str] = {}
+    dataset: Dataset, record: Mapping[str, Any] | None, folders: Mapping[str, str] = {}
 ) -> FlowAtCuts:
     """Return how the flow files of a dataset treat cuts. Raises DataError for a damaged record.
 
-    Args:
-        split: The dataset, as its manifest lists it.
-        root: The folder or URL to which the paths of the manifest are relative.
-        record: The metadata of the flow, from `flow.json`; None if there is none.
-        folders: The flow folder of each video, if vectors are read instead of flow images.
+    `record` is the metadata from `flow.json`, if any. `folders` has the flow folder of each video,
+    if vectors are read instead of flow images.
     """
-    videos_with_cuts = [video for video in split.videos if video.cuts]
+    videos_with_cuts = [video for video in dataset.videos if video.cuts]
     is_unpacked = record is not None and "store" in record  # written by `vsodpipe unpack`
-    if not (is_unpacked or split.selections):
+    if not (is_unpacked or dataset.split.selections):
         # The usual case: every cut of the manifest is a scene change, and the flow crosses it.
         return FlowAtCuts(videos=tuple(video.name for video in videos_with_cuts))
     if record is None or "engine" not in record:  # flow from elsewhere has no record of cuts
@@ -58,8 +56,8 @@ def read_from_files(
     stops = False
     names_with_cuts: list[str] = []
     # Ask the record of each video. Without cuts, one is still read to learn `stops_at_cuts`.
-    for video in videos_with_cuts or split.videos[:1]:
-        details = _read_flow_details(video, root, folders.get(video.name))
+    for video in videos_with_cuts or dataset.videos[:1]:
+        details = _read_flow_details(video, dataset.root, folders.get(video.name))
         recorded = FlowAtCuts.parse(details) or FlowAtCuts()
         stops = recorded.stops_at_cuts
         if recorded.videos or details.get(CUTS):

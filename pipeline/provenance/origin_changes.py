@@ -16,7 +16,7 @@ from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io.files import shorten_location, shorten_path
-from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.manifest.schema import Source
 from vsodpipe.provenance import remedies
 from vsodpipe.provenance.records.store_record import ORIGIN
 from vsodpipe.resolve import names, source_files
@@ -46,14 +46,17 @@ class OriginComparison(NamedTuple):
     """The shell commands that pack the store from its origin again."""
 
 
-def compute_origin_path(source: Source, split: Split, url: str) -> str | None:
-    """Return the path of the origin `source`, relative to the parent of the store at `url`.
+def compute_origin_path(dataset: Dataset, url: str) -> str | None:
+    """Return the path of a dataset's origin, relative to the parent of the store at `url`.
 
     Returns None for a dataset folder, which is found by its name, and for a remote store or origin.
     """
-    if "://" in url or "://" in source.location or not os.path.exists(source.file):
+    source = dataset.source
+    if "://" in url or dataset.is_remote or not os.path.exists(source.file):
         return None
-    if source.store is None and catalogue.is_dataset(Path(source.root, split.original_name)):
+    if source.store is None and catalogue.is_dataset(
+        Path(source.root, dataset.split.original_name)
+    ):
         return None
     if source.store is None and os.path.isdir(source.file):  # a published layout
         return None

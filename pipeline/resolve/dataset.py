@@ -9,9 +9,11 @@ were packed from these files, among which `choice.choose_store` chooses. The loa
 batches from such a store through `stream.reading.store_reader`.
 """
 
+import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
+from pathlib import Path
 from typing import Any, Self
 
 import numpy as np
@@ -66,6 +68,13 @@ class Dataset:
         """Return the dataset that consists of all videos of a store."""
         source = stores.describe_store(store)
         return cls(source, source.manifest.datasets[0])
+
+    @classmethod
+    def from_folder(cls, split: Split, root: str | Path, argument: str | None = None) -> Self:
+        """Return a dataset of local files without a manifest. Messages call it by `argument`."""
+        root = os.path.realpath(root)
+        manifest = schema.Manifest.model_construct(name=split.dataset, root=root, datasets=(split,))
+        return cls(Source(manifest, argument or root, root, is_built=True), split)
 
     # What it is, and where
 

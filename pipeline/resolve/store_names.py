@@ -48,19 +48,9 @@ def is_part(source: Source, split: Split) -> bool:
     return False
 
 
-def choose_store_name(source: Source, split: Split) -> str:
-    """Return the name of a dataset's store without its suffix."""
-    return f"{split.dataset}.{source.manifest.name}" if is_part(source, split) else split.dataset
-
-
 def locate_store_folder(source: Source) -> str:
     """Return the folder or URL of the stores of a manifest: its root, or where its store lies."""
     return source.root if source.store is None else os.path.dirname(source.store.url)
-
-
-def locate_stem(source: Source, split: Split) -> str:
-    """Return the path or URL of a dataset's store, without size and suffix."""
-    return f"{locate_store_folder(source)}/{choose_store_name(source, split)}"
 
 
 def format_sized_store_path(stem: str, size: StageSize, mark: object = None) -> str:

@@ -33,14 +33,14 @@ from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import for_stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.estimate import estimate_pack
-from vsodpipe.pack.exact import make_settings_exact
 from vsodpipe.pack.features.add_features import add_features
 from vsodpipe.pack.features.feature_index import has_features
+from vsodpipe.pack.for_stage import make_settings_exact
 from vsodpipe.pack.maintenance import ledger
+from vsodpipe.pack.options import PackOptions
 from vsodpipe.pack.sources.copied import open_listed_source
 from vsodpipe.pack.transaction import journal
 from vsodpipe.provenance import remedies
-from vsodpipe.provenance.pack_options import PackOptions
 from vsodpipe.provenance.records import store_record
 from vsodpipe.provenance.records.store_record import parse_settings
 from vsodpipe.resolve import store_names
@@ -140,15 +140,13 @@ class StageStore:
     def _settings(self) -> PackSettings:
         settings = for_stage.choose_options(self.data, self.dataset.split)
         if self.size == "exact":
-            return make_settings_exact(settings, self.dataset.split, self.dataset.root)
+            return make_settings_exact(settings, self.dataset)
         return settings
 
     @cached_property
     def bytes(self) -> int:
         """The estimated size on disk. Raises DataError if required flow vectors are missing."""
-        return estimate_pack(
-            open_listed_source(self.dataset.split, self.dataset.root, self._settings)
-        ).bytes
+        return estimate_pack(open_listed_source(self.dataset, self._settings)).bytes
 
     def find(self, *, is_required: bool = False) -> StoreChoice:
         """Look for an existing store that fits the stage. Without one, `.store` is None.
@@ -198,9 +196,7 @@ class StageStore:
         """Return where to pack: an existing store that may be updated, or the next free name."""
         existing_urls = store_names.list_sized_stores(self.stem, self.size)
         if self.data.features:  # an update of NAME.zarr keeps its cached features
-            default_url = for_stage.choose_target(
-                self.dataset.source, self.dataset.split, self.data, self._settings
-            )
+            default_url = for_stage.choose_target(self.dataset, self.data, self._settings)
             if has_features(default_url):
                 existing_urls.insert(0, default_url)
         for url in existing_urls:
@@ -237,7 +233,7 @@ class StageStore:
                 f"{shorten_location(url)}: packing {self.dataset.name} at {size}, {times} "
                 f"(about {filesize.decimal(self.bytes)})"
             )
-        arguments = (self.dataset.split, self.dataset.root, url, self._settings, self.reporter)
+        arguments = (self.dataset, url, self._settings, self.reporter)
         with use_cores(count_cores()):  # the other ranks of this machine wait for the store
             pack_job.pack(*arguments, where=self.job.compute.cluster, force=force)
         return self.job.open_store(url)

@@ -20,6 +20,7 @@ from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.pack.estimate import estimate_pack
 from vsodpipe.pack.sources.dataset.file_source import FileSource
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.store import reader, zarr_format
 from vsodpipe.store import settings as pack_settings
 
@@ -180,7 +181,7 @@ def test_sparse_masks_depth_and_thermal(source: Source, tmp_path: Path) -> None:
 
 def test_an_estimate_is_close(source: Source, tmp_path: Path) -> None:
     found = estimate_pack(
-        FileSource(source.split("TINY_train"), source.root, pack_settings.PackSettings(SIZE))
+        FileSource(Dataset.from_name(source, "TINY_train"), pack_settings.PackSettings(SIZE))
     )
     done = pack_train(source, tmp_path / "t.zarr")
     assert found.frames == done.frames

@@ -19,7 +19,6 @@ from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import STEPS
 from vsodpipe.flows.records.cuts import FlowAtCuts
-from vsodpipe.manifest.schema import Split, parse_store_root
 from vsodpipe.pack.source import BadVideo, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources.dataset.file_source import FileSource, FileVideo, is_colored_first
 from vsodpipe.pack.writer.rows import (
@@ -34,43 +33,38 @@ from vsodpipe.pack.writer.rows import (
 )
 from vsodpipe.provenance import flow_at_cuts
 from vsodpipe.provenance.records.store_record import COPY_OF, parse_settings
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.store_inputs import get_input_kind, hash_stored_frames
-from vsodpipe.store import filesystem, schema, view
+from vsodpipe.store import schema, view
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings, Size
 
 
 def open_listed_source(
-    split: Split,
-    root: str,
+    dataset: Dataset,
     settings: PackSettings,
     skip_bad: bool = False,
     unreadable: Mapping[str, BadVideo] | None = None,
     origin: str | None = None,
 ) -> FileSource:
-    """Return a `CopiedSource` if `root` is a store, and a `FileSource` if it is a folder or URL.
-
-    The arguments are the fields of `FileSource`.
-    """
-    source_class = FileSource if parse_store_root(root) is None else CopiedSource
-    return source_class(split, root, settings, skip_bad, unreadable or {}, origin)
+    """Return the source for a dataset's store or files. The arguments are those of `FileSource`."""
+    source_class = CopiedSource if dataset.is_stored else FileSource
+    return source_class(dataset, settings, skip_bad, unreadable or {}, origin)
 
 
 @dataclass(frozen=True)
 class CopiedSource(FileSource):
-    """Reads the frames of the dataset `split` from the store `root`, instead of from files."""
+    """Reads the frames of a dataset from its store, instead of from files."""
 
     @cached_property
     def _store(self) -> Store:
-        url_and_fingerprint = parse_store_root(self.root)
-        assert url_and_fingerprint is not None
-        return filesystem.open_store(*url_and_fingerprint)
+        return self.listed.store
 
     @cached_property
     def _store_indices(self) -> dict[str, NDArray[np.int64]]:
         """Video name -> the index in the old store of each frame to copy."""
-        ends = np.cumsum([len(video.frames) for video in self.split.videos])
-        parts = np.split(view.locate_frames(self._store, self.split), ends[:-1])
+        ends = np.cumsum([len(video.frames) for video in self.listed.videos])
+        parts = np.split(view.locate_frames(self._store, self.listed.split), ends[:-1])
         return dict(zip(self._by_name, parts, strict=True))
 
     @cached_property
@@ -95,7 +89,7 @@ class CopiedSource(FileSource):
         store = self._store
         numbers = {name: number for number, name in enumerate(store.videos)}
         videos = []
-        for video in self.split.videos:
+        for video in self.listed.videos:
             rows = self._store_indices[video.name]
             present = {array: store.has(array)[rows].tolist() for array in self._arrays}
             present = {array: flags for array, flags in present.items() if any(flags)}
@@ -114,7 +108,7 @@ class CopiedSource(FileSource):
     @cached_property
     def _resize_factors(self) -> list[float]:
         """New side / old side, for the heights and widths of all videos."""
-        pairs = zip(self.videos, self.split.videos, strict=True)
+        pairs = zip(self.videos, self.listed.videos, strict=True)
         sizes = {
             (self.settings.choose_size(video.size), stored_video.size)
             for video, stored_video in pairs
@@ -204,7 +198,7 @@ class CopiedRows(RowReader):
         self, context: ReadContext, size: Size, decoded: Iterator[Image]
     ) -> Iterator[LazyRow]:
         """Yield for each frame a function that returns its arrays at `size`."""
-        store = filesystem.open_store(self.url, self.fingerprint)
+        store = view.open_shared(self.url, self.fingerprint)
         return (partial(self._read_row, store, index, size) for index in self.indices)
 
     def _read_row(self, store: Store, index: int, size: Size) -> Row:

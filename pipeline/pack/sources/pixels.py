@@ -27,7 +27,7 @@ def warn_of_pixels(source: PackSource[Any], result: PackResult, reporter: Report
     if isinstance(source, MemorySource):  # arrays have no file names that could mislead
         return
     if isinstance(source, FileSource):
-        manifest_pixels.warn_of_files(source.split, source.root, reporter)
+        manifest_pixels.warn_of_files(source.listed.split, source.listed.root, reporter)
     elif "://" not in result.path and result.frames <= manifest.MAX_FRAMES:
         store = Store(result.path)
         (split,) = describe_store(store).manifest.datasets

@@ -100,7 +100,7 @@ class FileReader(Reader):
 
     def read_flow_at_cuts(self) -> FlowAtCuts:
         if not self.origin.is_stored:
-            return flow_at_cuts.read_from_files(self.split, self.origin.root, self.split.flow)
+            return flow_at_cuts.read_from_files(self.origin, self.split.flow)
         return flow_at_cuts.read_from_store(self.origin.store).select_videos(self.videos)
 
     @property

@@ -273,7 +273,7 @@ def _pack_pseudo_dataset(
     sizes = {original_store.stored_size(row) for row in video_starts}
     size = original_store.find_resized_size() if len(sizes) == 1 else None
     options = PackSettings(size, original_store.attributes["compression"])
-    pack_job.pack(labelled.split, labelled.root, store, options, reporter)
+    pack_job.pack(labelled, store, options, reporter)
 
 
 def _evaluate_task(

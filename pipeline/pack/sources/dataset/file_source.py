@@ -16,26 +16,25 @@ from typing import Any
 
 from vsodpipe.arrays import SOFT_MASKS, Array, get_array, get_file_array, sort_names
 from vsodpipe.datasets import array_files
-from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError
 from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records.cuts import FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.fingerprints import compute_fingerprints
-from vsodpipe.manifest import hashing, inheritance, maps, mask_encodings
-from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
+from vsodpipe.manifest import inheritance, maps
+from vsodpipe.manifest.schema import Frame, Video
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance import flow_at_cuts
 from vsodpipe.provenance.records.store_record import ORIGIN
 from vsodpipe.provenance.source_checksums import FrameFile
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.store_inputs import (
     FLOW_KIND,
     MASK_READING,
     VectorFolders,
-    find_vectors,
     get_input_kind,
     index_folder_files,
 )
@@ -93,25 +92,24 @@ class FileVideo:
 
 @dataclass(frozen=True)
 class FileSource:
-    """The files of one dataset of a manifest, relative to `root`; a `PackSource`.
+    """The files of one dataset of a manifest; a `PackSource`.
 
     The store gets exactly these videos, in this order. Methods raise DataError if the settings ask
     for flow vectors and the dataset has none.
     """
 
-    split: Split
-    root: str
+    listed: Dataset
     settings: PackSettings
     skip_bad: bool = False
     unreadable: Mapping[str, BadVideo] = field(default_factory=dict)
-    """The videos that `--skip-bad` has already taken out of `split`, by name."""
+    """The videos that `--skip-bad` has already taken out of `listed`, by name."""
     origin: str | None = None
-    """The list, manifest or store that `split` is read from; see `origin_changes`."""
+    """The list, manifest or store that `listed` is read from; see `origin_changes`."""
     is_cheap: bool = field(default=True, init=False)
 
     @property
     def dataset(self) -> str:
-        return self.split.dataset
+        return self.listed.name
 
     @property
     def context(self) -> ReadContext:
@@ -123,7 +121,7 @@ class FileSource:
         shared = self._shared_inputs
         inputs = self._fingerprint_files()
         videos = []
-        for video in self.split.videos:
+        for video in self.listed.videos:
             names = tuple(frame.name for frame in video.frames)
             files = self.list_files(video.name)
             present = {array: [url is not None for url in urls] for array, urls in files.items()}
@@ -137,22 +135,18 @@ class FileSource:
     @property
     def _shared_inputs(self) -> dict[str, str]:
         return {
-            MASK_READING: str(self._mask_encoding),
-            FLOW_KIND: str((self.split.flow or {}).get("fingerprint")),
+            MASK_READING: str(self.listed.mask_encoding),
+            FLOW_KIND: str((self.listed.split.flow or {}).get("fingerprint")),
         }
 
     @cached_property
     def _by_name(self) -> dict[str, Video]:
-        return {video.name: video for video in self.split.videos}
-
-    @cached_property
-    def _mask_encoding(self) -> MaskEncoding:
-        return mask_encodings.find_encoding(self.split, self.root)
+        return {video.name: video for video in self.listed.videos}
 
     @cached_property
     def _vectors(self) -> VectorFolders | None:
         """The folders with each video's flow vectors; None if the store gets only flow images."""
-        return None if self.settings.flow == "picture" else find_vectors(self.split, self.root)
+        return None if self.settings.flow == "picture" else self.listed.vector_folders
 
     @property
     def _vector_record(self) -> dict[str, Any] | None:
@@ -161,15 +155,17 @@ class FileSource:
     @cached_property
     def _kinds(self) -> list[str]:
         """The kinds of the manifest's files that are stored."""
-        return [k for k in self.split.list_kinds() if k != "flow" or self.settings.flow != "raw"]
+        return [
+            k for k in self.listed.split.list_kinds() if k != "flow" or self.settings.flow != "raw"
+        ]
 
     @cached_property
     def _file_arrays(self) -> dict[str, Array]:
         """Kind of file -> its array in the store. This includes maps derived from the masks."""
         array_by_kind = {kind: get_file_array(kind) for kind in self._kinds}
-        for array in maps.list_maps(self.split, self._mask_encoding).values():
-            paths = (f.get_file(array.kind) for video in self.split.videos for f in video.frames)
-            files = (f"{self.root}/{path}" for path in paths if path)
+        for array in self.listed.maps.values():
+            paths = (f.get_file(array.kind) for video in self.listed.videos for f in video.frames)
+            files = (f"{self.listed.root}/{path}" for path in paths if path)
             array_by_kind[array.kind] = array_files.choose_stored_array(array, files)
         return array_by_kind
 
@@ -180,9 +176,9 @@ class FileSource:
         stands for a file that does not belong to one particular object.
         """
         if path := frame.get_file(array.kind):
-            return f"{self.root}/{path}"
+            return f"{self.listed.root}/{path}"
         mask = maps.find_source(frame, array)
-        return {f"{self.root}/{mask}": 0} if mask else None
+        return {f"{self.listed.root}/{mask}": 0} if mask else None
 
     def list_files(
         self, name: str, start: int = 0, stop: int | None = None
@@ -205,9 +201,7 @@ class FileSource:
 
     def _fingerprint_files(self) -> dict[str, dict[str, str]]:
         """Return video -> the fingerprints of its files as they are now."""
-        manifest = Manifest(name=self.dataset, root=self.root, datasets=(self.split,))
-        source = Source(manifest, self.root, self.root)
-        inputs = hashing.fingerprint_videos(source, self.split, self._kinds)
+        inputs = self.listed.fingerprint_videos(self._kinds)
         if self._vectors:
             folders = self._vectors.folders
             fingerprints = compute_fingerprints(map(index_folder_files, folders.values()))
@@ -245,7 +239,7 @@ class FileSource:
     @cached_property
     def _part_attribute(self) -> dict[str, Any] | None:
         """The store attribute that marks a selection or split; None for a whole dataset."""
-        return inheritance.make_stored_part(self.split).as_attribute()
+        return inheritance.make_stored_part(self.listed.split).as_attribute()
 
     def _make_comparison_key(self, videos: Sequence[FileVideo]) -> list[object]:
         """Return a value that is equal for two lists of videos if they give the same store."""
@@ -299,7 +293,7 @@ class FileSource:
         requested_files = {array: urls for array, urls in files.items() if array in arrays}
         return [
             plan_file_rows(
-                video.names[start:stop], requested_files, video.size, self._mask_encoding
+                video.names[start:stop], requested_files, video.size, self.listed.mask_encoding
             )
         ]
 
@@ -314,10 +308,8 @@ class FileSource:
     def _read_flow_at_cuts(self) -> FlowAtCuts:
         """Return how the flow was computed at scene changes, for the store's record."""
         if vectors := self._vectors:
-            return flow_at_cuts.read_from_files(
-                self.split, self.root, vectors.record, vectors.folders
-            )
-        return flow_at_cuts.read_from_files(self.split, self.root, self.split.flow)
+            return flow_at_cuts.read_from_files(self.listed, vectors.record, vectors.folders)
+        return flow_at_cuts.read_from_files(self.listed, self.listed.split.flow)
 
     def describe(self, listing: Listing[FileVideo]) -> Provenance:
         vectors = self._vector_record
@@ -329,8 +321,8 @@ class FileSource:
             details[ORIGIN] = self.origin
         return Provenance(
             dataset=self.dataset,
-            split=self.split.split,
-            flow=self.split.flow or vectors,
+            split=self.listed.split.split,
+            flow=self.listed.split.flow or vectors,
             vectors=vectors,
             flow_error=self.settings.flow_error,
             is_colored_first=True,
@@ -345,15 +337,15 @@ class FileSource:
     def take_sample(self, frames: int) -> SourceSample:
         counts: Counter[Size] = Counter()
         present: set[str] = set()
-        for video in self.split.videos:
+        for video in self.listed.videos:
             counts[video.size] += len(video.frames)
             present.update(self.list_files(video.name))
-        first = self.split.videos[0]
+        first = self.listed.videos[0]
         names = [frame.name for frame in first.frames[:frames]]
         files = self.list_files(first.name, 0, frames)
-        reader = plan_file_rows(names, files, first.size, self._mask_encoding)
+        reader = plan_file_rows(names, files, first.size, self.listed.mask_encoding)
         arrays = sort_names(present)
-        return SourceSample(len(self.split.videos), counts, arrays, first.size, [reader])
+        return SourceSample(len(self.listed.videos), counts, arrays, first.size, [reader])
 
 
 @dataclass(frozen=True)

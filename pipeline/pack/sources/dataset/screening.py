@@ -9,18 +9,18 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from vsodpipe.datasets import array_files, catalogue
-from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.errors import DataError, counted
 from vsodpipe.io import images
-from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.pack.source import BadVideo
+from vsodpipe.resolve.dataset import Dataset
 
 
 @dataclass(frozen=True)
 class ScreenedDataset:
     """A `dataset` with only its good videos, and the `unreadable` videos by name."""
 
-    dataset: Dataset
+    dataset: catalogue.Dataset
     unreadable: dict[str, BadVideo]
 
 
@@ -64,21 +64,23 @@ def _check_video(video: VideoFiles, gets_flow: bool) -> None:
             raise DataError(f"{video.frames[0].img.parent}: has one frame, too few for flow.")
 
 
-def screen_split(source: Source, split: Split) -> tuple[Split, dict[str, BadVideo]]:
+def screen_listed(dataset: Dataset) -> tuple[Dataset, dict[str, BadVideo]]:
     """Take the videos with missing files out of a manifest's dataset. URLs are not checked.
 
     Returns:
         The remaining dataset, and the bad videos by name.
     """
     faults = {}
-    local_videos = () if "://" in source.root else split.videos
+    local_videos = dataset.videos if dataset.has_local_files else ()
     for video in local_videos:
-        files = (source.path(path) for frame in video.frames for path in frame.files().values())
+        files = (
+            dataset.locate_file(path) for frame in video.frames for path in frame.files().values()
+        )
         if missing := next((file for file in files if not os.path.isfile(file)), None):
             faults[video.name] = f"{missing}: no such file."
-    videos = tuple(video for video in split.videos if video.name not in faults)
-    unreadable = _collect_bad_videos(split.dataset, faults, has_good_videos=bool(videos))
-    return split.model_copy(update={"videos": videos}), unreadable
+    videos = tuple(video for video in dataset.videos if video.name not in faults)
+    unreadable = _collect_bad_videos(dataset.name, faults, has_good_videos=bool(videos))
+    return dataset.select_videos(videos), unreadable
 
 
 def _collect_bad_videos(
