@@ -45,6 +45,7 @@ from vsodpipe.models import outputs, recipe
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.predict.predictor import Predictor
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime import cores, devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import PackSettings
@@ -199,7 +200,7 @@ def write_dataset(folder: Path, small: bool) -> Source:
     made = build_manifests([], root, folder, QUIET)["made"]
     source = read_manifest(write_manifest(made, folder, root)[0])
     options = PackSettings((32, 32) if small else (384, 384), flow="both")
-    pack_job.pack(source.split(SPLIT), source.root, root / f"{SPLIT}.zarr", options, QUIET)
+    pack_job.pack(Dataset.from_name(source, SPLIT), root / f"{SPLIT}.zarr", options, QUIET)
     return source
 
 

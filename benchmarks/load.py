@@ -158,7 +158,7 @@ def run_soak_test(samples: int, workers: int) -> None:
         source = read_manifest(folder / "big.json")
         split = source.manifest.datasets[0]
         pack_job.pack(
-            split, source.root, folder / "big.zarr", PackSettings((48, 64)), Reporter(True)
+            Dataset(source, split), folder / "big.zarr", PackSettings((48, 64)), Reporter(True)
         )
         readers = {
             "files": FileReader(Dataset(source, split)),

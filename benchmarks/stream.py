@@ -45,6 +45,7 @@ from vsodpipe.io import images
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.pack import job as pack_job
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import shards
 from vsodpipe.store.reader import Store
@@ -130,7 +131,7 @@ def pack_if_missing(
     if not target.is_dir():
         cache.mkdir(parents=True, exist_ok=True)
         options = PackSettings((size, size), compression)
-        pack_job.pack(split, str(data), target, options, Reporter(quiet=True))
+        pack_job.pack(Dataset.from_folder(split, data), target, options, Reporter(quiet=True))
     made = Manifest(name="bench", root=str(cache), datasets=(split,))
     return Source(manifest=made, file=cache / "bench.json", root=str(cache))
 

@@ -199,19 +199,6 @@ def describe_videos(store: Store) -> Iterator[Video]:
         )
 
 
-def open_store(source: Source, split: Split) -> Store | None:
-    """Open the store that a manifest's dataset refers to, limited to the frames of `split`.
-
-    Returns None for a dataset of files. Raises DataError if the store has changed since the
-    manifest was written.
-    """
-    reference = source.of(split).store
-    if reference is None:
-        return None
-    url, fingerprint = reference
-    return view.select_frames(open_unchanged(url, fingerprint, source.local_file), split)
-
-
 def open_unchanged(
     url: str, fingerprint: str, manifest: Path | None, open_url: Callable[[str], Store] = Store
 ) -> Store:

@@ -14,7 +14,7 @@ from vsodpipe.models.provenance import RunRecord, read_run_json
 from vsodpipe.pack import for_stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.resolve.choice import choose_store, derive_requirements
-from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.run.datasets import Splits
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime import devices, own_code
@@ -195,12 +195,13 @@ def pack_stores(network: Network, source: Source, options: RunOptions, reporter:
         if stage.data.source != "store" or stage.data.features:
             continue
         splits = [s for s in source.manifest.datasets if s.dataset in stage.data.datasets]
-        for split in splits or for_stage.select_training_splits(source.manifest.datasets):
-            dataset = Dataset(source, split)
+        datasets = [Dataset(source, split) for split in splits]
+        for dataset in datasets or for_stage.select_training_data(list_datasets(source)):
+            split = dataset.split
             if choose_store(dataset, derive_requirements(split, stage.data)).store is None:
                 how = for_stage.choose_options(stage.data, split)
-                target = for_stage.choose_target(dataset.source, split, stage.data, how)
-                pack_job.pack(split, dataset.root, target, how, reporter, where=options.cluster)
+                target = for_stage.choose_target(dataset, stage.data, how)
+                pack_job.pack(dataset, target, how, reporter, where=options.cluster)
 
 
 def train(network: Network, source: Source, options: RunOptions, reporter: Reporter) -> None:

@@ -18,7 +18,6 @@ from vsodpipe.errors import DataError, VsodpipeError, few
 from vsodpipe.io import derived, fingerprints
 from vsodpipe.io.derived import Record
 from vsodpipe.io.files import read_json, write_bytes
-from vsodpipe.resolve import stores
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, tables
@@ -247,7 +246,7 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
 
 def _describe_resizing(folder: Folder) -> list[str]:
     """Return a remark if the masks come from a store that has resized them."""
-    store = stores.open_store(folder.dataset.source, folder.dataset.split)
+    store = folder.dataset.open_store()
     if store is None:
         return []
     sizes = {v.size for n, v in enumerate(folder.dataset.videos) if v.size != store.size(n)}

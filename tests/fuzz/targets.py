@@ -48,6 +48,7 @@ from vsodpipe.models.networks import _hub
 from vsodpipe.pack import job as pack_job
 from vsodpipe.report import reproduce
 from vsodpipe.report import runs as report_runs
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import attributes
@@ -467,7 +468,7 @@ def _packed(folder: Path, suffix: str, compression: str = "lossless") -> Path:
     out = folder / f"t{suffix}"
     container: pack_settings.Container = "hdf5" if suffix == ".h5" else "zarr"
     options = pack_settings.PackSettings((8, 10), compression, container)
-    pack_job.pack(split, str(folder), out, options, QUIET)
+    pack_job.pack(Dataset.from_folder(split, folder), out, options, QUIET)
     return out
 
 

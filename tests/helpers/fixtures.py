@@ -27,6 +27,7 @@ from vsodpipe.manifest.saving import write_manifest
 from vsodpipe.manifest.schema import Manifest, Source, read_manifest
 from vsodpipe.models import checkpoint, recipe
 from vsodpipe.pack import job as pack_job
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime import devices, hints
 from vsodpipe.runtime.devices import ACCELERATORS, count_devices
 from vsodpipe.runtime.progress import Reporter
@@ -261,7 +262,12 @@ def one_store(tmp_path_factory: pytest.TempPathFactory) -> Path:
     split = build_folder_split(catalogue.find("TINY_train", root), root, quiet)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(store_schema, "SHARD_BYTES", 4 * 3 * 32 * 40)
-        pack_job.pack(split, str(root), root / "TINY_train.zarr", PackSettings((32, 40)), quiet)
+        pack_job.pack(
+            Dataset.from_folder(split, root),
+            root / "TINY_train.zarr",
+            PackSettings((32, 40)),
+            quiet,
+        )
     return root
 
 

@@ -50,7 +50,7 @@ def pack_train(source: Source, target: Path | str, **options: Any) -> PackResult
     split = options.pop("split", source.split("TINY_train"))
     run = {key: options.pop(key) for key in ("where", "force") if key in options}
     chosen = PackSettings(**{"size": SIZE, **options})
-    return pack(split, source.root, target, chosen, Reporter(quiet=True), **run)
+    return pack(Dataset(source, split), target, chosen, Reporter(quiet=True), **run)
 
 
 def open_reader(source: Source, dataset: str, kind: str, **cache: Any) -> Any:

@@ -29,6 +29,7 @@ from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.build import build_folder_split
 from vsodpipe.pack import job as pack_job
 from vsodpipe.pack.transaction import commit
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings
@@ -139,7 +140,7 @@ def flow(root: Path, reporter: Reporter, setting: int, force: bool) -> None:
 def pack(root: Path, reporter: Reporter, setting: int, force: bool) -> None:
     split = build_folder_split(catalogue.find("S_train", root), root, Reporter(quiet=True))
     options = PackSettings(size=(16 * setting, 16))
-    pack_job.pack(split, str(root), root / "s.zarr", options, reporter, force=force)
+    pack_job.pack(Dataset.from_folder(split, root), root / "s.zarr", options, reporter, force=force)
 
 
 def change_store(root: Path) -> None:

@@ -19,6 +19,7 @@ from vsodpipe.io.remote import retries
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import job as pack_job
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import cache as store_cache
 from vsodpipe.store.cache import ShardCache
@@ -133,7 +134,7 @@ def test_a_remote_store_gives_the_samples_of_the_local_one(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     target = Path(source.root) / "TINY_train.zarr"
-    pack_job.pack(source.split("TINY_train"), source.root, target, PackSettings((48, 64)), quiet)
+    pack_job.pack(Dataset.from_name(source, "TINY_train"), target, PackSettings((48, 64)), quiet)
     system = fsspec.filesystem("memory")
     system.put(str(target), "memory://far/TINY_train.zarr", recursive=True)
     data = Data(datasets=("TINY_train",), source="store", size=(48, 64), clip=2, window=1)

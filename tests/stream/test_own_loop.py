@@ -130,7 +130,7 @@ def test_labelled_and_unlabelled_data_mix(data_root, tmp_path, stored, keys):
     if stored:
         files = VideoDataset(places[0]).readers[0]
         places[0] = tmp_path / "unlabelled"
-        pack_job.pack(files.split, files.source.root, places[0], PackSettings(None), Reporter(True))
+        pack_job.pack(files.origin, places[0], PackSettings(None), Reporter(True))
     data = VideoDataset(places, frames_per_clip=2, keys=keys, transform=v2.CenterCrop(40))
     (batch,) = VideoLoader(data, 14)
     assert batch["valid"].tolist() == [[False] * 2] * 5 + [[True] * 2] * 9

@@ -100,7 +100,7 @@ def test_a_store_gives_the_samples_of_the_files(
 ) -> None:
     plain = replace(STAGE, data=replace(DATA, size=(48, 64)))
     target = Path(source.root) / "TINY_train.zarr"
-    pack_job.pack(source.split("TINY_train"), source.root, target, PackSettings((48, 64)), quiet)
+    pack_job.pack(Dataset.from_name(source, "TINY_train"), target, PackSettings((48, 64)), quiet)
     stored = clips(source, replace(plain, data=replace(plain.data, source="store")))
     files = clips(source, plain)
     for item in ((0, 0, 0), (0, 1, 5), (2, 7, 8)):
@@ -112,11 +112,11 @@ def test_a_store_of_other_files_is_refused(source: Source, tmp_path: Path, quiet
     target = Path(source.root) / "TINY_train.zarr"
     split = source.split("TINY_train")
     other = split.model_copy(update={"flow": {**(split.flow or {}), "fingerprint": "other"}})
-    pack_job.pack(other, source.root, target, PackSettings((48, 64)), quiet)
+    pack_job.pack(Dataset(source, other), target, PackSettings((48, 64)), quiet)
     with pytest.raises(DataError, match="Run: vsodpipe pack TINY_train --data"):
         open_reader(source, "TINY_train", "store")
     fewer = split.model_copy(update={"videos": split.videos[:1]})
-    pack_job.pack(fewer, source.root, target, PackSettings((48, 64)), quiet, force=True)
+    pack_job.pack(Dataset(source, fewer), target, PackSettings((48, 64)), quiet, force=True)
     with pytest.raises(DataError, match="lacks some of the frames"):
         open_reader(source, "TINY_train", "store")
 

@@ -105,7 +105,9 @@ def test_depth_belongs_to_its_frame_in_files_and_stores(mini: Source, quiet: Rep
     assert plain["depth"].shape == (3, 3, *SIZE) and plain["img"].min() < 0
     expected = torch.from_numpy(grey.transpose(2, 0, 1).copy()) / 255
     torch.testing.assert_close(plain["depth"][0], expected)
-    pack_job.pack(split, mini.root, f"{mini.root}/RGBD-TR_train.zarr", PackSettings(None), quiet)
+    pack_job.pack(
+        Dataset(mini, split), f"{mini.root}/RGBD-TR_train.zarr", PackSettings(None), quiet
+    )
     for flip in (0.0, 1.0):
         turned = replace(stage, augment=Augment(flip=flip))
         stored = replace(turned, data=replace(turned.data, source="store"))
@@ -261,7 +263,9 @@ def test_the_joint_chain_from_stores(mini: Source, tmp_path: Path, vsodpipe: Run
     for name in ("DUTS_train", "RGBD-TR_train", "VT5000_train"):
         split = mini.split(name)
         quiet = Reporter(quiet=True)
-        pack_job.pack(split, mini.root, f"{mini.root}/{name}.zarr", PackSettings((64, 64)), quiet)
+        pack_job.pack(
+            Dataset(mini, split), f"{mini.root}/{name}.zarr", PackSettings((64, 64)), quiet
+        )
     run = tmp_path / "run"
     stores = ("--set", "data.source=store")
     call = ("train", "a2s-v2", "--task", "cdt", "--manifest", mini.file, "--run", run)
@@ -326,7 +330,7 @@ def test_the_chain_of_video_from_stores_and_files(
     source = read_manifest(write_manifest(made, tmp_path / "m", with_flow)[0])
     split = source.split("DAVIS_train")
     options = PackSettings(None, "lossless")
-    pack_job.pack(split, source.root, with_flow / "DAVIS_train.zarr", options, quiet)
+    pack_job.pack(Dataset(source, split), with_flow / "DAVIS_train.zarr", options, quiet)
     call = ("train", "a2s-v2", "--task", "o", "--manifest", source.file, "--json")
     small = ("--stage", "debug", "--set", "steps_per_epoch=2", "--set", "data.size=[32,48]")
     found = {}
@@ -347,8 +351,7 @@ def test_the_chain_of_video_from_stores_and_files(
     assert stored.attributes["compression"] == "lossless" and stored.stored == split.videos[0].size
     # a store of another size; the store of the labels gets the same size
     pack_job.pack(
-        split,
-        source.root,
+        Dataset(source, split),
         with_flow / "DAVIS_train.zarr",
         PackSettings((40, 56)),
         quiet,

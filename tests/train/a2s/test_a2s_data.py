@@ -64,7 +64,7 @@ def files(expected: Expected, tmp_path_factory: pytest.TempPathFactory) -> Sourc
     source = read_manifest(write_manifest(made, root / "m", root)[0])
     for name in ("DUTS_train", "RGBD-TR_train"):
         pack_job.pack(
-            source.split(name), source.root, f"{root}/{name}.zarr", PackSettings(None), quiet
+            Dataset.from_name(source, name), f"{root}/{name}.zarr", PackSettings(None), quiet
         )
     return source
 
