@@ -21,10 +21,10 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves, tree_map_only
 
 from vsodpipe import models
-from vsodpipe.models import recipe
+from vsodpipe.models import optimisers, recipe
 from vsodpipe.stream.loader import to_network_input
-from vsodpipe.train.optimisation import multiscale, optimisers
-from vsodpipe.train.optimisation.gradient_checkpointing import CheckpointedBlocks
+from vsodpipe.train import step
+from vsodpipe.train.state import CheckpointedBlocks
 
 NETWORKS = ("dbsnet", "ianet", "smcf", "dpa", "a2s", "cornet", "midnet")
 AUTOCAST = {
@@ -84,7 +84,7 @@ def imitate_t4(is_mixed_precision: bool) -> Iterator[None]:
 def make_batch(stage: recipe.Stage) -> dict[str, torch.Tensor]:
     """Return a batch of the recipe's shapes, at its largest scale."""
     data = stage.data
-    size = multiscale.scale_size(data.size, max(stage.scales))
+    size = step.scale_size(data.size, max(stage.scales))
     frames = (stage.batch,) if data.sample == "frame" else (stage.batch, data.clip)
     with torch.device("meta"):
         batch = {

@@ -50,10 +50,11 @@ from vsodpipe.runtime import cores, devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream.loader import loader
-from vsodpipe.train import loop as train_loop
-from vsodpipe.train.inputs import stage_data as train_data
-from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train import job as train_job
+from vsodpipe.train import stage_data as train_data
+from vsodpipe.train.packing import pack_missing_stores
 from vsodpipe.train.settings import Job
+from vsodpipe.train.step import move_to_device
 
 QUIET = Reporter(quiet=True)
 SPLIT = "MADE_train"
@@ -221,11 +222,11 @@ def has_same_logits(name: str, source: Source, device: str) -> bool:
     network = models.load(name).build(stage.network).eval()
     found = train_data.select_data(stage, source)
     there = Job(name, source, (stage,), Path(), device, 0)
-    clips = train_data.open_clips(stage, found, there, Distributed(), QUIET)
+    clips = train_data.open_clips(there, found, pack_missing_stores(there, found, QUIET))
     batch = next(iter(loader(clips, 0, 0, 0)))
     maps = []
     for where in ("cpu", device):
-        sample = train_data.move_to_device(batch, torch.device(where), name, stage.data)
+        sample = move_to_device(batch, torch.device(where), name, stage.data)
         inputs = (sample[key] for key in stage.data.inputs)
         with torch.no_grad(), devices.convolution_precision(where):
             logits = network.to(where)(*inputs)
@@ -248,7 +249,7 @@ def print_training_table(source: Source, folder: Path, device: str, small: bool)
         workers = cores.choose_loader_threads(device)
         job = Job(name, source, (stage,), folder / "runs" / name, device, workers)
         try:
-            train_loop.train(job, QUIET)
+            train_job.train(job, QUIET)
         except RuntimeError as error:
             if not devices.is_out_of_memory(error):
                 raise
@@ -277,13 +278,13 @@ def print_streaming_table(source: Source, device: str, small: bool) -> None:
         stage = replace(stage, data=replace(stage.data, size=size))
         there = Job("ianet", source, (stage,), Path(), device, 0)
         found = train_data.select_data(stage, source)
-        clips = train_data.open_clips(stage, found, there, Distributed(), QUIET)
+        clips = train_data.open_clips(there, found, pack_missing_stores(there, found, QUIET))
 
         def epochs(clips=clips, stage=stage) -> int:
             frames = 0
             for epoch in range(1 if small else 10):
                 for batch in loader(clips, epoch, 0, max(1, cores.choose_loader_threads(device))):
-                    train_data.move_to_device(batch, torch.device(device), "ianet", stage.data)
+                    move_to_device(batch, torch.device(device), "ianet", stage.data)
                     frames += len(batch["key"])
             synchronize_device(device)
             return frames

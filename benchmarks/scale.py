@@ -98,7 +98,7 @@ def measure_held_out(store: Path) -> Costs:
     """The same with eight videos held out, which are evaluated after the step."""
     videos = len(json.loads((store / "zarr.json").read_bytes())["attributes"]["videos"])
     # only the small store would be searched for leaks, and that would be subtracted from the others
-    with mock.patch("vsodpipe.train.inputs.leaks.MAX_FRAMES", 0):
+    with mock.patch("vsodpipe.train.leaks.MAX_FRAMES", 0):
         return measure_training(store, "validate.split=train", f"validate.held_out={8 / videos}")
 
 

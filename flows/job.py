@@ -5,8 +5,6 @@
 interrupted run resumes within a video. `review.py` only summarises, warns and advises.
 """
 
-from vsodpipe.flows.review import warn_of_gaps  # noqa import  F401  # FORWARD
-
 import time
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
@@ -18,12 +16,12 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.datasets.discovery import local_videos
 from vsodpipe.datasets.discovery.search import discover_videos
+from vsodpipe.datasets.engine_options import EngineOptions
 from vsodpipe.flows import Engine, review
 from vsodpipe.flows.compute.compute_video import WrittenFlow, compute_video_flow
 from vsodpipe.flows.compute.engine_creation import create_engine
 from vsodpipe.flows.compute.video_plan import FlowTask, plan_tasks, redirect_flow
 from vsodpipe.flows.compute.workers import EngineSpec, require_engine
-from vsodpipe.datasets.engine_options import EngineOptions
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.records import continuation
 from vsodpipe.flows.timing import estimate

@@ -190,7 +190,7 @@ If deleted: `train` takes these stores for the user's, and never deletes them.
 RUN = "run.json"
 """In a run: the network, the manifest, and hashes of the data and the initial weights.
 
-Writer: `train.outputs.run_folder`.
+Writer: `train.run_folder`.
 Reader: `train`, `eval`, `report` and `trace`.
 If deleted: the run cannot be resumed or reported; its checkpoint files still load.
 """
@@ -198,7 +198,7 @@ If deleted: the run cannot be resumed or reported; its checkpoint files still lo
 RECIPE = "recipe.toml"
 """In a run: its complete recipe.
 
-Writer: `train.outputs.run_folder`.
+Writer: `train.run_folder`.
 Reader: `train`, `eval --compare` and `report`.
 If deleted: the run cannot be resumed or reproduced.
 """
@@ -206,7 +206,7 @@ If deleted: the run cannot be resumed or reproduced.
 EVENTS = "events.jsonl"
 """In a run: the loss of each step, and the validation metrics.
 
-Writer: `train.outputs.step_log`.
+Writer: `train.logs`.
 Reader: `report` and `serve`.
 If deleted: the training curves are lost.
 """
@@ -214,7 +214,7 @@ If deleted: the training curves are lost.
 BAD_BATCH = "bad_batch.json"
 """In a run whose loss became NaN: the samples of that step.
 
-Writer: `train.optimisation.divergence`.
+Writer: `train.checks`.
 Reader: the user.
 If deleted: only that list is lost.
 """

@@ -18,7 +18,7 @@ from vsodpipe.datasets.discovery.nearby_masks import NearbyMasks
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.flows.foreign import adoption
 from vsodpipe.flows.records import record as flow_record
-from vsodpipe.flows.records.cuts import read_cuts
+from vsodpipe.flows.records.record import read_cuts
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import freshness, hashing, inheritance, saving, schema

@@ -17,7 +17,7 @@ from vsodpipe.errors import DataError, use_slashes
 from vsodpipe.flows.compute.video_plan import hash_all_sources
 from vsodpipe.flows.foreign import adoption, vector_files
 from vsodpipe.flows.records import record as flow_record
-from vsodpipe.flows.records.cuts import read_cuts
+from vsodpipe.flows.records.record import read_cuts
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.dataset_entry import DatasetFiles, Files, build_split

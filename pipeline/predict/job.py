@@ -9,6 +9,7 @@ from vsodpipe.datasets.catalogue import Dataset
 from vsodpipe.datasets.discovery.search import discover_videos
 from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.flows import job as flow_job
+from vsodpipe.flows import review
 from vsodpipe.io.video import video_writer
 from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint as checkpoints
@@ -37,7 +38,7 @@ def run(options: PredictOptions, reporter: Reporter) -> Outcome:
     if options.keep_flow:
         _keep_flow(dataset, predictors.values(), options, reporter)
     elif any(predictor.flow for predictor in predictors.values()):
-        flow_job.warn_of_gaps(dataset.videos, reporter)
+        review.warn_of_gaps(dataset.videos, reporter)
     lines = []
     results = [job.run(reporter) for job in jobs]
     for job, result in zip(jobs, results, strict=True):

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from vsodpipe.flows.engine_options import EngineOptions
+from vsodpipe.datasets.engine_options import EngineOptions
 
 
 @dataclass(frozen=True, kw_only=True)

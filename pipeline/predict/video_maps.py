@@ -21,7 +21,7 @@ from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.errors import UsageError
 from vsodpipe.flows.compute import video_plan as flow_video
-from vsodpipe.flows.output.formats import JPEG_QUALITY
+from vsodpipe.flows.flow_options import JPEG_QUALITY
 from vsodpipe.io import derived
 from vsodpipe.io import images as io_images
 from vsodpipe.io.files import remove, shorten_path

@@ -15,7 +15,7 @@ from typing import Any
 
 from vsodpipe import record_files
 from vsodpipe.datasets.naming.folders import locate_flow_record
-from vsodpipe.flows.records.cuts import CUTS, FlowAtCuts
+from vsodpipe.flows.records.record import CUTS, FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Video

@@ -17,8 +17,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import VsodpipeError, counted, few, shell
-from vsodpipe.flows.flow_options import get_display_name
-from vsodpipe.flows.output.formats import FLOW_FORMATS
+from vsodpipe.flows.flow_options import FLOW_FORMATS, get_display_name
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.io.files import shorten_path

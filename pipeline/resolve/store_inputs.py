@@ -22,9 +22,8 @@ from vsodpipe.datasets.lists.rows import Row as ListRow
 from vsodpipe.datasets.lists.videos import group_rows
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS, read_flo, read_kitti
-from vsodpipe.flows.flow_options import get_display_name
+from vsodpipe.flows.flow_options import FLOW_FORMATS, get_display_name
 from vsodpipe.flows.output import raw as flow_raw
-from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io import images

@@ -6,9 +6,9 @@ from typing import Any
 
 from vsodpipe import flows
 from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.datasets.engine_options import DEFAULT_ENGINE
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.flows import job as flow_job
-from vsodpipe.flows.engine_options import DEFAULT_ENGINE
 from vsodpipe.run.datasets import Splits, has_videos
 from vsodpipe.run.options import RunOptions
 from vsodpipe.runtime import devices, hints, own_code

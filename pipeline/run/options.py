@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.flows.engine_options import EngineOptions
+from vsodpipe.datasets.engine_options import EngineOptions
 from vsodpipe.models.recipe import Stage
 from vsodpipe.resolve.names import abbreviate
 

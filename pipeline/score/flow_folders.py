@@ -12,11 +12,11 @@ from numpy.typing import NDArray
 
 from vsodpipe.datasets.naming import folders, frame_names, frame_pairing
 from vsodpipe.errors import DataError, few
-from vsodpipe.flows import Flow
+from vsodpipe.flows import Flow, flow_options
 from vsodpipe.flows.compute import pairs
 from vsodpipe.flows.files import STEPS
+from vsodpipe.flows.flow_options import FLOW_FORMATS
 from vsodpipe.flows.foreign import vector_files
-from vsodpipe.flows.output.formats import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.io import images
@@ -61,7 +61,7 @@ class FlowFolder:
             return set()
         names = list(frame_names.parse_frame_numbers(self.fields))
         direction, gap = self.pairing
-        way: pairs.Way = "backward" if direction == "backward" else "forward"
+        way: flow_options.Way = "backward" if direction == "backward" else "forward"
         first, last = pairs.get_frame_range(len(names), way, gap, "none")
         return {*names[:first], *names[last:]}
 

@@ -21,7 +21,6 @@ from vsodpipe.datasets import array_files
 from vsodpipe.errors import DataError
 from vsodpipe.io.remote import STORE_SCHEME
 from vsodpipe.store import view
-from vsodpipe.store.view import open_shared as open_store  # noqa: F401  # FORWARD
 
 
 class StoreFiles(AbstractFileSystem):

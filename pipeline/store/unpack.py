@@ -10,9 +10,9 @@ from vsodpipe.arrays import SOFT_MASKS, TABLE, VECTOR_ARRAYS, get_array, sort_na
 from vsodpipe.datasets import array_files, catalogue
 from vsodpipe.datasets.card import find_card
 from vsodpipe.flows.files import STEPS, write_flo
-from vsodpipe.flows.output.formats import FLOW_FORMATS
+from vsodpipe.flows.flow_options import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
-from vsodpipe.flows.records.cuts import FlowAtCuts
+from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
 from vsodpipe.runtime.background import map_in_threads

@@ -17,17 +17,16 @@ from vsodpipe import flows, models
 from vsodpipe.__main__ import app
 from vsodpipe.cli import choices
 from vsodpipe.datasets.masks import mask_survey
-from vsodpipe.flows.compute import pairs as flow_pairs
+from vsodpipe.flows import flow_options
 from vsodpipe.flows.engines import dis
 from vsodpipe.flows.engines.raft import engine as raft_engine
-from vsodpipe.flows.output import formats as flow_formats
 from vsodpipe.manifest.layouts import table as layouts_table
 from vsodpipe.manifest.schema import Source
 from vsodpipe.predict import crf
 from vsodpipe.score import protocols
 from vsodpipe.store import schema as store_schema
 from vsodpipe.store import settings as pack_settings
-from vsodpipe.train.outputs import loggers
+from vsodpipe.train import logs
 
 Run = Callable[..., tuple[int, str, str]]
 BINARY = Path(sys.executable).with_name("vsodpipe")
@@ -50,7 +49,7 @@ def test_choices_equal_those_in_the_code() -> None:
     assert offered("eval", "--metric", "") == list(protocols.METRICS)
     for choice, known in (
         (choices.Direction, flows.DIRECTIONS),
-        (choices.Tail, get_args(flow_pairs.Tail)),
+        (choices.Tail, get_args(flow_options.Tail)),
         (choices.Preset, dis.PRESETS),
         (choices.Precision, tuple(raft_engine.PRECISIONS)),
         (choices.Container, get_args(pack_settings.Container)),
@@ -63,8 +62,8 @@ def test_choices_equal_those_in_the_code() -> None:
         (choices.Frames, get_args(protocols.Frames)),
     ):
         assert get_args(choice) == tuple(known)
-    assert {*choices.FlowFormat} == {*flow_formats.FLOW_FORMATS, "vectors"}
-    assert {*choices.Log} == {*loggers.KINDS}
+    assert {*choices.FlowFormat} == {*flow_options.FLOW_FORMATS, "vectors"}
+    assert {*choices.Log} == {*logs.KINDS}
     assert offered("flow", "--tail", "b") == ["backward"]
     assert offered("flow", "--format", "v") == ["vectors"]
 

@@ -13,9 +13,9 @@ from vsodpipe.curate import hold_out
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest.schema import read_manifest
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import one_network
+from vsodpipe.train import options as train_options
+from vsodpipe.train import run_folder
 from vsodpipe.train.options import TrainOptions
-from vsodpipe.train.outputs import run_folder
 
 NETWORK = """
 from torch import nn
@@ -168,6 +168,6 @@ def test_video_files_lead_to_pack(vsodpipe, name):
 
 def test_an_option_that_selects_the_full_recipe_on_a_cpu_is_warned_of(capsys):
     options = TrainOptions(model="dbsnet", manifest="m.json", assignments=["epochs=12"])
-    one_network._warn_of_full_recipe(options, "dbsnet", Reporter(quiet=True))
+    train_options._warn_of_full_recipe(options, "dbsnet", Reporter(quiet=True))
     meant = "vsodpipe train dbsnet --stage cpu --set epochs=12 --manifest m.json"
     assert meant in " ".join(capsys.readouterr().err.split())

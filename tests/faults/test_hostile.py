@@ -42,7 +42,7 @@ from vsodpipe.errors import WeightsError
 from vsodpipe.flows import files as flow_files
 from vsodpipe.flows.engines.raft import weights
 from vsodpipe.flows.output import raw as flow_raw
-from vsodpipe.flows.output.formats import Entry
+from vsodpipe.flows.output.writers import Entry
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import archive as io_archive
 from vsodpipe.io import images
@@ -58,7 +58,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import attributes as score_attributes
 from vsodpipe.store import hdf5_format, reader, shards
 from vsodpipe.store import unpack as store_unpack
-from vsodpipe.train.outputs import run_folder
+from vsodpipe.train import run_folder
 from vsodpipe.train.settings import Position
 
 NEST = 100_000

@@ -17,8 +17,8 @@ from vsodpipe.manifest.schema import Source
 from vsodpipe.models import networks
 from vsodpipe.runtime import cluster
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import loop as train_loop
-from vsodpipe.train.outputs import run_folder
+from vsodpipe.train import job as train_job
+from vsodpipe.train import run_folder
 from vsodpipe.train.settings import Job
 
 EXTRA = TESTS / "extra_models"
@@ -78,8 +78,8 @@ def test_rank_0_dies_under_torchrun(
     monkeypatch.setattr(networks, "__path__", [*networks.__path__, str(EXTRA)])
     stages = run_folder.read_saved_stages(run, "plainnet", source)
     job = Job("plainnet", source, stages, run, "cpu", 0)
-    train_loop.train(job, Reporter(quiet=True), resume=True)  # in one process, with the same result
-    train_loop.train(replace(job, run=tmp_path / "whole"), Reporter(quiet=True))
+    train_job.train(job, Reporter(quiet=True), resume=True)  # in one process, with the same result
+    train_job.train(replace(job, run=tmp_path / "whole"), Reporter(quiet=True))
     sys.modules.pop("vsodpipe.models.networks.plainnet", None)
     assert len(losses(run)) == 6
     assert losses(run) == pytest.approx(losses(tmp_path / "whole"), abs=1e-6)

@@ -34,7 +34,7 @@ from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.flows import files as flow_files
 from vsodpipe.flows.output import raw as flow_raw
-from vsodpipe.flows.output.formats import Entry
+from vsodpipe.flows.output.writers import Entry
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import archive as io_archive
 from vsodpipe.io import images
@@ -55,7 +55,7 @@ from vsodpipe.score import attributes
 from vsodpipe.store import hdf5_format, reader, shards
 from vsodpipe.store import settings as pack_settings
 from vsodpipe.store import unpack as store_unpack
-from vsodpipe.train.outputs import run_folder
+from vsodpipe.train import run_folder
 from vsodpipe.train.settings import Position
 
 Made = tuple[Sequence[bytes], Parser]

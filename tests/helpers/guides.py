@@ -23,7 +23,7 @@ from vsodpipe.datasets import synthetic_dataset
 from vsodpipe.datasets.masks import objects
 from vsodpipe.io.video.video_writer import VideoWriter
 from vsodpipe.models.recipe import Stage
-from vsodpipe.train import one_network
+from vsodpipe.train import options as train_options
 
 PROGRAMS = (
     *("vsodpipe", "pip", "python", "python3", "export", "torchrun", "dask", "curl", "docker"),
@@ -94,7 +94,7 @@ def read_commands(page: str, heading: str, changes: dict[str, str], block: int =
 def small(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let a training take one step of a small network, in its first stage, and download nothing."""
     backbone.use(monkeypatch)
-    job, create, draw = one_network.Job, flows.create, synthetic_dataset.render_dataset
+    job, create, draw = train_options.Job, flows.create, synthetic_dataset.render_dataset
 
     def shrunk(name: str, stage: Stage) -> Stage:
         tiny = models.stages(name).get("debug", stage)
@@ -118,7 +118,7 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
     def few(name: str, videos: int, *rest: Any, **more: Any) -> Any:
         return draw(name, min(videos, 2), *rest, **{**more, "processes": 1})
 
-    monkeypatch.setattr(one_network, "Job", small_job)
+    monkeypatch.setattr(train_options, "Job", small_job)
     monkeypatch.setattr(synthetic_dataset, "render_dataset", few)
     monkeypatch.setattr(synthetic_dataset, "BANK", (3, *synthetic_dataset.BANK[1:]))
     monkeypatch.setattr(flows, "create", small_engine)

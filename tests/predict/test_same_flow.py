@@ -10,7 +10,7 @@ import pytest
 import vsodpipe as vp
 from helpers.videos import render_shot, write_file, write_masks
 from vsodpipe import models
-from vsodpipe.flows.records.cuts import FlowAtCuts
+from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.predict.inference import video_pass
 from vsodpipe.predict.inference.frame_pass import NetworkTask
 from vsodpipe.predict.inputs.video_source import wrap_frames

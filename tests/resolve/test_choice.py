@@ -17,11 +17,11 @@ from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.pack import job as pack_job
 from vsodpipe.predict.flow import stored
 from vsodpipe.report.trace import trace_provenance
-from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train.inputs import stores
-from vsodpipe.train.settings import Job
+from vsodpipe.train import packing
+from vsodpipe.train.settings import Job, StageData
 
 NAME = "TINY_train"
 FOLDER = Path("datasets", NAME)
@@ -141,8 +141,9 @@ def train(name, data, **changes):
     source = open_source(name)
     stage = Stage(name="only", network=None, data=replace(data, **changes))
     job = Job("any", source, (stage,), Path("run"), "cpu", 0)
-    opened = stores.open_stores(job, stage, source, tuple(source.names()), Reporter(quiet=True))
-    return opened[0].url if opened else None
+    stage_data = StageData(stage, (), tuple(list_datasets(source)))
+    stores = packing.pack_missing_stores(job, stage_data, Reporter(quiet=True))
+    return next((store.url for store in stores.values()), None)
 
 
 def validate(name):

@@ -9,7 +9,7 @@ import pytest
 
 from helpers import ROOT
 from vsodpipe import models
-from vsodpipe.train.inputs import stage_data as train_data
+from vsodpipe.train import stage_data as train_data
 
 
 @pytest.fixture

@@ -21,8 +21,9 @@ from vsodpipe.stream import loader
 from vsodpipe.stream.batching import buffers as stream_buffers
 from vsodpipe.stream.sampling.anchor_table import Visit
 from vsodpipe.stream.transforms import augmentation, clip_tensors
-from vsodpipe.train.inputs import stage_data as train_data
-from vsodpipe.train.parallel.distributed import Distributed
+from vsodpipe.train import stage_data as train_data
+from vsodpipe.train.distributed import Distributed
+from vsodpipe.train.step import move_to_device
 
 DATA = Data(datasets=("MADE_train",), size=(12, 16), clip=2, frame_steps={"MADE_train": (1, 2)})
 AUGMENT = Augment(flip=0.5, crop=2, rotate=5, brightness=(0.8, 1.2))
@@ -119,7 +120,7 @@ def test_uint8_becomes_the_same_floats(device: str) -> None:
     for floats, bytes_ in zip(taken(clips(stage), 0), taken(clips(small), 0), strict=True):
         tensors = ("img", "flow", "gt")
         assert {bytes_[key].dtype for key in tensors} == {torch.uint8}
-        done = train_data.move_to_device(bytes_, torch.device(device), "dbsnet", stage.data)
+        done = move_to_device(bytes_, torch.device(device), "dbsnet", stage.data)
         assert all(torch.equal(done[key].cpu(), floats[key]) for key in tensors)
 
 
@@ -127,8 +128,7 @@ def test_uint8_becomes_the_same_floats(device: str) -> None:
 class Somewhere:
     device: str
     model: str = "dbsnet"
-    cache: None = None
-    cache_bytes: int = 0
+    ranks: Distributed = Distributed()
 
 
 def test_training_on_a_gpu_reads_bytes(source: Source, quiet: Reporter) -> None:
@@ -140,7 +140,7 @@ def test_training_on_a_gpu_reads_bytes(source: Source, quiet: Reporter) -> None:
 
     def first(stage: Stage, device: str) -> loader.Sample:
         chosen = train_data.select_data(stage, source)
-        found = train_data.open_clips(stage, chosen, Somewhere(device), Distributed(), quiet)
+        found = train_data.open_clips(Somewhere(device), chosen, stores={})
         return found.batch([(0, 0, 1), (0, 1, 4)])
 
     here = first(stage, "cpu")
@@ -148,8 +148,8 @@ def test_training_on_a_gpu_reads_bytes(source: Source, quiet: Reporter) -> None:
     keys = ("img", "gt", "flow")
     assert {here[key].dtype for key in keys} == {torch.float32}
     assert {there[key].dtype for key in keys} == {torch.uint8}
-    made = train_data.move_to_device(there, torch.device("cpu"), "dbsnet", stage.data)
-    want = train_data.move_to_device(here, torch.device("cpu"), "dbsnet", stage.data)
+    made = move_to_device(there, torch.device("cpu"), "dbsnet", stage.data)
+    want = move_to_device(here, torch.device("cpu"), "dbsnet", stage.data)
     assert all(torch.equal(made[key], want[key]) for key in keys)
     still = replace(stage, data=replace(data, without_flow="zero"))
     assert first(still, "cuda")["img"].dtype == torch.float32

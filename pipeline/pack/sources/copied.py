@@ -18,7 +18,7 @@ from vsodpipe.arrays import SOFT_MASKS, VECTOR_ARRAYS, get_array, sort_names
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import STEPS
-from vsodpipe.flows.records.cuts import FlowAtCuts
+from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.pack.source import BadVideo, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources.dataset.file_source import FileSource, FileVideo, is_colored_first
 from vsodpipe.pack.writer.rows import (

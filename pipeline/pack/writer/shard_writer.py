@@ -30,7 +30,7 @@ from numpy.typing import NDArray
 from vsodpipe.arrays import SOFT_MASKS, VECTOR_ARRAYS
 from vsodpipe.flows import Image
 from vsodpipe.flows.files import quantise_flow
-from vsodpipe.flows.output.motion_limit import MotionLimiter
+from vsodpipe.flows.output.writers import MotionLimiter
 from vsodpipe.io.video import video_index
 from vsodpipe.pack.source import PackSource, V
 from vsodpipe.pack.transaction.journal import PackJournal, ShardNote

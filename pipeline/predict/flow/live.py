@@ -19,7 +19,7 @@ from vsodpipe.flows.colour import flow_to_picture, measure_largest_motion
 from vsodpipe.flows.compute import pairs as flow_pairs
 from vsodpipe.flows.compute import video_plan as flow_video
 from vsodpipe.flows.engines.resized import bypass_upscaling
-from vsodpipe.flows.output.formats import JPEG_QUALITY
+from vsodpipe.flows.flow_options import JPEG_QUALITY
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.io import images as io_images

@@ -8,14 +8,18 @@ from collections.abc import Mapping
 from typing import Any
 
 from vsodpipe import flows, models
-from vsodpipe.datasets.engine_options import list_missing_files, read_engine
+from vsodpipe.datasets.engine_options import (
+    DEFAULT_ENGINE,
+    find_weights_file,
+    list_missing_files,
+    read_engine,
+)
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import UsageError, WeightsError, few, shell
 from vsodpipe.flows.compute.engine_creation import create_engine
-from vsodpipe.flows.engine_options import DEFAULT_ENGINE, find_weights_file
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.records import record as flow_record
-from vsodpipe.flows.records.cuts import FlowAtCuts
+from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.checkpoint import Checkpoint

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from vsodpipe.flows.records.cuts import FlowAtCuts
+from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.resolve.dataset import Dataset

@@ -24,7 +24,7 @@ from pydantic import TypeAdapter, ValidationError
 from vsodpipe.arrays import sort_names
 from vsodpipe.datasets.frame_selection import FRAME_OPTIONS, FrameSelection
 from vsodpipe.errors import DataError
-from vsodpipe.flows.output.formats import FLOW_FORMATS
+from vsodpipe.flows.flow_options import FLOW_FORMATS
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io import derived
 from vsodpipe.io.output import OutputFolder

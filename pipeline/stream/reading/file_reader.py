@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
 from vsodpipe.errors import UsageError
-from vsodpipe.flows.records.cuts import FlowAtCuts
+from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.manifest import maps
 from vsodpipe.manifest.schema import Split
 from vsodpipe.provenance import flow_at_cuts, remedies

@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
 from vsodpipe.errors import DataError
-from vsodpipe.flows.records.cuts import FlowAtCuts
+from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.manifest import maps
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import FLOW_KEYS, Data

@@ -20,7 +20,7 @@ from vsodpipe.datasets.masks import mask_survey, survey_report
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError, RemoteError, UsageError
 from vsodpipe.flows.files import STEPS
-from vsodpipe.flows.records.cuts import FlowAtCuts
+from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import FLOW_KEYS, Data

@@ -10,7 +10,7 @@ import pytest
 from helpers import small_job, write_video
 from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import Data
-from vsodpipe.provenance.pack_options import PackOptions
+from vsodpipe.pack.options import PackOptions
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.names import open_source
 from vsodpipe.store.reader import Store

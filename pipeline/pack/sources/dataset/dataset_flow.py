@@ -15,10 +15,9 @@ from vsodpipe.datasets.catalogue import Dataset
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.compute.compute_video import find_video_cuts
-from vsodpipe.flows.flow_options import FlowOptions
-from vsodpipe.flows.output.formats import FLOW_FORMATS
+from vsodpipe.flows.flow_options import FLOW_FORMATS, FlowOptions
 from vsodpipe.flows.records import record as flow_record
-from vsodpipe.flows.records.cuts import read_cuts
+from vsodpipe.flows.records.record import read_cuts
 from vsodpipe.resolve.store_inputs import VECTOR_FORMATS
 from vsodpipe.store.settings import Flow
 

@@ -17,8 +17,8 @@ from typing import Any
 from vsodpipe.arrays import SOFT_MASKS, Array, get_array, get_file_array, sort_names
 from vsodpipe.datasets import array_files
 from vsodpipe.errors import DataError
-from vsodpipe.flows.output.formats import FLOW_FORMATS
-from vsodpipe.flows.records.cuts import FlowAtCuts
+from vsodpipe.flows.flow_options import FLOW_FORMATS
+from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
 from vsodpipe.io.fingerprints import compute_fingerprints

@@ -1,2 +1,0 @@
-# FORWARD
-from vsodpipe.pack.options import PackOptions  # noqa: F401

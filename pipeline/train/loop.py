@@ -1,2 +1,0 @@
-# FORWARD
-from vsodpipe.train.job import train  # noqa: F401

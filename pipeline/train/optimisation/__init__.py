@@ -1,4 +1,0 @@
-"""One optimisation step, and the state that it updates.
-
-Read `step` first.
-"""

@@ -1,2 +1,0 @@
-# FORWARD
-from vsodpipe.train.state import CheckpointedBlocks  # noqa: F401

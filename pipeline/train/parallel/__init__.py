@@ -1,4 +1,0 @@
-"""Training on several GPUs and nodes with torchrun.
-
-Read `distributed` first.
-"""
