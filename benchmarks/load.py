@@ -42,7 +42,7 @@ from vsodpipe.score import match_maps
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream import loader
-from vsodpipe.stream.reading.file_reader import FileReader
+from vsodpipe.stream.reading.readers import FileReader
 from vsodpipe.stream.sampling.anchor_table import Visit
 
 SIZES: dict[str, list[tuple[int, int, int]]] = {

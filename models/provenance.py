@@ -85,7 +85,7 @@ class TrainingProvenance(ManifestHashes, FlowProvenance, total=False):
     stores: dict[str, str]
     """Dataset -> the image size and lossy compression of the store that it was read from."""
     has_lanes: bool
-    """Whether the samples have the order of `stream.sampling.lanes`. Older runs keep theirs."""
+    """Whether the samples have the order of `shuffle_in_lanes`. Older runs keep theirs."""
     stages_from_files: list[str]
     """The stages that read no store."""
     features: dict[str, dict[str, Any]]

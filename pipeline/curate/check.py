@@ -15,9 +15,9 @@ from numpy.typing import NDArray
 from vsodpipe.curate import file_check
 from vsodpipe.curate.faults import Fault
 from vsodpipe.curate.options import ManifestOptions
-from vsodpipe.datasets.masks.background_value import UnclearMasksError
+from vsodpipe.datasets.masks.encoding_detection import UnclearMasksError
 from vsodpipe.datasets.pixels import pixel_check
-from vsodpipe.datasets.pixels.sampled_video import CheckedVideo, StoredVideo
+from vsodpipe.datasets.pixels.pixel_measures import CheckedVideo, StoredVideo
 from vsodpipe.errors import UsageError
 from vsodpipe.manifest import pixels
 from vsodpipe.manifest.schema import Source

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from vsodpipe.curate.faults import NO_DIGEST, PROBLEMS, DatasetCheck, Fault
 from vsodpipe.datasets.card import find_card
-from vsodpipe.datasets.masks.background_value import UnclearMasksError
+from vsodpipe.datasets.masks.encoding_detection import UnclearMasksError
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.errors import DataError
 from vsodpipe.manifest import freshness

@@ -20,7 +20,7 @@ from vsodpipe.datasets.importing.official import import_dataset
 from vsodpipe.datasets.importing.user_videos import import_own
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.datasets.naming import folders
-from vsodpipe.datasets.pixels import pixel_check, sampled_video
+from vsodpipe.datasets.pixels import pixel_check, pixel_measures
 from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.io import images
 from vsodpipe.runtime.option_fields import name_flag
@@ -99,9 +99,9 @@ def _warn_of_pixels(folder: Path, reporter: Reporter) -> None:
     layout = video_layouts.LAYOUTS[0]  # the layout that imports write
     names = video_layouts.list_video_names(folder, layout)
 
-    def open_video(number: int) -> sampled_video.CheckedVideo:
+    def open_video(number: int) -> pixel_measures.CheckedVideo:
         frames = scanning.scan_video(folder, layout, names[number]).frames
-        return sampled_video.CheckedVideo(
+        return pixel_measures.CheckedVideo(
             names[number],
             images.image_size(frames[0].img),
             [str(frame.img) for frame in frames],

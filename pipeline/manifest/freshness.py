@@ -14,7 +14,7 @@ from pathlib import Path
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import manifest_commands
-from vsodpipe.datasets.masks import background_value, mask_decoding, mask_survey
+from vsodpipe.datasets.masks import encoding_detection, mask_decoding, mask_survey
 from vsodpipe.errors import DataError, shell
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.remedy import format_flow_remedy
@@ -99,7 +99,7 @@ def _find_encoding_change(source: Source, split: Split) -> str | None:
     recorded_encoding = mask_decoding.MaskEncoding.parse(split.masks)
     try:
         detected_encoding = mask_survey.survey_masks(files).encoding
-    except background_value.UnclearMasksError:
+    except encoding_detection.UnclearMasksError:
         return None  # ambiguous masks: the user has chosen the encoding
     if detected_encoding == recorded_encoding:
         return None

@@ -7,7 +7,7 @@ as with shuffled frames or masks of other frames. `warn_of_files` checks a sampl
 
 from functools import partial
 
-from vsodpipe.datasets.pixels import pixel_check, sampled_video
+from vsodpipe.datasets.pixels import pixel_check, pixel_measures
 from vsodpipe.manifest import mask_encodings
 from vsodpipe.manifest.schema import Split, full_path
 from vsodpipe.runtime.progress import Reporter
@@ -20,11 +20,11 @@ def warn_of_files(split: Split, root: str, reporter: Reporter) -> None:
         pixel_check.warn_of_dataset(split.dataset, len(split.videos), open_video, reporter)
 
 
-def make_checked_video(split: Split, root: str, video_index: int) -> sampled_video.CheckedVideo:
+def make_checked_video(split: Split, root: str, video_index: int) -> pixel_measures.CheckedVideo:
     """Return the image and mask paths of a video in the form that `pixel_check` takes."""
     video = split.videos[video_index]
     frames = list(video.frames)
-    return sampled_video.CheckedVideo(
+    return pixel_measures.CheckedVideo(
         video.name,
         video.size,
         [full_path(root, frame.img) for frame in frames],

@@ -52,8 +52,7 @@ from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads, use_c
 from vsodpipe.runtime.progress import Counter, Reporter
 from vsodpipe.score.map_records import MapDetails, get_details
 from vsodpipe.stream import loader
-from vsodpipe.stream.reading.file_reader import FileReader
-from vsodpipe.stream.reading.readers import find_sparse_maps, is_zero_flow
+from vsodpipe.stream.reading.readers import FileReader, find_sparse_maps, is_zero_flow
 
 CRF_BYTES_PER_PIXEL = 750
 """Memory of a thread that refines a saliency map with the CRF."""

@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 
 from vsodpipe.arrays import Array
 from vsodpipe.datasets import array_files
-from vsodpipe.datasets.masks import mask_decoding, mask_survey, mask_values, objects, survey_report
+from vsodpipe.datasets.masks import mask_decoding, mask_survey, mask_values, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding, Pixels
 from vsodpipe.errors import DataError
 from vsodpipe.flows.files import STEPS
@@ -348,7 +348,7 @@ class Dataset:
         encoding = self.mask_encoding
         stats = [self.summarise_mask(frame) for frame in frames]
         survey = mask_survey.measure_sample(stats, mask_count, encoding, is_settled=is_settled)
-        survey_report.report_surveys(self.name, [survey], reporter, is_known=is_known)
+        mask_survey.report_surveys(self.name, [survey], reporter, is_known=is_known)
 
 
 def list_datasets(source: Source, names: Sequence[str] | None = None) -> list[Dataset]:

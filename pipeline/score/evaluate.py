@@ -15,7 +15,7 @@ from pathlib import Path
 
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.hints import manifest_commands
-from vsodpipe.datasets.masks import mask_survey, survey_report
+from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.errors import DataError, few, use_slashes
 from vsodpipe.manifest.schema import Frame, Video
 from vsodpipe.provenance import changes
@@ -196,7 +196,7 @@ def _list_frames(
     else:
         maps = mask_survey.survey_masks(list(matched.files.values()), maps=True)
         are_ours = bool(saved.read_records(folder))
-        survey_report.report_saliency_maps(str(folder.path), maps, reporter, are_ours=are_ours)
+        mask_survey.report_saliency_maps(str(folder.path), maps, reporter, are_ours=are_ours)
         rules = replace(rules, maps=maps.encoding)
     frames = [
         FrameToScore(dataset, title[0], frame, str(matched.files[title]), rules)

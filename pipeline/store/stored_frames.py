@@ -7,7 +7,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.manifest.schema import Frame, FrameColumns, arrange_fields
-from vsodpipe.store.frame_names import FrameNames
+from vsodpipe.store.tables import FrameNames
 
 
 class StoredFrames(FrameColumns):

@@ -10,9 +10,9 @@ from numpy.typing import NDArray
 from vsodpipe.arrays import get_file_array
 from vsodpipe.errors import DataError
 from vsodpipe.manifest.schema import REWRITE, Split, Video
-from vsodpipe.store.frame_names import FrameNames
 from vsodpipe.store.reader import Indices, Store
 from vsodpipe.store.stored_frames import StoredFrames
+from vsodpipe.store.tables import FrameNames
 
 
 def select_frames(store: Store, split: Split) -> Store:

@@ -1,4 +1,9 @@
-"""Checking the arguments of VideoDataset and VideoLoader. Invalid ones raise UsageError."""
+"""Checking the arguments of VideoDataset and VideoLoader. Invalid ones raise UsageError.
+
+Two arguments depend on the data: `choose_keys` resolves `keys`, and `exclude_videos` resolves
+`videos`. A *key* names an entry of a sample, such as `img`, `flow` or `gt`. A *sparse map* is an
+optional array, such as `object_ids`, that is read only on request.
+"""
 
 import logging
 import multiprocessing
@@ -6,24 +11,47 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from multiprocessing.context import BaseContext
 from numbers import Integral
-from typing import Any
+from typing import Any, Literal
 
 import numpy as np
 import torch
 
+from vsodpipe import arrays
 from vsodpipe.arrays import is_sparse_key
-from vsodpipe.errors import UsageError, check_whole, names_of, unknown
+from vsodpipe.errors import DataError, UsageError, check_whole, few, names_of, unknown
+from vsodpipe.flows.records.remedy import format_flow_remedy
+from vsodpipe.manifest.maps import propose_map
 from vsodpipe.models.data_hooks import can_call
-from vsodpipe.models.recipe import is_size
+from vsodpipe.models.recipe import FLOW_KEYS, is_size
 from vsodpipe.store import settings as store_settings
 from vsodpipe.store.settings import Size
-from vsodpipe.stream.reading import sample_keys
-from vsodpipe.stream.reading.sample_keys import FlowForm
+from vsodpipe.stream.reading.readers import Reader, find_sparse_maps, require_backward_flow
 
 log = logging.getLogger(__name__)
 
+
 ADD_NORMALIZE = "Add torchvision.transforms.v2.Normalize to transform, or remove normalize_flow."
 CANNOT_COMPOSE_IMAGES = "compose_flow: flow images cannot be composed. Use flow='vectors'."
+_SAMPLER_REMEDY = (
+    "Use shuffle, clips_per_video or the weights of a manifest; ranks get their share by "
+    "themselves. VideoDataset(clip_sampler=...) chooses the frames of a clip. For another order, "
+    "use torch's DataLoader."
+)
+_PINNING_REMEDY = "Remove it: images are in pinned memory as soon as the process uses CUDA."
+_USE_ZERO_FLOW = 'Pass without_flow="zero" to give still images a flow of 0'
+_USUAL_KEYS = (array.key for array in arrays.TABLE.values() if array.version == 1)
+"""The arrays that the first version of the store format already had."""
+VECTOR_KEYS = {f"{key}_vectors": key for key in FLOW_KEYS}
+"""With `flow="both"`: key of the vectors -> key of the images, as "flow_vectors" -> "flow"."""
+DESCRIBING_KEYS = ("valid", "video", "frame", "size")
+"""The keys that every sample has."""
+FRAME_KEYS = ("frame_index", "frame_names")
+"""The further keys of a clip whose frames the user has chosen."""
+
+FlowForm = Literal["picture", "vectors"]
+"""The forms of flow, as recipes call them."""
+
+
 _FLOW_FORMS: dict[str, FlowForm] = {
     "images": "picture",
     "vectors": "vectors",
@@ -32,12 +60,7 @@ _FLOW_FORMS: dict[str, FlowForm] = {
     "raw": "vectors",
 }
 """Value of the argument `flow` -> what `sample["flow"]` holds; "picture" is a flow image."""
-_SAMPLER_REMEDY = (
-    "Use shuffle, clips_per_video or the weights of a manifest; ranks get their share by "
-    "themselves. VideoDataset(clip_sampler=...) chooses the frames of a clip. For another order, "
-    "use torch's DataLoader."
-)
-_PINNING_REMEDY = "Remove it: images are in pinned memory as soon as the process uses CUDA."
+
 _REMEDY_BY_ARGUMENT = {
     "sampler": _SAMPLER_REMEDY,
     "batch_sampler": _SAMPLER_REMEDY,
@@ -156,11 +179,11 @@ def parse_tuple(as_tuple: object, keys: Sequence[str] | None) -> tuple[str, ...]
     names = names_of("as_tuple", as_tuple, example)
     if not names:
         raise UsageError(f"as_tuple: expected at least one name, such as {example}.")
-    known_keys = (*sample_keys.TENSOR_KEYS, *sample_keys.DESCRIBING_KEYS, *sample_keys.FRAME_KEYS)
+    known_keys = (*TENSOR_KEYS, *DESCRIBING_KEYS, *FRAME_KEYS)
     for name in names:
         if name not in known_keys and not is_sparse_key(name.removeprefix("has_")):
             raise unknown("name in as_tuple:", name, known_keys)
-        if keys is not None and sample_keys.is_array_key(name):
+        if keys is not None and is_array_key(name):
             if name not in names_of("keys", keys, example):
                 raise UsageError(f"as_tuple: {name} is not among keys. Add it, or remove keys.")
     return tuple(names)
@@ -197,3 +220,183 @@ def check_flow_images(frame_step: int | Sequence[int], compose_flow: bool | None
             "not of the clip. flow='vectors' fits the clip; compose_flow=False keeps the images "
             "without this warning."
         )
+
+
+KEYS = tuple(dict.fromkeys(("img", *FLOW_KEYS, *_USUAL_KEYS)))
+"""The keys of a sample that are read from the data, besides sparse maps."""
+
+TENSOR_KEYS = (*KEYS, *VECTOR_KEYS)
+"""The keys that a transform gets."""
+
+
+def choose_keys(
+    readers: Sequence[Reader],
+    keys: Sequence[str] | None,
+    flow: str,
+    with_backward: bool = False,
+    *,
+    zero_flow: bool = False,
+) -> tuple[str, ...]:
+    """Return the keys that samples will have, after checking that the datasets provide them.
+
+    Args:
+        readers: One reader for each dataset.
+        keys: The requested keys. None means all that every dataset has, except sparse maps and
+            backward flow. For `gt`, one dataset is enough, so labelled and unlabelled data mix.
+        flow: The form of the flow, "picture" or "vectors".
+        with_backward: Whether to add `flow_backward`.
+        zero_flow: Whether still images get a flow of 0, and so count as having flow.
+
+    Raises:
+        UsageError: For an unknown key, or flow that is not stored in this form.
+        DataError: If a dataset lacks a requested key.
+    """
+    if keys is not None:
+        keys = names_of("keys", keys, '("img", "gt")')
+        _check_key_names(keys, readers)
+    sparse_maps = find_sparse_maps(readers, keys or ())
+    flow_readers = [reader for reader in readers if not (zero_flow and reader.is_still)]
+    if with_backward or "flow_backward" in (keys or ()):
+        for reader in flow_readers:
+            if reader.is_still and not reader.holds("flow_backward"):
+                raise _explain_stills(reader)
+            require_backward_flow(reader)
+
+    keys_by_reader = [_find_available_keys(reader, zero_flow) for reader in readers]
+    if keys is None:
+        _warn_of_lost_flow(readers, keys_by_reader)
+    if any("gt" in available_keys for available_keys in keys_by_reader):
+        keys_by_reader = [available_keys | {"gt"} for available_keys in keys_by_reader]
+
+    if keys is None:
+        shared_keys = set.intersection(*keys_by_reader) - {"flow_backward"}
+        keys = [key for key in KEYS if key in shared_keys]
+    else:
+        for reader, available_keys in zip(readers, keys_by_reader, strict=True):
+            for key in keys:
+                if key not in available_keys and key not in sparse_maps:
+                    raise _explain_missing_key(reader, key, available_keys)
+
+    chosen_keys = tuple(dict.fromkeys(keys))
+    if with_backward and "flow_backward" not in chosen_keys:
+        chosen_keys += ("flow_backward",)
+    if "flow" in chosen_keys:
+        for reader in flow_readers:
+            reader.check_flow(flow)
+    return chosen_keys
+
+
+def _find_available_keys(reader: Reader, zero_flow: bool) -> set[str]:
+    """Return the `KEYS` that a dataset has; with `zero_flow`, still images have flow too."""
+    available_keys = {key for key in KEYS if has_key(reader, key)}
+    if zero_flow and reader.is_still:
+        available_keys.update(FLOW_KEYS)
+    return available_keys
+
+
+def _check_key_names(keys: Sequence[str], readers: Sequence[Reader]) -> None:
+    """Raise UsageError if `keys` is empty, or a key is neither built in nor a map of a dataset."""
+    if not keys:
+        raise UsageError('keys: expected at least one, such as keys=("img", "gt").')
+    built_in_keys = (*KEYS, *arrays.MAP_KINDS)
+    for key in keys:
+        if key in built_in_keys:
+            continue
+        map_keys = [name for reader in readers for name in reader.maps]
+        if key not in map_keys:
+            error = unknown("key", key, dict.fromkeys((*built_in_keys, *map_keys)))
+            if arrays.is_own_key(key):
+                raise UsageError(f"{error} Is it a map? {propose_map(key)}")
+            raise error
+
+
+def _warn_of_lost_flow(readers: Sequence[Reader], keys_by_reader: Sequence[set[str]]) -> None:
+    """Warn if a mixture has no flow by default, only because of its still images."""
+    pairs = zip(readers, keys_by_reader, strict=True)
+    flowless_readers = [reader for reader, available_keys in pairs if "flow" not in available_keys]
+    if 0 < len(flowless_readers) < len(readers) and all(
+        reader.is_still for reader in flowless_readers
+    ):
+        log.warning(
+            f"{few([reader.dataset for reader in flowless_readers])}: still images have no flow, "
+            f"so no sample of this mixture has any. {_USE_ZERO_FLOW}, or keys without flow."
+        )
+
+
+def _explain_stills(reader: Reader) -> DataError:
+    return DataError(
+        f"{reader.dataset}: has no flow, as it consists of still images. {_USE_ZERO_FLOW}."
+    )
+
+
+def list_read_keys(names: Sequence[str]) -> list[str]:
+    """Return the keys to read for `VideoDataset(as_tuple=names)`; at least `img`.
+
+    For example, ("flow_vectors", "has_object_ids", "video") gives ["flow", "object_ids"].
+    """
+    keys = (VECTOR_KEYS.get(name, name).removeprefix("has_") for name in names)
+    return list(dict.fromkeys(filter(is_array_key, keys))) or ["img"]
+
+
+def is_array_key(key: str) -> bool:
+    """Return whether a key names pixel data, such as `img`, and not metadata, such as `video`."""
+    return key in KEYS or (arrays.is_sparse_key(key) and key not in FRAME_KEYS)
+
+
+def may_read_vectors(keys: Sequence[str] | None, flow: str) -> bool:
+    """Return whether the arguments `keys` and `flow` may need a store with flow vectors."""
+    names = ["flow"] if keys is None else names_of("keys", keys, '("img", "gt")')
+    return "flow_backward" in names or (flow == "vectors" and "flow" in names)
+
+
+def has_key(reader: Reader, key: str) -> bool:
+    """Return whether any frame of a dataset has `key`."""
+    if key == "gt":
+        return any(any(reader.annotated(video)) for video in range(len(reader.videos)))
+    return key == "img" or reader.holds(key)
+
+
+def _explain_missing_key(reader: Reader, key: str, available_keys: set[str]) -> DataError:
+    """Return the error for a key that a dataset lacks, with a remedy for that key."""
+    if key == "flow" and reader.is_still:
+        return _explain_stills(reader)
+    remedy = f"Leave {key} out of keys."
+    if key == "flow":
+        dataset = reader.origin
+        command = format_flow_remedy(
+            dataset.split.original_name, dataset.root, "", dataset.source.local_file
+        )
+        remedy = f"Leave flow out of keys, or compute it. {command}"
+    if key == "occlusion":
+        remedy = (
+            "Pack it with --engine and --occlusion (write_store: engine and occlusion=True), or "
+            "leave occlusion out of keys."
+        )
+    return DataError(
+        f"{reader.dataset}: has no {key}, only {', '.join(sorted(available_keys))}. {remedy}"
+    )
+
+
+def exclude_videos(readers: Sequence[Reader], videos: Sequence[str] | None) -> set[tuple[str, str]]:
+    """Return (dataset, video) of every video that the user has not selected.
+
+    `videos` has the selected names, as VIDEO or DATASET/VIDEO; None selects all. Raises UsageError
+    for an unknown name or an empty list.
+    """
+    if videos is None:
+        return set()
+    all_videos = {f"{r.dataset}/{video}": (r.dataset, video) for r in readers for video in r.videos}
+    example = f"[{next(iter(all_videos))!r}]"
+    names = names_of("videos", videos, example)
+    selected_names = set(names)
+    if not selected_names:
+        raise UsageError(f"videos: expected at least one name. Known: {few(list(all_videos))}.")
+    short_names = dict.fromkeys(video for _, video in all_videos.values())
+    for name in names:
+        if name not in all_videos and name not in short_names:
+            raise unknown("video", name, short_names)
+    return {
+        (dataset, video)
+        for name, (dataset, video) in all_videos.items()
+        if name not in selected_names and video not in selected_names
+    }

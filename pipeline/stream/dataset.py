@@ -15,6 +15,8 @@ Shapes: B samples of a batch, T frames of a clip, H W rows and columns.
 import copy
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
+from contextvars import ContextVar
+from functools import partial
 from typing import Any, Literal, Self
 
 import numpy as np
@@ -27,18 +29,22 @@ from vsodpipe.models.recipe import Data
 from vsodpipe.resolve.names import NameOrPath
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import arguments
-from vsodpipe.stream.batching import batch_steps
-from vsodpipe.stream.batching.batch_steps import SampleIndex
-from vsodpipe.stream.batching.collate import Batch, Fields, split_batches
+from vsodpipe.stream.batching.collate import (
+    Batch,
+    Fields,
+    TupleSample,
+    collate_samples,
+    split_batches,
+)
 from vsodpipe.stream.reading import whole_video
 from vsodpipe.stream.reading.readers import Allocator, find_sparse_maps
 from vsodpipe.stream.reading.visit_reader import VisitReader
 from vsodpipe.stream.sampling import clip_samplers
 from vsodpipe.stream.sampling.anchor_table import AnchorTable, Visit
-from vsodpipe.stream.sampling.epoch_planner import EpochPlanner
-from vsodpipe.stream.sampling.order import EpochPlan
+from vsodpipe.stream.sampling.order import EpochPlan, EpochPlanner
 from vsodpipe.stream.spec import DatasetSpec, specify_arguments, specify_recipe
-from vsodpipe.stream.transforms.own_generators import OwnGenerators
+from vsodpipe.stream.transforms.isolation import OwnGenerators
+from vsodpipe.stream.transforms.random_state import keep_random_state, seed_generators
 from vsodpipe.stream.transforms.runner import Transform, TransformRunner
 from vsodpipe.stream.transforms.training_transform import TrainingTransform
 
@@ -372,7 +378,7 @@ class VideoDataset(Dataset[Any]):
 
     def _read_samples(self, indices: Sequence[int]) -> list[Batch]:
         """Return the samples at `indices` before the transform; see `VisitReader.read_samples`."""
-        epoch = batch_steps.current_epoch.get()
+        epoch = current_epoch.get()
         visits = []
         for index in indices:
             if isinstance(index, SampleIndex):  # from a VideoLoader, with a seed
@@ -424,7 +430,7 @@ class VideoDataset(Dataset[Any]):
 
     def begin_batch(self, visits: Sequence[Visit]) -> Callable[[], Any]:
         """Read the samples of `visits`; return a function that transforms and collates them."""
-        finish_batch = batch_steps.begin_batch(self, visits)
+        finish_batch = begin_batch(self, visits)
 
         def finish_with_own_generators() -> Any:
             with self._include_own_generators():
@@ -464,3 +470,79 @@ class VideoDataset(Dataset[Any]):
         return self._planner.plan_epoch(
             seed, epoch, shuffle=shuffle, batch_size=batch, clips_per_video=clips_per_video
         )
+
+
+current_epoch: ContextVar[int] = ContextVar("loader_epoch", default=0)
+"""The epoch of the batch in progress, for samples that a subclass requests by a plain int."""
+
+
+class SampleIndex(int):
+    """A dataset index that carries its visit through the `__getitem__` of a subclass."""
+
+    visit: Visit
+    read_ahead: list[Batch] | None = None
+    """The result of `dataset.read([index])`, if a thread has read the sample already.
+
+    `VideoDataset` then uses this result, and does not read the sample again.
+    """
+
+    @classmethod
+    def of(cls, visit: Visit) -> Self:
+        """Return the index of a visit."""
+        index = cls(visit.dataset_index)
+        index.visit = visit
+        return index
+
+
+def begin_batch(dataset: VideoDataset, visits: Sequence[Visit]) -> Callable[[], Any]:
+    """Read the samples of `visits`; return a function that transforms them into their batch.
+
+    Reading is thread-safe. The returned function seeds the global random generators, so only one
+    thread at a time may call it. Samples still go through a subclass's `__getitem__`.
+    """
+    indices = [*map(SampleIndex.of, visits)]
+    # Each branch defines `make_samples(seeds)`, which returns the transformed samples. In the
+    # first two, the subclass decides what to read, so nothing can be read ahead.
+    if dataset.overrides("__len__"):  # its indices have another meaning: pass plain ints
+        make_samples = partial(_call_subclass, dataset, [visit.dataset_index for visit in visits])
+    elif dataset.overrides("__getitems__"):
+        make_samples = partial(_call_subclass, dataset, indices)
+    elif dataset.overrides("__getitem__"):
+        for index in indices:
+            index.read_ahead = dataset.read([index])
+        make_samples = partial(_call_subclass, dataset, indices)
+    else:
+        make_samples = partial(dataset.finish, dataset.read(indices))
+
+    def finish_batch() -> Any:
+        token = current_epoch.set(visits[0].epoch)
+        try:
+            return _collate_visits(make_samples([visit.seed for visit in visits]), visits)
+        finally:
+            current_epoch.reset(token)
+
+    return finish_batch
+
+
+def _call_subclass(
+    dataset: VideoDataset, indices: Sequence[int], seeds: Sequence[Sequence[int]]
+) -> list[Any]:
+    """Return the samples from the methods of a subclass, with seeded global generators."""
+    with keep_random_state():
+        if dataset.overrides("__getitems__"):
+            seed_generators(seeds[0])
+            return dataset.__getitems__(indices)
+        samples = []
+        for index, seed in zip(indices, seeds, strict=True):
+            seed_generators(seed)
+            samples += dataset.__getitems__([index])
+        return samples
+
+
+def _collate_visits(samples: list[Any], visits: Sequence[Visit]) -> Any:
+    """Return the samples as a batch; those that only pad it are marked as not valid."""
+    for visit, sample in zip(visits, samples, strict=False):
+        fields = sample.fields if isinstance(sample, TupleSample) else sample
+        if visit.is_padding and isinstance(fields, Fields) and "valid" in fields:
+            fields["valid"] = torch.zeros_like(fields["valid"])
+    return collate_samples(samples)

@@ -27,8 +27,7 @@ from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.reading import sources
 from vsodpipe.stream.reading.readers import Reader, Sample, is_zero_flow, require_backward_flow
 from vsodpipe.stream.sampling.anchor_table import Visit
-from vsodpipe.stream.sampling.epoch_sampler import EpochSampler
-from vsodpipe.stream.sampling.ranks import Ranks
+from vsodpipe.stream.sampling.epoch_sampler import EpochSampler, Ranks
 from vsodpipe.stream.spec import specify_stage
 
 Item = tuple[int, int, int]
@@ -62,7 +61,7 @@ class Clips(VideoDataset):
         rank: The rank of this process, which gets its share of every batch.
         world: The world size.
         held_out: (dataset, video) of the videos that give no samples.
-        has_lanes: False keeps the sample order of earlier versions; see `sampling.lanes`.
+        has_lanes: False keeps the sample order of earlier versions; see `shuffle_in_lanes`.
         may_pin: False keeps batches out of pinned memory, also in a process that uses CUDA.
         hooks: The clip sampler and the transform of the network.
     """

@@ -19,7 +19,7 @@ from vsodpipe.resolve.names import NameOrPath
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream import arguments
-from vsodpipe.stream.reading import sample_keys, sources, store_choice
+from vsodpipe.stream.reading import sources
 from vsodpipe.stream.reading.readers import Reader, is_zero_flow
 from vsodpipe.stream.sampling.clip_samplers import ClipSampler
 from vsodpipe.stream.transforms.runner import Transform
@@ -126,24 +126,24 @@ def specify_recipe(
     data = recipe.data
     readers = sources.open_readers(source, split)
     if data.needs_vectors:
-        readers = [store_choice.choose_vectors(reader) for reader in readers]
+        readers = [sources.choose_vectors(reader) for reader in readers]
     for reader in readers:
         _check_recipe_inputs(reader, data)
     weights = [reader.weight for reader in readers]
-    held_out = sample_keys.exclude_videos(readers, videos)
+    held_out = arguments.exclude_videos(readers, videos)
     return specify_stage(readers, recipe, weights, held_out, get_data_hooks(network, recipe))
 
 
 def _check_recipe_inputs(reader: Reader, data: Data) -> None:
     """Raise an error if a dataset lacks an input of the recipe, or its manifest is outdated."""
-    required_keys = [key for key in sample_keys.KEYS if key in data.inputs or key == "img"]
+    required_keys = [key for key in arguments.KEYS if key in data.inputs or key == "img"]
     required_keys = [key for key in required_keys if not is_zero_flow(key, reader, data)]
     if "flow" in required_keys and reader.is_still and not reader.holds("flow"):
         raise DataError(
             f"{reader.dataset}: has no flow, as it consists of still images. For a flow of 0, "
             'pass settings={"data.without_flow": "zero"}.'
         )
-    sample_keys.choose_keys([reader], required_keys, data.flow)  # raises if a key is missing
+    arguments.choose_keys([reader], required_keys, data.flow)  # raises if a key is missing
     reader.check_current(with_flow=True)
 
 
@@ -178,7 +178,7 @@ def specify_arguments(
     flow_form, adds_vectors = arguments.parse_flow(flow)
     tuple_names = arguments.parse_tuple(as_tuple, keys)
     if keys is None and tuple_names is not None:
-        keys = sample_keys.list_read_keys(tuple_names)
+        keys = arguments.list_read_keys(tuple_names)
 
     # Open the data, and see which keys it has.
     readers, chosen_keys = sources.open_with_keys(
@@ -189,11 +189,11 @@ def specify_arguments(
         with_backward=direction == "both",
         zero_flow=without_flow == "zero",
     )
-    vector_keys = tuple(name for name, key in sample_keys.VECTOR_KEYS.items() if key in chosen_keys)
+    vector_keys = tuple(name for name, key in arguments.VECTOR_KEYS.items() if key in chosen_keys)
     for name in tuple_names or ():
-        if name in sample_keys.VECTOR_KEYS and not (adds_vectors and name in vector_keys):
+        if name in arguments.VECTOR_KEYS and not (adds_vectors and name in vector_keys):
             raise UsageError(f"as_tuple: {name} needs flow='both'. Add that.")
-        if name in sample_keys.FRAME_KEYS and clip_sampler is None:
+        if name in arguments.FRAME_KEYS and clip_sampler is None:
             raise UsageError(f"as_tuple: {name} needs a clip_sampler. Add one, or use frame.")
 
     # Express the arguments as a recipe, in which "picture" means flow as colour images.
@@ -212,7 +212,7 @@ def specify_arguments(
         stage=Stage(name="dataset", network=None, data=data),
         keys=chosen_keys,
         weights=[reader.weight for reader in readers] if weighted and len(readers) > 1 else None,
-        held_out=sample_keys.exclude_videos(readers, videos),
+        held_out=arguments.exclude_videos(readers, videos),
         fastest_readers=[_choose_fastest(reader, chosen_keys, data) for reader in readers],
         size=distinct_sizes.pop() if len(distinct_sizes) == 1 else None,
         sizes=sizes,
@@ -229,7 +229,7 @@ def specify_arguments(
 def _choose_fastest(reader: Reader, keys: Sequence[str], data: Data) -> Reader:
     """Return a reader of a store that gives exactly the same samples, or else `reader` itself."""
     stored_keys = [key for key in keys if not is_zero_flow(key, reader, data)]
-    return store_choice.choose_fastest(reader, stored_keys)
+    return sources.choose_fastest(reader, stored_keys)
 
 
 def _list_sizes(reader: Reader, settings: PackSettings) -> list[tuple[int, int]]:

@@ -17,8 +17,7 @@ from vsodpipe.stream.batching import buffers
 from vsodpipe.stream.batching.workers import Workers
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.sampling.anchor_table import Visit
-from vsodpipe.stream.sampling.epoch_sampler import EpochSampler
-from vsodpipe.stream.sampling.ranks import Ranks, is_distributed
+from vsodpipe.stream.sampling.epoch_sampler import EpochSampler, Ranks, is_distributed
 
 log = logging.getLogger(__name__)
 

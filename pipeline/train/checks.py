@@ -22,8 +22,7 @@ from vsodpipe.resolve.choice import choose_store
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import Kind, StoreRequirements
 from vsodpipe.stream import loader
-from vsodpipe.stream.reading.file_reader import FileReader
-from vsodpipe.stream.reading.readers import Reader, Sample, find_sparse_maps
+from vsodpipe.stream.reading.readers import FileReader, Reader, Sample, find_sparse_maps
 from vsodpipe.train.distributed import check_agreement
 from vsodpipe.train.settings import Job, Position, StageData
 from vsodpipe.train.state import TrainState

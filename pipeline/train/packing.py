@@ -56,7 +56,7 @@ from vsodpipe.runtime.cores import count_cores, use_cores
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings, format_size
-from vsodpipe.stream.reading import store_choice
+from vsodpipe.stream.reading import sources
 from vsodpipe.stream.reading.readers import is_zero_flow
 from vsodpipe.train import review
 from vsodpipe.train.settings import Job, StageData
@@ -109,7 +109,7 @@ def provide_vectors(job: Job, data: Data, dataset: Dataset, reporter: Reporter) 
     An existing store is protected from repacking; otherwise vector files are packed. Nothing
     happens if there is neither.
     """
-    vector_store = store_choice.find_vectors(dataset, data)
+    vector_store = sources.find_vectors(dataset, data)
     if vector_store is not None or has_vector_files(dataset.split, dataset.root):
         whole = Dataset.from_name(job.source, dataset.name)  # `dataset` may be its held-out part
         StageStore(job, whole, data, reporter).provide(vector_store)
@@ -340,7 +340,7 @@ def _provide_both_directions(stage_store: StageStore) -> Store:
         # This dataset gets zeros as flow, so a store of its images is enough.
         image_store = replace(stage_store, data=replace(stage_store.data, inputs=("img",)))
         return image_store.provide(image_store.find().store)
-    return store_choice.open_both_directions(stage_store.dataset, stage_store.job.open_store)
+    return sources.open_both_directions(stage_store.dataset, stage_store.job.open_store)
 
 
 def _pack_with_features(stage_store: StageStore, encoder: nn.Module) -> Store:

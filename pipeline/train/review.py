@@ -27,8 +27,8 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.reading.file_reader import FileReader
-from vsodpipe.stream.sampling.order import REMOTE_WINDOW
+from vsodpipe.stream.reading.readers import FileReader
+from vsodpipe.stream.sampling.shard_window import REMOTE_WINDOW
 from vsodpipe.train.run_provenance import account_for_datasets, find_changed_data
 from vsodpipe.train.settings import Job, Position, StageData, StageRun
 from vsodpipe.train.state import TrainState, find_updating_layers
@@ -320,7 +320,7 @@ def warn_of_narrow_batch_norm(run: StageRun, network: nn.Module) -> None:
     """Warn if batch norm sees few videos, because each micro-batch comes from few shards.
 
     This happens when shuffling is limited to a window of shards, which the ranks and micro-batches
-    divide among themselves; see `stream.sampling.lanes`.
+    divide among themselves; see `shuffle_in_lanes`.
     """
     window = run.clips.shard_window
     unsynchronised_norms = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d)

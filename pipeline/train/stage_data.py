@@ -22,8 +22,7 @@ from vsodpipe.store import view
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.reading.file_reader import FileReader
-from vsodpipe.stream.reading.readers import Reader
+from vsodpipe.stream.reading.readers import FileReader, Reader
 from vsodpipe.stream.reading.store_reader import StoreReader
 from vsodpipe.train.checks import check_inputs, check_stored_maps
 from vsodpipe.train.settings import Job, StageData
@@ -65,7 +64,7 @@ def open_clips(
     """Return the training samples of this rank. Datasets that are not in `stores` give their files.
 
     For a GPU, images stay uint8 until they are on the device, which saves 3/4 of the copy. A run
-    that resumes from `saved` keeps its way of shuffling; see `stream.sampling.lanes`.
+    that resumes from `saved` keeps its way of shuffling; see `shuffle_in_lanes`.
     """
     stage = data.stage
     if job.device != "cpu" and stage.data.without_flow != "zero":

@@ -30,8 +30,7 @@ from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.metrics.frame import FrameScores, frame_scores
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.reading.file_reader import FileReader
-from vsodpipe.stream.reading.readers import Sample
+from vsodpipe.stream.reading.readers import FileReader, Sample
 from vsodpipe.train import packing, step
 from vsodpipe.train.settings import Job, StageRun
 from vsodpipe.train.state import TrainState

@@ -55,7 +55,7 @@ def pack_train(source: Source, target: Path | str, **options: Any) -> PackResult
 
 def open_reader(source: Source, dataset: str, kind: str, **cache: Any) -> Any:
     """Return a reader of the files or the store (`kind`) of a dataset."""
-    from vsodpipe.stream.reading.file_reader import FileReader
+    from vsodpipe.stream.reading.readers import FileReader
     from vsodpipe.stream.reading.store_reader import StoreReader
 
     split = source.split(dataset)

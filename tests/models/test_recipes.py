@@ -23,7 +23,7 @@ from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.predict.inference import frame_predictor as predictor
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream import loader, transforms
-from vsodpipe.stream.sampling import clip_frames
+from vsodpipe.stream.sampling import clip_samplers
 from vsodpipe.train import initial_weights
 from vsodpipe.train import job as train_job
 from vsodpipe.train import stage_data as train_data
@@ -237,12 +237,12 @@ def test_groups_of_smcf_cover_a_video(count: int, groups: int) -> None:
     data = models.stages("smcf")["finetune"].data
     assert data.sample == "group" and data.clip == data.predict_frames == 5
     annotated = [True] * count
-    starts = clip_frames.find_group_starts(annotated, data.clip)
-    made = [clip_frames.select_clip(range(count), start, data.clip, 1) for start in starts]
+    starts = clip_samplers.find_group_starts(annotated, data.clip)
+    made = [clip_samplers.select_clip(range(count), start, data.clip, 1) for start in starts]
     assert len(made) == groups and all(len(group) == 5 for group in made)
     real = [frame for group in made for frame in set(group)]
     assert set(real) == set(range(count)) and len(real) == min(count, 5) * groups
-    predicted = clip_frames.split_into_windows(count, predictor.group_length(data))
+    predicted = clip_samplers.split_into_windows(count, predictor.group_length(data))
     assert [list(g) for g in predicted] == [list(dict.fromkeys(g)) for g in made]
 
 

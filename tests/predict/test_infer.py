@@ -32,8 +32,8 @@ from vsodpipe.predict.inference import frame_predictor
 from vsodpipe.predict.inference.frame_predictor import FramePredictor
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream.reading.file_reader import FileReader
-from vsodpipe.stream.sampling import clip_frames as stream_sampling
+from vsodpipe.stream.reading.readers import FileReader
+from vsodpipe.stream.sampling import clip_samplers
 
 Run = Callable[..., tuple[int, str, str]]
 
@@ -179,7 +179,7 @@ def test_references_are_encoded_once_per_video(
     assert min(map(np.ptp, found)) > 0.05, "the maps are nearly constant"
     for one, other in zip(found, expected, strict=True):
         assert np.abs(one - other).max() < 1e-5
-    monkeypatch.setattr(stream_sampling, "select_even_references", lambda count, n: (0,) * n)
+    monkeypatch.setattr(clip_samplers, "select_even_references", lambda count, n: (0,) * n)
     others = maps(kept, 2)
     assert max(np.abs(a - b).max() for a, b in zip(found, others, strict=True)) > 1e-4
 

@@ -11,7 +11,7 @@ from helpers import fake_gpu
 from vsodpipe import doctor
 from vsodpipe.errors import UsageError
 from vsodpipe.runtime import cuda, devices, hints
-from vsodpipe.stream.transforms.flow_changes import rotate_colours
+from vsodpipe.stream.transforms.augmentation import rotate_colours
 
 OLD_DRIVER = "The NVIDIA driver on your system is too old (found version {}). Please update it"
 NO_KERNEL = "CUDA error: no kernel image is available for execution on the device\nMore lines"

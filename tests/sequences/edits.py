@@ -27,7 +27,7 @@ from sequences.model import require
 from sequences.project import NAME, Project, make_footage
 from vsodpipe.runtime import hints, plugins
 from vsodpipe.store import view
-from vsodpipe.stream.reading import store_choice
+from vsodpipe.stream.reading import sources
 
 EDITS_PER_SEQUENCE = 3
 MAX_REMEDIES = 5
@@ -77,7 +77,7 @@ class User:
         """Return the samples of a VideoDataset."""
         keys = ("img", "gt", "flow", *["edge"] * self.project.has_map)
         self.log.append(f"VideoDataset({self.project.target!r})")
-        store_choice._warn_once.cache_clear()
+        sources._warn_once.cache_clear()
         with _record_warnings() as said:
             try:
                 dataset = vp.VideoDataset(self.project.target, keys=keys)

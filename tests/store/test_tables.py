@@ -10,9 +10,9 @@ from vsodpipe.arrays import FILE_KINDS
 from vsodpipe.flows.output.raw import encode_names
 from vsodpipe.manifest import schema
 from vsodpipe.resolve import stores
-from vsodpipe.store.frame_names import FrameNames
 from vsodpipe.store.reader import Store
 from vsodpipe.store.stored_frames import StoredFrames
+from vsodpipe.store.tables import FrameNames
 
 NAMES = ["00001", 'a "b", ', "é{0}", ".x"]
 

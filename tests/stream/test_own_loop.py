@@ -26,7 +26,7 @@ from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream import loader
 from vsodpipe.stream.batching import buffers
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.reading.file_reader import FileReader
+from vsodpipe.stream.reading.readers import FileReader
 from vsodpipe.stream.video_loader import VideoLoader
 
 

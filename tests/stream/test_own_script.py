@@ -14,7 +14,7 @@ import vsodpipe as vp
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.store.reader import Store
-from vsodpipe.stream.reading import store_choice
+from vsodpipe.stream.reading import sources
 
 NAME = "TINY_train"
 MEAN = (0.485, 0.456, 0.406)
@@ -27,7 +27,7 @@ def root(flow_once, tmp_path, monkeypatch):
     """A data root with flow images in the working directory."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("VSODPIPE_DATA", raising=False)
-    store_choice._warn_once.cache_clear()
+    sources._warn_once.cache_clear()
     return shutil.copytree(flow_once, tmp_path / "datasets")
 
 

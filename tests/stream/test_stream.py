@@ -22,8 +22,8 @@ from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream import loader
-from vsodpipe.stream.reading.file_reader import FileReader
-from vsodpipe.stream.sampling import clip_frames
+from vsodpipe.stream.reading.readers import FileReader
+from vsodpipe.stream.sampling import clip_samplers
 from vsodpipe.stream.sampling.anchor_table import AnchorTable, Visit
 from vsodpipe.stream.spec import specify_stage
 from vsodpipe.stream.transforms import augmentation, clip_tensors
@@ -210,7 +210,7 @@ def test_windows_cover_every_frame_once_or_overlap_at_the_end(
     count: int, length: int, step: int
 ) -> None:
     step = min(step, count)
-    found = clip_frames.split_into_windows(count, length, step)
+    found = clip_samplers.split_into_windows(count, length, step)
     assert sorted({f for w in found for f in w}) == list(range(count))
     assert all(len(w) == min(length, count // step) and w.step == step for w in found)
     assert sum(map(len, found)) < count + length * step

@@ -17,7 +17,7 @@ from vsodpipe import models
 from vsodpipe.models import flops
 from vsodpipe.models.recipe import Data, Stage, override
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.reading.file_reader import FileReader
+from vsodpipe.stream.reading.readers import FileReader
 from vsodpipe.train import job as train_job
 from vsodpipe.train import review, run_provenance
 from vsodpipe.train.distributed import Distributed

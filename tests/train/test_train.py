@@ -28,8 +28,8 @@ from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.stored_frames import StoredFrames
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.reading.file_reader import FileReader
-from vsodpipe.stream.sampling import lanes, order
+from vsodpipe.stream.reading.readers import FileReader
+from vsodpipe.stream.sampling import order, shard_window
 from vsodpipe.train import epoch_loop, review, run_folder, run_provenance
 from vsodpipe.train import job as train_job
 
@@ -429,7 +429,7 @@ def test_a_run_keeps_the_order_that_it_began_with(
         "shard_ids": blocks,
         "window": 2,
         "batch_size": 2 * has_lanes,
-        "shard_group_size": lanes.SHARD_GROUP_SIZE,
+        "shard_group_size": shard_window.SHARD_GROUP_SIZE,
     }
     plan = order.plan_epoch([9], [1], 0, 0, **options)
     assert frames == [names[number] for number in plan.samples[:8]]

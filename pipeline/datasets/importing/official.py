@@ -22,7 +22,7 @@ from vsodpipe.datasets.importing.import_types import (
 )
 from vsodpipe.datasets.importing.locate import SplitFiles
 from vsodpipe.datasets.importing.official_frames import STILLS_KEY, FramesByVideo, collect_split
-from vsodpipe.datasets.masks import mask_survey, objects, survey_report
+from vsodpipe.datasets.masks import mask_survey, objects
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.datasets.naming import file_tree
 from vsodpipe.errors import DataError, UsageError, few, shell, unknown
@@ -240,6 +240,6 @@ def _write_split(
                 if has_overlap:
                     overlapping.append(video)
             counter.advance()
-    survey_report.report_surveys(folder.name, surveys, reporter)
+    mask_survey.report_surveys(folder.name, surveys, reporter)
     if overlapping:
         reporter.warn(f"{folder.name}: {objects.describe_overlap(overlapping)}")

@@ -19,7 +19,7 @@ from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.importing import data_folder, import_record, mask_writer
 from vsodpipe.datasets.importing.frame_labels import FrameLabeller
 from vsodpipe.datasets.importing.import_types import ImportFrame, ImportSettings
-from vsodpipe.datasets.masks import mask_survey, objects, survey_report
+from vsodpipe.datasets.masks import mask_survey, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError
@@ -59,7 +59,7 @@ class VideoImporter:
 
     def report(self, dataset: str) -> None:
         """Tell the user how the masks of all imported videos were read and paired."""
-        survey_report.report_surveys(dataset, self.surveys, self.reporter)
+        mask_survey.report_surveys(dataset, self.surveys, self.reporter)
         self.labeller.report(self.reporter)
         if self.overlapping:
             self.reporter.warn(f"{dataset}: {objects.describe_overlap(self.overlapping)}")

@@ -6,7 +6,7 @@ File names decide both, and can mislead. `datasets.pixels.pixel_check` does the 
 from functools import partial
 from typing import Any
 
-from vsodpipe.datasets.pixels import pixel_check, sampled_video
+from vsodpipe.datasets.pixels import pixel_check, pixel_measures
 from vsodpipe.manifest import pixels as manifest_pixels
 from vsodpipe.manifest.schema import Split
 from vsodpipe.pack.source import PackSource
@@ -36,15 +36,15 @@ def warn_of_pixels(source: PackSource[Any], result: PackResult, reporter: Report
             pixel_check.warn_of_dataset(result.path, len(split.videos), open_video, reporter)
 
 
-def _open_video(store: Store, split: Split, number: int) -> sampled_video.CheckedVideo:
+def _open_video(store: Store, split: Split, number: int) -> pixel_measures.CheckedVideo:
     """Return video `number` of the store in the form that `pixel_check` reads."""
     video = split.videos[number]
     frames = list(video.frames)
     (height, width, _), _ = store.frame_shape("img", int(store.offsets[number]))
-    return sampled_video.CheckedVideo(
+    return pixel_measures.CheckedVideo(
         video.name,
         (height, width),
         [frame.img for frame in frames],
         [frame.gt for frame in frames],
-        stored=sampled_video.StoredVideo(store.fingerprint, partial(store.read, number)),
+        stored=pixel_measures.StoredVideo(store.fingerprint, partial(store.read, number)),
     )

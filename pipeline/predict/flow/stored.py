@@ -8,9 +8,8 @@ from vsodpipe.models.recipe import Data
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
-from vsodpipe.stream.reading import store_choice
-from vsodpipe.stream.reading.file_reader import FileReader
-from vsodpipe.stream.reading.readers import is_zero_flow
+from vsodpipe.stream.reading import sources
+from vsodpipe.stream.reading.readers import FileReader, is_zero_flow
 from vsodpipe.stream.reading.store_reader import StoreReader
 from vsodpipe.stream.transforms import ClipTensors
 
@@ -49,5 +48,5 @@ def needs_vectors(split: Split, data: Data) -> bool:
 
 def open_vectors(dataset: Dataset, data: Data) -> StoredVectors | None:
     """Return a reader of `dataset` with the flow vectors of a store; None if no store has them."""
-    store = store_choice.find_vectors(dataset, data)
+    store = sources.find_vectors(dataset, data)
     return None if store is None else StoredVectors(dataset, store)

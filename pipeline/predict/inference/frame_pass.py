@@ -23,7 +23,7 @@ from vsodpipe.predict.inputs.video_source import TimedFrame, VideoSource
 from vsodpipe.runtime.background import read_ahead
 from vsodpipe.runtime.devices import is_thread_safe
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.stream.sampling import clip_frames
+from vsodpipe.stream.sampling import clip_samplers
 
 PROBED_FRAMES = 120
 """Frames at the start of a video that are checked for slow motion."""
@@ -168,7 +168,9 @@ def _read_references(
     references: dict[int, FrameWithFlow] = {}
     for task in tasks:
         numbers = set(
-            clip_frames.select_even_references(source.length, task.predictor.stage.data.references)
+            clip_samplers.select_even_references(
+                source.length, task.predictor.stage.data.references
+            )
         )
         if task.flow is None:
             for number, img in source.read_by_number(numbers).items():

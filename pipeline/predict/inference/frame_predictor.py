@@ -53,7 +53,7 @@ from vsodpipe.runtime.devices import (
 from vsodpipe.score.map_records import InferenceCost
 from vsodpipe.stream import transforms
 from vsodpipe.stream.reading.readers import ClipReader
-from vsodpipe.stream.sampling import clip_frames
+from vsodpipe.stream.sampling import clip_samplers
 
 Saliency = NDArray[np.float32]
 BatchMaps = NDArray[np.float32]
@@ -297,7 +297,7 @@ class FramePredictor:
         reference_keys = [key for key in data.inputs if key.startswith("ref_")]
         if not reference_keys:
             return lambda batch: network(*(batch[key] for key in frame_keys))
-        frames = clip_frames.select_even_references(len(files.frames(video)), data.references)
+        frames = clip_samplers.select_even_references(len(files.frames(video)), data.references)
         sample = load_sample(files, video, frames, data)
         references = {
             key: sample[key.removeprefix("ref_")].to(self.device)[None] for key in reference_keys

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from vsodpipe.stream.sampling import clip_frames
+from vsodpipe.stream.sampling import clip_samplers
 
 Reach = Callable[[int], int]
 """Returns the number of frames of a video, or the argument if there are more."""
@@ -19,14 +19,14 @@ class Group(NamedTuple):
 def split_into_full_groups(reach: Reach, length: int, step: int, start: int) -> Iterator[Group]:
     """Yield groups of `length` frames that are `step` apart, from frame `start` on.
 
-    As in `clip_frames.split_into_windows`, the last ones are shifted back to be full.
+    As in `clip_samplers.split_into_windows`, the last ones are shifted back to be full.
     """
     span = length * step
     while reach(start + span + 1) > start + span:
         for number in range(start, start + step):
             yield Group(range(number, start + span, step), start + (number > start))
         start += span
-    last = clip_frames.split_into_windows(reach(start + span), length, step)[start // length :]
+    last = clip_samplers.split_into_windows(reach(start + span), length, step)[start // length :]
     for number, frames in enumerate(last):
         yield Group(frames, min(group.start for group in last[number:]))
 

@@ -12,7 +12,7 @@ Shapes: B samples of a batch, T frames of a sample, C channels, H W rows and col
 
 import math
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
 import torch
@@ -20,10 +20,10 @@ from numpy.typing import NDArray
 
 from vsodpipe.models.recipe import FLOW_KEYS, Augment, Data
 from vsodpipe.stream.batching.buffers import Buffers, view_as_tensor
-from vsodpipe.stream.batching.clip_plan import ClipPlan, FlowSpan, SampleFrames, list_video_infos
 from vsodpipe.stream.reading.clip_flow import FlowComposer
 from vsodpipe.stream.reading.readers import (
     Allocator,
+    Clip,
     Reader,
     Sample,
     describe_array,
@@ -32,10 +32,62 @@ from vsodpipe.stream.reading.readers import (
     is_zero_flow,
     to_tensors,
 )
+from vsodpipe.stream.sampling.clip_samplers import SampleFrames
 from vsodpipe.stream.transforms import clip_tensors
 from vsodpipe.stream.transforms.augmentation import augment
 
 NO_AUGMENTATION = Augment()
+
+
+FlowSpan = Literal["stored", "step", "neighbour"]
+"""The frame to which flow vectors lead; see `FlowComposer`.
+
+- "stored": as in the store, usually the next frame of the video.
+- "step": the next frame of an evenly spaced clip.
+- "neighbour": the next frame of a clip of arbitrary frames.
+"""
+
+
+class VideoInfo(NamedTuple):
+    """What a batch needs to know about a video, looked up once."""
+
+    dataset: str
+    number: int
+    name: str
+    frame_names: Sequence[str]
+    native_size: tuple[int, int]
+    stored_size: tuple[int, int]
+
+
+class ClipPlan(NamedTuple):
+    """The frames of a sample and their augmentation."""
+
+    batch_index: int
+    video: VideoInfo
+    frames: tuple[int, ...]
+    changes: list[clip_tensors.AugmentParams]
+    """One for all frames, or one per frame."""
+    flow_span: FlowSpan
+
+    @property
+    def clip(self) -> Clip:
+        """The frames, as a reader takes them."""
+        return self.video.number, self.frames
+
+
+def list_video_infos(reader: Reader) -> list[VideoInfo]:
+    """Return the names and sizes of all videos of `reader`, in its order."""
+    return [
+        VideoInfo(
+            dataset=reader.dataset,
+            number=number,
+            name=name,
+            frame_names=reader.frames(number),
+            native_size=reader.size(number),
+            stored_size=reader.stored_size(number),
+        )
+        for number, name in enumerate(reader.videos)
+    ]
 
 
 class BatchBuilder:

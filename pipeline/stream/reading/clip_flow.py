@@ -9,13 +9,13 @@ Shapes: T frames of a clip, H W rows and columns.
 import math
 from collections.abc import Sequence
 
+import cv2
 import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import UsageError
 from vsodpipe.stream.reading.readers import Reader
-from vsodpipe.stream.sampling.clip_frames import find_shot
-from vsodpipe.stream.transforms.flow_changes import compose_vectors
+from vsodpipe.stream.sampling.clip_samplers import find_shot
 
 Vectors = NDArray[np.float32]
 
@@ -111,3 +111,20 @@ class FlowComposer:
         if frames:
             self._reader.read_clips([(self._video, frames)], {key: fields}, "vectors")
         return fields
+
+
+def compose_vectors(fields: NDArray[np.float32]) -> NDArray[np.float32]:
+    """Return the flow (2, H, W) over consecutive flow fields, (T, 2, H, W).
+
+    Each pixel is tracked from field to field. Outside the image, the flow of the border applies.
+    """
+    height, width = fields.shape[-2:]
+    columns = np.arange(width, dtype=np.float32)
+    rows = np.arange(height, dtype=np.float32)[:, None]
+    total: NDArray[np.float32] = fields[0].copy()
+    for field in fields[1:]:
+        x = columns + total[0]
+        y = rows + total[1]
+        for component, plane in zip(total, field, strict=True):
+            component += cv2.remap(plane, x, y, cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE)
+    return total

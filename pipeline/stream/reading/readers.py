@@ -1,7 +1,7 @@
 """`Reader`, the interface through which samples are read.
 
-The main method is `Reader.read_clips`. `FileReader` and `StoreReader` implement it. The
-functions at the end tell callers which arrays to allocate for it, and turn them into tensors.
+The main method is `Reader.read_clips`. `FileReader` and `StoreReader` implement it.
+`describe_array` tells callers which arrays to allocate for it, and `to_tensors` converts them.
 
 A *key* names an array of a sample, such as `img`, `flow` or `gt`. A *sparse* map, such as
 `object_ids`, is read only on request, and may be missing in some frames.
@@ -10,6 +10,7 @@ Shapes: n frames of several clips, T frames of a clip, C channels, H W rows and 
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from functools import cached_property
 from itertools import chain
 from typing import Any, NamedTuple, Protocol
 
@@ -19,23 +20,26 @@ from numpy.typing import NDArray
 
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.manifest import maps
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import FLOW_KEYS, Data
-from vsodpipe.provenance import remedies
+from vsodpipe.provenance import flow_at_cuts, remedies
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.stream.transforms import clip_tensors
 
 Sample = dict[str, Any]
 
+
 Allocator = Callable[[tuple[int, ...], Any], NDArray[Any]]
 """Returns memory of a shape and dtype."""
 
+
 Clip = tuple[int, Sequence[int]]
 """The index of a video, and the indices of some of its frames."""
+
 Rows = NDArray[np.int64]
 
 
@@ -232,7 +236,7 @@ class Reader(ClipReader, Protocol):
     def needs_shard_window(self, data: Data) -> bool:
         """Return whether samples should by default be shuffled within a few shards at a time.
 
-        This spares downloads from a remote store; see `prefetch.py`.
+        This spares downloads from a remote store; see `shard_window.py`.
         """
         return False
 
@@ -330,3 +334,102 @@ def to_tensors(clip: Mapping[str, NDArray[Any]]) -> clip_tensors.ClipTensors:
     """Return arrays of `describe_array` as tensors that share their memory."""
     by_key = {key: torch.from_numpy(array) for key, array in clip.items()}
     return {k: v.permute(0, 3, 1, 2) if v.dtype == torch.uint8 else v for k, v in by_key.items()}
+
+
+class FileReader(Reader):
+    """The files of a dataset in a manifest, decoded on demand. `Reader` explains the methods."""
+
+    def __init__(self, dataset: Dataset) -> None:
+        self._origin = dataset
+        self.split = dataset.split
+
+    @property
+    def origin(self) -> Dataset:
+        return self._origin
+
+    @property
+    def dataset(self) -> str:
+        return self.split.dataset
+
+    @property
+    def videos(self) -> list[str]:
+        return [video.name for video in self.split.videos]
+
+    @cached_property
+    def is_still(self) -> bool:
+        return self.split.is_still
+
+    def holds(self, key: str) -> bool:
+        if key == "flow":
+            return self.split.flow is not None
+        return key in self.maps if arrays.is_sparse_key(key) else self.split.has_any(key)
+
+    @property
+    def maps(self) -> Mapping[str, Array]:
+        return self.origin.maps
+
+    @cached_property
+    def has_binary_masks(self) -> bool:
+        return self.split.has_any("gt") and self.origin.mask_encoding.foreground is not None
+
+    def list_map_presence(self, clip: Clip, key: str) -> list[bool]:
+        array = self.get_map(key)
+        video, indices = clip
+        frames = self.split.videos[video].frames
+        return [maps.find_source(frames[index], array) is not None for index in indices]
+
+    def read_map(self, video: int, frame: int, key: str) -> NDArray[Any] | None:
+        entry = self.split.videos[video].frames[frame]
+        return self.origin.read_map(entry, self.get_map(key), size=self.size(video))
+
+    def frames(self, video: int) -> list[str]:
+        return self.split.videos[video].list_names()
+
+    def annotated(self, video: int) -> list[bool]:
+        return self.split.videos[video].list_present("gt").tolist()
+
+    def has_mask(self, video: int, frame: int) -> bool:
+        return self.split.videos[video].frames[frame].gt is not None
+
+    def size(self, video: int) -> tuple[int, int]:
+        return self.split.videos[video].size
+
+    def read(self, video: int, frame: int, key: str, *, soft: bool = False) -> NDArray[np.uint8]:
+        """Return an image as uint8 RGB (H, W, 3), or `gt` as uint8 (H, W) of 0 and 1.
+
+        With `soft`, `gt` keeps its grey levels, 0 to 255. Raises DataError if the file is missing
+        or damaged, or its size differs from the manifest.
+        """
+        entry = self.split.videos[video].frames[frame]
+        if key != "gt":
+            return self.origin.read_image(entry, key, size=self.size(video))
+        if soft:
+            return self.origin.read_soft_mask(entry, size=self.size(video))
+        return self.origin.read_mask(entry, size=self.size(video)).view(np.uint8)
+
+    def cuts(self, video: int) -> Sequence[int]:
+        return self.split.videos[video].cuts or ()
+
+    def read_flow_at_cuts(self) -> FlowAtCuts:
+        if not self.origin.is_stored:
+            return flow_at_cuts.read_from_files(self.origin, self.split.flow)
+        return flow_at_cuts.read_from_store(self.origin.store).select_videos(self.videos)
+
+    @property
+    def weight(self) -> float:
+        return get_weight(self.split)
+
+    def check_current(self, *, with_flow: bool) -> None:
+        if self.origin.is_available():
+            self.origin.check_up_to_date(with_flow=with_flow)
+
+    def check_flow(self, flow: str) -> None:
+        if flow == "vectors":
+            raise UsageError(
+                f"flow vectors are read from a store, and {self.dataset} has none with vectors. "
+                f"Use flow='images'. {remedies.propose_vectors(self.origin)}"
+            )
+        self.origin.require_flow()
+
+    def report_masks(self, split: Split, reporter: Reporter, *, is_known: bool = False) -> None:
+        Dataset(self.origin.source, split).report_masks(reporter, is_known=is_known)

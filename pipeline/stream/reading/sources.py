@@ -2,24 +2,40 @@
 
 A source is a manifest, a store, a folder, the name of a dataset, or a list of these.
 `open_with_keys` also checks that the datasets have the requested arrays, such as flow.
+
+A dataset of image files may be read from a store that was packed from these files. `choose_fastest`
+switches only if every sample stays the same, bit for bit. Flow vectors exist only in stores, so
+`choose_vectors`, `find_vectors` and `open_both_directions` accept any store with the right frames.
 """
 
 import logging
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
+from dataclasses import replace
+from functools import cache
 from typing import Any
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
-from vsodpipe.provenance import changes
+from vsodpipe.io.files import shorten_location
+from vsodpipe.models.recipe import Data
+from vsodpipe.provenance import changes, remedies
 from vsodpipe.resolve import names, stores
-from vsodpipe.resolve.dataset import list_datasets
+from vsodpipe.resolve.choice import (
+    ACCEPTS_ANY_FLOW,
+    Candidate,
+    StoreChoice,
+    choose_store,
+    derive_requirements,
+)
+from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.resolve.differences import INEXACT, OUTDATED, Kind, StoreRequirements
 from vsodpipe.resolve.names import NameOrPath
+from vsodpipe.store import view
 from vsodpipe.store.reader import Store
-from vsodpipe.stream.reading import sample_keys, store_choice
-from vsodpipe.stream.reading.file_reader import FileReader
-from vsodpipe.stream.reading.readers import Reader
+from vsodpipe.stream import arguments
+from vsodpipe.stream.reading.readers import FileReader, Reader
 from vsodpipe.stream.reading.store_reader import StoreReader
 
 log = logging.getLogger(__name__)
@@ -89,12 +105,12 @@ def open_with_keys(
         DataError: If a dataset lacks a key, or its manifest is outdated.
     """
     readers = open_readers(source, split)
-    if with_backward or sample_keys.may_read_vectors(keys, flow):
+    if with_backward or arguments.may_read_vectors(keys, flow):
         # Only stores have flow vectors, so switch from image files to their store.
         for reader in readers:
             reader.check_current(with_flow=False)
-        readers = [store_choice.choose_vectors(reader) for reader in readers]
-    chosen_keys = sample_keys.choose_keys(readers, keys, flow, with_backward, zero_flow=zero_flow)
+        readers = [choose_vectors(reader) for reader in readers]
+    chosen_keys = arguments.choose_keys(readers, keys, flow, with_backward, zero_flow=zero_flow)
     for reader in readers:
         reader.check_current(with_flow="flow" in chosen_keys)
     return readers, chosen_keys
@@ -128,3 +144,113 @@ def _open_splits(source: NameOrPath | Store) -> list[tuple[str | None, Reader]]:
 def wrap_store(data: Reader | Store) -> Reader:
     """Wrap a `Store` in a `StoreReader`; return a reader unchanged."""
     return StoreReader(data) if isinstance(data, Store) else data
+
+
+def choose_fastest(reader: Reader, keys: Collection[str]) -> Reader:
+    """Return a reader of a store that gives exactly the samples of the files, if there is one.
+
+    `keys` are the arrays that will be read, such as `img` and `flow`. Without such a store, returns
+    `reader` itself, and warns once if a store exists but differs.
+    """
+    if not isinstance(reader, FileReader):
+        return reader
+    dataset = reader.origin
+    arrays = [key for key in keys if key in reader.maps]
+    if "flow" in keys:
+        arrays.append("flow_picture")
+    need = StoreRequirements(arrays, accepts=frozenset())  # accept no difference from the files
+    choice = choose_store(dataset, need)
+    if choice.store is not None:
+        rows = view.locate_frames(choice.store, dataset.split)
+        return StoreReader(view.StoreView(choice.store, dataset.split, rows))
+    if choice.refused:
+        _warn_once(_explain_unused_store(choice.refused[0], dataset))
+    return reader
+
+
+def _explain_unused_store(candidate: Candidate, dataset: Dataset) -> str:
+    """Return why the files are read instead of a store, and how to use the store."""
+    if candidate.store is None or candidate.kinds & OUTDATED:
+        reason = remedies.explain_refusal(candidate, dataset)
+        return f"{dataset.name}: reading the image files, not its store. {reason}"
+    name = shorten_location(candidate.url)
+    remedy = f"write the manifest again, with {name} in place of {candidate.store.dataset}."
+    if dataset.split.frames == len(candidate.store) and dataset.split.weight is None:
+        remedy = f"name it: VideoDataset({name!r})"
+    pixel_changes = [change for change in candidate.differences if change.kind in INEXACT]
+    difference = (pixel_changes or candidate.differences)[0]
+    return (
+        f"{dataset.name}: reading the image files. {name} loads faster, but its samples are "
+        f"not exactly the same: {difference}. To read it, {remedy}"
+    )
+
+
+def choose_vectors(reader: Reader) -> Reader:
+    """Return a reader of a store with the dataset's flow vectors; else `reader` itself."""
+    if not isinstance(reader, FileReader):
+        return reader
+    choice = _open_with_flow(reader.origin, "flow")
+    if (store := choice.store) is None:
+        return reader
+    pixel_changes = [change for change in choice.accepted if change.kind in INEXACT]
+    if pixel_changes:
+        name = shorten_location(store.url)
+        _warn_once(
+            f"{reader.dataset}: frames and flow vectors come from {name}; {pixel_changes[0]}."
+        )
+    return StoreReader(view.select_frames(store, reader.split))
+
+
+def find_vectors(dataset: Dataset, data: Data) -> Store | None:
+    """Find the store from which validation and `vsodpipe test` read flow vectors.
+
+    `data` has the recipe's data settings, so that the flow is of the kind used in training. Returns
+    None unless a store has vectors for all frames. Raises DataError if a store is unreadable, or if
+    the network takes backward flow and there is none.
+    """
+    if data.takes_backward_flow:
+        return open_both_directions(dataset)
+    whole = Dataset.from_name(dataset.source, dataset.name)
+    need = derive_requirements(whole.split, replace(data, aux_inputs=(), features=False))
+    # any size will do, so a store that the manifest lists needs no copy
+    size = None if dataset.is_stored else need.size
+    need = replace(need, size=size, accepts=INEXACT | {Kind.OTHER_SIZE})
+    store, _, refused = choose_store(whole, need)
+    for candidate in refused:
+        if candidate.store is None:  # unreadable
+            raise DataError(str(candidate.differences[0]))
+    if store and "flow" in store.arrays and store.has("flow").all():
+        return store
+    return None
+
+
+def open_both_directions(dataset: Dataset, open_url: Callable[[str], Store] = Store) -> Store:
+    """Return the store with the backward flow of a dataset. Raises DataError if there is none."""
+    store = _open_with_flow(dataset, "flow_backward", open_url).store
+    if store is None:
+        raise DataError(remedies.explain_missing_backward_flow(dataset))
+    return store
+
+
+def _open_with_flow(
+    dataset: Dataset, array: str, open_url: Callable[[str], Store] = Store
+) -> StoreChoice:
+    """Search for a store that has `array`, which is "flow" or "flow_backward".
+
+    The result's `store` is None if no store has the array. Raises DataError if a store is refused
+    for another reason, such as being damaged or outdated.
+    """
+    choice = choose_store(dataset, StoreRequirements([array], accepts=ACCEPTS_ANY_FLOW), open_url)
+    for candidate in choice.refused:
+        if Kind.LACKS not in candidate.kinds:
+            raise DataError(remedies.explain_refusal(candidate, dataset))
+    changes = [change for change in choice.accepted if change.kind is Kind.OTHER_VECTORS]
+    if choice.store is not None and changes:
+        outdated = Candidate(choice.store.url, choice.store, changes)
+        _warn_once(remedies.explain_refusal(outdated, dataset))
+    return choice
+
+
+@cache
+def _warn_once(message: str) -> None:
+    log.warning(message)

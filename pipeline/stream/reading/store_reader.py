@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import SOFT_MASKS, Array, is_sparse_key
-from vsodpipe.datasets.masks import mask_survey, survey_report
+from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError, RemoteError, UsageError
 from vsodpipe.flows.files import STEPS
@@ -282,7 +282,7 @@ class StoreReader(Reader):
         survey = mask_survey.Survey(
             encoding, float(np.mean(shares)), len(sampled_rows), covers_all_masks
         )
-        survey_report.report_surveys(split.dataset, [survey], reporter, is_known=is_known)
+        mask_survey.report_surveys(split.dataset, [survey], reporter, is_known=is_known)
 
     def _get_array_name(self, key: str, flow: str) -> str:
         """Return the name of a sample key in the store; `flow` is "picture" or "vectors"."""

@@ -23,12 +23,11 @@ import torch
 from torch.utils.data import get_worker_info
 
 from vsodpipe.errors import UsageError
-from vsodpipe.stream.arguments import CANNOT_COMPOSE_IMAGES
-from vsodpipe.stream.batching.batch import NO_AUGMENTATION, BatchBuilder, find_zero_keys
-from vsodpipe.stream.batching.clip_plan import FlowSpan, SampleFrames
+from vsodpipe.stream.arguments import CANNOT_COMPOSE_IMAGES, VECTOR_KEYS
+from vsodpipe.stream.batching.batch import NO_AUGMENTATION, BatchBuilder, FlowSpan, find_zero_keys
 from vsodpipe.stream.batching.collate import Batch
-from vsodpipe.stream.reading.sample_keys import VECTOR_KEYS
 from vsodpipe.stream.sampling.anchor_table import AnchorTable, Visit
+from vsodpipe.stream.sampling.clip_samplers import SampleFrames
 from vsodpipe.stream.spec import DatasetSpec
 from vsodpipe.stream.transforms.training_transform import REFERENCES
 

@@ -17,10 +17,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError, UsageError, counted, few, similar
-from vsodpipe.stream.batching.clip_plan import SampleFrames
 from vsodpipe.stream.reading.readers import Reader
-from vsodpipe.stream.sampling import clip_frames, clip_samplers
-from vsodpipe.stream.sampling.clip_samplers import Anchor
+from vsodpipe.stream.sampling import clip_samplers
+from vsodpipe.stream.sampling.clip_samplers import Anchor, SampleFrames
 from vsodpipe.stream.spec import DatasetSpec
 
 log = logging.getLogger(__name__)
@@ -154,7 +153,7 @@ class AnchorTable:
 
         Raises UsageError if the clip sampler returns invalid frames.
         """
-        rng = clip_frames.LazyGenerator(*visit.seed)
+        rng = clip_samplers.LazyGenerator(*visit.seed)
         dataset, video, frame = self.anchors[visit.anchor].tolist()
         frames: tuple[int, ...] = (frame,)
         if (sampler := self._samplers[dataset]) is not None:
@@ -169,7 +168,7 @@ class AnchorTable:
             shot = self._find_shot(dataset, video, frame)
             # a separate generator, so that references do not affect the augmentation
             generator = np.random.default_rng([*visit.seed, 1])
-            positions = clip_frames.sample_references(len(shot), self._data.references, generator)
+            positions = clip_samplers.sample_references(len(shot), self._data.references, generator)
             references = tuple(shot[position] for position in positions)
         return SampleFrames(
             reader_index=dataset,
@@ -184,7 +183,7 @@ class AnchorTable:
     def describe_clip(self, dataset: int, video: int, frames: tuple[int, ...]) -> SampleFrames:
         """Return a sample of exactly these `frames` of a video."""
         valid = self._flag_valid(dataset, video, frames)
-        rng = clip_frames.LazyGenerator(0)
+        rng = clip_samplers.LazyGenerator(0)
         return SampleFrames(dataset, video, frames[0], frames, valid, references=(), rng=rng)
 
     def _parse_clip(
@@ -208,7 +207,7 @@ class AnchorTable:
 
     def _find_shot(self, dataset: int, video: int, frame: int) -> range:
         cuts = self._cuts[dataset][video]
-        return clip_frames.find_shot(cuts, frame, self.count_frames(dataset, video))
+        return clip_samplers.find_shot(cuts, frame, self.count_frames(dataset, video))
 
     def count_frames(self, dataset: int, video: int) -> int:
         """Return the length of a video, given the indices of the dataset and the video."""
@@ -277,7 +276,7 @@ class AnchorTable:
         for start, end in pairwise((0, *self._cuts[dataset][video], len(has_mask))):
             # in a recipe, clips lie at random around sparse masks
             if self.frame_steps or not data.labels or all(has_mask[start:end]):
-                last_clip = clip_frames.select_clip(range(start, end), end, data.clip, step)
+                last_clip = clip_samplers.select_clip(range(start, end), end, data.clip, step)
                 yield last_clip[0], end
 
     def count_draws(self, clips_per_video: int) -> NDArray[np.int64]:
@@ -309,7 +308,7 @@ class AnchorTable:
             is_eligible = has_mask if needs_mask else [True] * len(has_mask)
             if data.sample == "group":  # clips that tile the video
                 cuts = self._cuts[dataset][video]
-                starts = np.array(clip_frames.find_group_starts(is_eligible, data.clip, cuts))
+                starts = np.array(clip_samplers.find_group_starts(is_eligible, data.clip, cuts))
             else:
                 starts = np.flatnonzero(is_eligible)
             anchors[video] = starts[::stride].astype(np.int32)

@@ -1,4 +1,4 @@
-"""Compute the order of the samples in an epoch; the entry point is `plan_epoch`.
+"""Compute the order of the samples in an epoch; the entry point is `EpochPlanner`.
 
 The order does not depend on the number of ranks, threads or workers: each step takes the next batch
 of the order, and the ranks share that batch (`select_share`).
@@ -15,19 +15,144 @@ limit a dataset's share, and `draw_per_video` a video's.
 """
 
 import math
+import operator
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple
 
 import numpy as np
+import torch
 from numpy.typing import NDArray
 
-from vsodpipe.stream.sampling import lanes
-from vsodpipe.stream.sampling.lanes import ShardIds
+from vsodpipe.stream.sampling import shard_window
+from vsodpipe.stream.sampling.anchor_table import AnchorTable, Visit
+from vsodpipe.stream.sampling.shard_window import ShardIds, create_shard_window
+from vsodpipe.stream.spec import DatasetSpec
 
 Indices = NDArray[np.int64]
 
-REMOTE_WINDOW = 8
-"""Default number of a remote store's shards that are shuffled together."""
+
+class EpochPlan(NamedTuple):
+    """What comes at each position of an epoch."""
+
+    indices: Indices
+    """Indices of the weighted datasets."""
+    samples: Indices
+    """Numbers of the samples, counted over all datasets."""
+
+
+class EpochPlanner:
+    """Applies weights, `clips_per_video` and the shard window to the samples of a table."""
+
+    def __init__(self, spec: DatasetSpec, table: AnchorTable) -> None:
+        self._spec = spec
+        self._data = spec.stage.data
+        self._table = table
+        self.weights = self._balance_weights(table.counts)
+        """How often the samples of each dataset come in an epoch."""
+        self.length = count_samples(table.counts, self.weights)
+        """Samples of an epoch that takes all clips."""
+        self.shard_window = create_shard_window(spec.readers, table.anchors, self._data)
+
+    def count_by_dataset(self, clips_per_video: int) -> list[int]:
+        """Return the samples per epoch of each dataset; `clips_per_video` 0 takes all clips."""
+        counts = (
+            self._sum_draws_by_dataset(clips_per_video) if clips_per_video else self._table.counts
+        )
+        pairs = zip(counts, self._balance_weights(counts), strict=True)
+        return [count_samples([count], [weight]) for count, weight in pairs]
+
+    def plan_epoch(
+        self, seed: int, epoch: int, *, shuffle: bool, batch_size: int, clips_per_video: int
+    ) -> EpochPlan:
+        """Return the indices and samples of an epoch, in order.
+
+        Args:
+            seed: Seeds the order, together with `epoch`.
+            epoch: The number of the epoch.
+            shuffle: False keeps the order of the indices.
+            batch_size: The batch size over all ranks, so that a shard window can give each rank its
+                own shards. With 0, every rank needs every shard.
+            clips_per_video: The number of samples to draw from each video; 0 takes all samples.
+        """
+        window = self.shard_window
+        has_several_frames = self._spec.clip_length != 1 or bool(self._data.references)
+        plan_order = partial(
+            plan_epoch,
+            seed=seed,
+            epoch=epoch,
+            shuffle=shuffle,
+            window=0 if window is None else window.size,
+            batch_size=batch_size,
+            shard_group_size=shard_window.SHARD_GROUP_SIZE if has_several_frames else 1,
+        )
+        table = self._table
+        if not clips_per_video:
+            return plan_order(
+                table.counts, self.weights, shard_ids=window.shard_ids if window else None
+            )
+
+        # Draw some clips of each video, and order them as if they were the whole dataset.
+        clips = table.distinct_clips
+        # A child generator is independent of the generators of the order and the augmentation.
+        rng = np.random.default_rng([seed, epoch]).spawn(1)[0] if shuffle else None
+        draws = table.count_draws(clips_per_video)
+        drawn_samples = draw_per_video(clips.anchors, clips.lengths, draws, rng)
+        counts = self._sum_draws_by_dataset(clips_per_video)
+        shard_ids = window.shard_ids[drawn_samples] if window else None
+        drawn_order = plan_order(counts, self._balance_weights(counts), shard_ids=shard_ids).samples
+        samples = drawn_samples[drawn_order]
+        indices = find_indices(table.counts, self.weights, samples)
+        return EpochPlan(indices, samples)
+
+    def create_visit(self, index: int, epoch: int) -> Visit:
+        """Return the sample and the random seed for `dataset[index]`.
+
+        This is for callers other than `VideoLoader`, which bring no seed. So random numbers come
+        from torch's global generator.
+        """
+        index = operator.index(index)
+        if not -self.length <= index < self.length:
+            raise IndexError(f"sample {index} of {self.length}")
+        anchor = find_sample(
+            self._table.counts, self.weights, index % self.length, lambda: float(torch.rand(()))
+        )
+        # Recipes (no `frame_steps`), a choice of steps, and a user's sampler need random numbers.
+        has_fixed_step = len(self._table.frame_steps or ()) == 1
+        is_random = not has_fixed_step or self._spec.clip_sampler is not None
+        seed = int(torch.randint(2**62, ())) if is_random else 0
+        return Visit(anchor, (seed,), epoch=epoch)
+
+    def hash_order(self) -> str:
+        """Return a hash of the samples, and of the settings that decide their order.
+
+        Saved loader states contain this hash, so the form of the hashed description must not
+        change.
+        """
+        steps = self._table.frame_steps
+        description: tuple[object, ...] = (
+            self._table.videos,
+            None if self._data.sample == "frame" else self._data.clip,
+            steps[0] if steps and len(steps) == 1 else steps,
+        )
+        if self.shard_window is not None or any(weight != 1 for weight in self.weights):
+            window_size = None if self.shard_window is None else self.shard_window.size
+            description += (self.weights, window_size)
+        if self._spec.clip_sampler is not None:
+            description += ("clip_sampler",)
+        return self._table.hash_anchors(description)
+
+    def _sum_draws_by_dataset(self, clips_per_video: int) -> list[int]:
+        """Return the number of samples of each dataset if each video gives `clips_per_video`."""
+        draws = self._table.count_draws(clips_per_video)
+        counts = np.bincount(self._table.distinct_clips.readers, draws, len(self._spec.readers))
+        return [int(count) for count in counts]
+
+    def _balance_weights(self, counts: Sequence[int]) -> list[float]:
+        """Return the weight of each dataset, lowered as the recipe's `data.balanced` asks."""
+        names = [reader.dataset for reader in self._spec.readers]
+        weights = self._spec.weights or [1.0] * len(names)
+        return balance_weights(names, counts, weights, self._data.balanced)
 
 
 def count_samples(counts: Sequence[int], weights: Sequence[float]) -> int:
@@ -41,15 +166,6 @@ def count_samples(counts: Sequence[int], weights: Sequence[float]) -> int:
 def _count_fraction(count: int, weight: float) -> int:
     """Return how many of `count` samples the fractional part of `weight` adds to an epoch."""
     return round((weight - int(weight)) * count)
-
-
-class EpochPlan(NamedTuple):
-    """What comes at each position of an epoch."""
-
-    indices: Indices
-    """Indices of the weighted datasets."""
-    samples: Indices
-    """Numbers of the samples, counted over all datasets."""
 
 
 def plan_epoch(
@@ -77,7 +193,7 @@ def plan_epoch(
         window: Shuffle so that a reader needs only `window` to twice as many shards at a time. 0
             shuffles all samples together.
         batch_size: The batch size over all ranks. With a `window`, each part of a batch then draws
-            on its own shards; see `lanes.py`. With 0, every rank needs every shard.
+            on its own shards; see `shard_window.py`. With 0, every rank needs every shard.
         shard_group_size: The number of consecutive shards that go to the same part of the batch.
     """
     rng = np.random.default_rng([seed, epoch])
@@ -92,7 +208,7 @@ def plan_epoch(
     else:
         shard_by_index = shard_ids if sample_by_index is None else shard_ids[sample_by_index]
         if batch_size:
-            indices = lanes.shuffle_in_lanes(
+            indices = shard_window.shuffle_in_lanes(
                 shard_by_index, window, batch_size, shard_group_size, rng
             )
         else:

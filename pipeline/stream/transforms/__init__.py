@@ -2,9 +2,9 @@
 
 clip_tensors, augmentation      resizing, normalisation and the augmentation of recipes
 typed_call, *_types, state      let torchvision's v2 transforms handle flow, masks and depth
-kernels, flow_changes           the pixel operations, in OpenCV
+kernels                         the pixel operations, in OpenCV
 probe*, value_check, isolation  warn if a transform misaligns or destroys masks or flow
-random_state, own_generators    seed every random generator that a transform uses
+random_state                    seed every random generator that a transform uses
 """
 
 from vsodpipe.stream.transforms.clip_tensors import ClipTensors, resize, to_float

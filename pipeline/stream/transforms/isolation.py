@@ -1,4 +1,4 @@
-"""Copy a user's transform, so that trial calls do not change its state or its random numbers.
+"""The state inside a user's transform: copy it for trial calls, and find its random generators.
 
 The checks of a transform call it many times, on the copy that `isolate` yields. `copy.deepcopy` is
 not enough: it shares functions, whose closures and globals may hold counters or random generators.
@@ -10,6 +10,7 @@ seeded.
 import gc
 import io
 import logging
+import os
 import pickle
 import random
 import sys
@@ -21,12 +22,12 @@ from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 import torch
+from torch.utils.data import get_worker_info
 
 from vsodpipe.stream.transforms import random_state
 from vsodpipe.stream.transforms.random_state import AnyGenerator
 
 T = TypeVar("T")
-
 MAX_OBJECTS = 500_000
 """Objects that a transform may refer to; with more, it takes too long to copy."""
 MAX_COPIED_BYTES = 2**20
@@ -221,3 +222,36 @@ def _copy_transform(transform: T) -> T:
     pickler.dump(transform)
     duplicate: T = _Unpickler(file.getvalue(), pickler.shared).load()
     return duplicate
+
+
+class OwnGenerators:
+    """The generators of a dataset's transform or subclass; each process searches for them once.
+
+    An albumentations pipeline, for example, has a private generator. Worker processes get equal
+    copies of it, and would all draw the same numbers. So user code runs within `include`.
+    """
+
+    def __init__(self) -> None:
+        self._searched_in_pid: int | None = None
+        self._groups: random_state.GeneratorGroups = ()
+        """The generators that were found. Those with equal states form a group, with one seed."""
+
+    def __reduce__(self) -> Any:
+        """Pickle as a new object, since a copy of the dataset has other generators to find."""
+        return type(self), ()
+
+    @contextmanager
+    def include(self, owners: Iterable[object]) -> Iterator[None]:
+        """Within the block, seed and restore private generators along with the global ones.
+
+        `owners` are the objects to search for generators: the transforms and the dataset.
+        """
+        if self._searched_in_pid != os.getpid():
+            self._searched_in_pid = os.getpid()
+            self._groups = random_state.group_generators(find_generators(owners))
+            worker = get_worker_info()
+            if worker is not None:
+                # torch's DataLoader has no seed per sample, so seed once per worker.
+                random_state.seed_groups(self._groups, [worker.seed])
+        with random_state.include_generators(self._groups):
+            yield

@@ -23,8 +23,8 @@ from torchvision.transforms.v2 import functional as F
 from vsodpipe.arrays import TABLE, Array
 from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import FLOW_KEYS
-from vsodpipe.stream.reading.sample_keys import VECTOR_KEYS
-from vsodpipe.stream.transforms import fast_types, flow_changes
+from vsodpipe.stream.arguments import VECTOR_KEYS
+from vsodpipe.stream.transforms import augmentation, fast_types
 from vsodpipe.stream.transforms.clip_tensors import is_vectors
 from vsodpipe.stream.transforms.state import current_state
 
@@ -153,7 +153,7 @@ def _rotate_flow(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) ->
     colours were kept, for a later warning.
     """
     if is_vectors(flow):
-        return flow_changes.rotate_vectors(flow, mirrored=mirrored, angle=angle)
+        return augmentation.rotate_vectors(flow, mirrored=mirrored, angle=angle)
     state = current_state.get()
     if state is None or not (mirrored or angle % 360) or not flow.numel():
         return flow
@@ -170,7 +170,7 @@ def _rotate_flow(flow: Tensor, *, mirrored: bool = False, angle: float = 0.0) ->
     levels = flow if is_uint8 else ((flow * std + mean) * 255).round().clamp(0, 255).byte()
     images = levels.reshape(-1, *flow.shape[-3:]).permute(0, 2, 3, 1).contiguous().numpy()
     colours = [
-        flow_changes.rotate_colours(image, mirrored=mirrored, angle=angle) for image in images
+        augmentation.rotate_colours(image, mirrored=mirrored, angle=angle) for image in images
     ]
     result = torch.from_numpy(np.stack(colours)).permute(0, 3, 1, 2).reshape(flow.shape)
     return result if is_uint8 else ((result.to(flow.dtype) / 255 - mean) / std).to(flow.dtype)

@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from vsodpipe.datasets.masks import mask_decoding as masks
-from vsodpipe.datasets.masks import mask_survey, mask_values, survey_report
+from vsodpipe.datasets.masks import mask_survey, mask_values
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.runtime.progress import Reporter
@@ -324,12 +324,12 @@ def test_the_share_of_foreground_is_reported(
         (palette(VOC, 1, 2), "data: masks: 2 objects by colour, 11 % foreground"),
         (grey(0, 0), "warning: data: masks: white on black, all empty"),
     ):
-        survey_report.report_surveys(
+        mask_survey.report_surveys(
             "data", [mask_survey.survey_masks(saved(tmp_path, make))], Reporter()
         )
         assert " ".join(capsys.readouterr().err.split()).startswith(words)
     # --masks-as is about the masks that maps are compared with
-    survey_report.report_surveys(
+    mask_survey.report_surveys(
         "runs", [mask_survey.Survey(masks.WHITE_ON_BLACK, 0.9, 1, True)], Reporter(), "maps"
     )
     assert "write white objects on black" in " ".join(capsys.readouterr().err.split())
@@ -400,5 +400,5 @@ def test_greys_that_may_be_no_objects_are_named_once(vsodpipe, command, choice):
 )
 def test_only_unusual_saliency_maps_are_reported(level, share, are_ours, expected, capsys):
     survey = mask_survey.Survey(masks.MaskEncoding("grey", 0, level), share, 1, True)
-    survey_report.report_saliency_maps("m", survey, Reporter(), are_ours=are_ours)
+    mask_survey.report_saliency_maps("m", survey, Reporter(), are_ours=are_ours)
     assert " ".join(capsys.readouterr().err.split()) == expected

@@ -13,7 +13,7 @@ from vsodpipe import commands
 from vsodpipe.curate import import_job
 from vsodpipe.datasets.discovery import roboflow
 from vsodpipe.datasets.pixels import pixel_check, pixel_measures
-from vsodpipe.datasets.pixels.sampled_video import CheckedVideo
+from vsodpipe.datasets.pixels.pixel_measures import CheckedVideo
 
 
 @pytest.fixture(autouse=True)

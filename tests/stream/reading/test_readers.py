@@ -11,8 +11,8 @@ from helpers.stores import open_reader, pack_train
 from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import Data
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.reading.file_reader import FileReader
-from vsodpipe.stream.reading.prefetch import ShardWindow
+from vsodpipe.stream.reading.readers import FileReader
+from vsodpipe.stream.sampling.shard_window import ShardWindow
 
 
 @pytest.mark.slow

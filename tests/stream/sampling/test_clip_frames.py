@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vsodpipe.stream.sampling import clip_frames, clip_samplers
+from vsodpipe.stream.sampling import clip_samplers
 
 
 @pytest.mark.slow
@@ -15,8 +15,8 @@ from vsodpipe.stream.sampling import clip_frames, clip_samplers
 def test_groups_cover_a_video_and_the_last_overlaps(count: int, length: int) -> None:
     annotated = [True] * count
     groups = [
-        clip_frames.select_clip(range(count), start, length, 1)
-        for start in clip_frames.find_group_starts(annotated, length)
+        clip_samplers.select_clip(range(count), start, length, 1)
+        for start in clip_samplers.find_group_starts(annotated, length)
     ]
     assert {frame for group in groups for frame in group} == set(range(count))
     assert all(len(group) == length for group in groups)
@@ -28,16 +28,16 @@ def test_groups_cover_a_video_and_the_last_overlaps(count: int, length: int) -> 
 
 
 def test_a_group_of_seven_frames_in_fives() -> None:
-    assert clip_frames.find_group_starts([True] * 7, 5) == [0, 2], "the last group must move left"
-    assert clip_frames.find_group_starts([False] * 5 + [True] * 2, 5) == [2], (
+    assert clip_samplers.find_group_starts([True] * 7, 5) == [0, 2], "the last group must move left"
+    assert clip_samplers.find_group_starts([False] * 5 + [True] * 2, 5) == [2], (
         "groups without a mask must be left out"
     )
-    assert clip_frames.select_clip(range(4, 7), 4, 5, 1) == (4, 5, 6, 6, 6)
+    assert clip_samplers.select_clip(range(4, 7), 4, 5, 1) == (4, 5, 6, 6, 6)
 
 
 @given(count=st.integers(1, 30), number=st.integers(1, 8), seed=st.integers(0, 99))
 def test_training_references_are_distinct_frames(count: int, number: int, seed: int) -> None:
-    found = clip_frames.sample_references(count, number, np.random.default_rng(seed))
+    found = clip_samplers.sample_references(count, number, np.random.default_rng(seed))
     assert len(found) == number and all(0 <= f < count for f in found)
     often = Counter(found)
     assert len(often) == min(count, number)
@@ -48,7 +48,7 @@ def test_training_references_are_distinct_frames(count: int, number: int, seed: 
 
 def test_training_references_are_sampled_uniformly() -> None:
     rng = np.random.default_rng(0)
-    often = Counter(f for _ in range(3000) for f in clip_frames.sample_references(6, 2, rng))
+    often = Counter(f for _ in range(3000) for f in clip_samplers.sample_references(6, 2, rng))
     assert all(abs(often[f] / 1000 - 1) < 0.1 for f in range(6))
 
 
@@ -59,12 +59,12 @@ def test_training_references_are_sampled_uniformly() -> None:
 def test_references_for_testing_as_in_the_release_of_dpa(
     count: int, expected: tuple[int, ...]
 ) -> None:
-    assert clip_frames.select_even_references(count, 4) == expected
+    assert clip_samplers.select_even_references(count, 4) == expected
 
 
 def test_random_draws_depend_on_the_seed_only() -> None:
     """Samples without a choice draw no random numbers, which keeps earlier orders valid."""
-    draw = clip_frames.LazyGenerator(3, 1, 4)
+    draw = clip_samplers.LazyGenerator(3, 1, 4)
     rng = np.random.default_rng([3, 1, 4])
     anchor = clip_samplers.Anchor("d/v", 0, range(9), range(9), 0)
     assert clip_samplers.sample_training_clip(anchor, draw(), length=2, steps=(3,)) == (0, 3)

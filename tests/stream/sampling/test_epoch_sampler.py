@@ -15,9 +15,9 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.models.recipe import Augment, Data, Stage
 from vsodpipe.stream import loader
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.reading.prefetch import ShardWindow
 from vsodpipe.stream.reading.readers import StoreFacts
 from vsodpipe.stream.sampling import clip_samplers, order
+from vsodpipe.stream.sampling.shard_window import ShardWindow
 from vsodpipe.stream.spec import specify_stage
 from vsodpipe.stream.transforms import clip_tensors
 from vsodpipe.stream.video_loader import VideoLoader

@@ -6,7 +6,7 @@ import pytest
 from helpers.stores import pack_train, serve_folder, use_small_shards
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.sampling import lanes, order
+from vsodpipe.stream.sampling import order, shard_window
 from vsodpipe.stream.video_loader import VideoLoader
 
 SHARD = 64
@@ -18,7 +18,7 @@ def shuffle(count, batch, epoch=0, run=1, weight=1):
     blocks = np.arange(count) // SHARD
     options = {
         "shard_ids": blocks,
-        "window": order.REMOTE_WINDOW,
+        "window": shard_window.REMOTE_WINDOW,
         "batch_size": batch,
         "shard_group_size": run,
     }
@@ -30,7 +30,7 @@ def shuffle(count, batch, epoch=0, run=1, weight=1):
 @pytest.mark.parametrize("batch", [1, 3, 16, 20, 2000])
 def test_every_sample_comes_as_often_as_its_weight(count, batch):
     for weight in (1, 2):
-        frames = shuffle(count, batch, run=lanes.SHARD_GROUP_SIZE, weight=weight)
+        frames = shuffle(count, batch, run=shard_window.SHARD_GROUP_SIZE, weight=weight)
         assert np.bincount(frames).tolist() == [weight] * count
 
 
@@ -46,7 +46,7 @@ def test_the_order_is_fixed():
 def test_a_node_needs_its_share_of_the_shards(nodes, samples_per_node, clip):
     shards = 128
     batch = nodes * samples_per_node
-    frames = shuffle(shards * SHARD, batch, run=lanes.SHARD_GROUP_SIZE if clip > 1 else 1)
+    frames = shuffle(shards * SHARD, batch, run=shard_window.SHARD_GROUP_SIZE if clip > 1 else 1)
     for node in range(nodes):
         firsts = order.select_share(frames, batch, node, nodes)
         needed = {*(firsts // SHARD), *((firsts + clip - 1) // SHARD)}
@@ -60,13 +60,18 @@ def test_two_windows_of_shards_are_in_use_at_a_time():
         own = np.flatnonzero(shards == shard)
         if np.ptp(own) < len(in_use) / 2:  # else it ends one lane and begins another
             in_use[own.min() : own.max() + 1] += 1
-    assert order.REMOTE_WINDOW < np.median(in_use) <= in_use.max() <= 2 * order.REMOTE_WINDOW
+    assert (
+        shard_window.REMOTE_WINDOW
+        < np.median(in_use)
+        <= in_use.max()
+        <= 2 * shard_window.REMOTE_WINDOW
+    )
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("shards", [6, 15, 16, 23, 100])
 @pytest.mark.parametrize("length", [20, 100, 600])
-@pytest.mark.parametrize("run", [1, lanes.SHARD_GROUP_SIZE])
+@pytest.mark.parametrize("run", [1, shard_window.SHARD_GROUP_SIZE])
 def test_a_batch_mixes_as_many_videos_as_without_lanes(shards, length, run):
     def count_videos(batch):
         epochs = [shuffle(shards * SHARD, batch, epoch, run) for epoch in range(8)]

@@ -19,8 +19,9 @@ from vsodpipe.errors import UsageError
 from vsodpipe.flows.colour import flow_to_picture, turned
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.stream.dataset import VideoDataset
-from vsodpipe.stream.reading.file_reader import FileReader
-from vsodpipe.stream.transforms import augmentation, clip_tensors, flow_changes
+from vsodpipe.stream.reading import clip_flow
+from vsodpipe.stream.reading.readers import FileReader
+from vsodpipe.stream.transforms import augmentation, clip_tensors
 from vsodpipe.stream.transforms.state import TransformState, use_state
 from vsodpipe.stream.transforms.tensor_types import Flow
 
@@ -147,7 +148,7 @@ def test_vectors_are_tracked_from_field_to_field():
         field[0, 2:4, 3 * number : 3 * number + 2] = 3
     expected = np.zeros((2, 8, 20), np.float32)
     expected[0, 2:4, :2] = 9
-    total = flow_changes.compose_vectors(steps)
+    total = clip_flow.compose_vectors(steps)
     np.testing.assert_array_equal(total[..., :3], expected[..., :3])
 
 
@@ -159,7 +160,7 @@ def test_flow_fits_a_clip_that_skips_frames(source, tmp_path, size, caplog):
     pack_train(source, store, flow="both", size=None)
     options = {"flow": "vectors", "videos": ["ball"]}
     steps = VideoDataset(store, frames_per_clip=5, **options)[0]["flow"].numpy()
-    compose = flow_changes.compose_vectors
+    compose = clip_flow.compose_vectors
     cases = [
         (
             {"frames_per_clip": 3, "frame_step": 2},
@@ -189,7 +190,7 @@ def test_flow_fits_a_clip_that_skips_frames(source, tmp_path, size, caplog):
 def test_looked_up_colours_equal_the_formula(mirrored, angle):
     image = np.random.default_rng(0).integers(0, 256, (60, 80, 3), np.uint8)
     image[0, :3] = [[255] * 3, [0] * 3, [9] * 3]
-    result = flow_changes.rotate_colours(image, mirrored=mirrored, angle=angle).astype(int)
+    result = augmentation.rotate_colours(image, mirrored=mirrored, angle=angle).astype(int)
     errors = np.abs(result - turned(image, mirrored=mirrored, angle=angle))
     assert np.quantile(errors, 0.999) <= 3 and not errors[0, :3].any()
 

@@ -32,7 +32,7 @@ from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.stream.loader import Clips
-from vsodpipe.stream.reading.file_reader import FileReader
+from vsodpipe.stream.reading.readers import FileReader
 from vsodpipe.train import step
 
 Expected = dict[str, NDArray[Any]]

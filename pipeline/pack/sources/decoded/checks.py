@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 
 from vsodpipe.datasets.discovery import locations, matching
 from vsodpipe.datasets.discovery.found import FoundVideo
-from vsodpipe.datasets.masks import mask_survey, objects, survey_report
+from vsodpipe.datasets.masks import mask_survey, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo
@@ -211,7 +211,7 @@ def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporte
         )
         for labels in all_labels
     ]
-    survey_report.report_surveys(dataset, surveys, reporter)
+    mask_survey.report_surveys(dataset, surveys, reporter)
     videos_by_note: dict[str, list[str]] = {}
     for video in videos:
         if video.labels.note:
