@@ -201,7 +201,7 @@ def test_errors_of_the_work_keep_their_class_and_ctrl_c_stays_an_interrupt(tmp_p
     def interrupt(*_):
         raise Interrupted("interrupted.")
 
-    monkeypatch.setattr("vsodpipe.cli.app._run_job", interrupt)
+    monkeypatch.setattr("vsodpipe.cli.app._load_job", interrupt)
     with pytest.raises(KeyboardInterrupt):
         vp.commands.flow("a")
 
@@ -215,7 +215,7 @@ def test_worker_processes_do_not_run_the_callers_script_again(tmp_path):
         "def work(*_):\n"
         "    with multiprocessing.get_context('spawn').Pool(1) as pool:\n"
         "        return app.Outcome({'other': pool.apply(os.getpid) != os.getpid()})\n"
-        "app._run_job = work\n"
+        "app._load_job = work\n"
         "print(vp.commands.flow('a') if __name__ == '__main__' else '')\n"
     )
     ended = subprocess.run([sys.executable, tmp_path / "script.py"], capture_output=True, text=True)

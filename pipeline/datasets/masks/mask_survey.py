@@ -84,7 +84,7 @@ def survey_masks(
     maps: bool = False,
     sample_size: int = SAMPLE_SIZE,
     image_files: Sequence[str | Path] = (),
-    read_stats: Callable[[Any], MaskStats] = compute_stats,
+    read_stats: Callable[[Any], MaskStats] | None = None,
 ) -> Survey:
     """Detect how the masks of one dataset or video are encoded.
 
@@ -96,12 +96,13 @@ def survey_masks(
         maps: Whether the files are saliency maps, with probabilities as grey levels and no void.
         sample_size: The number of files to examine; four times as many if these are all empty.
         image_files: The frame of each mask, if known, to detect masks that are cut-outs of frames.
-        read_stats: Reads one of `files`.
+        read_stats: Reads one of `files`, if these are only names of masks in a store.
 
     Raises DataError if the encoding is ambiguous or differs between files, and for images that are
     not masks.
     """
     check_choice(choice)
+    read_stats = read_stats or compute_stats
     if not files:
         return Survey(WHITE_ON_BLACK, 0.0, 0, True)
     stats = [read_stats(file) for file in images.sample_evenly(files, sample_size)]
