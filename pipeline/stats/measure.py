@@ -112,7 +112,8 @@ def make_thumbnails(dataset: Dataset, video: Video, advance: Callable[[], None])
     """Return only the `thumbnails` of `measure_video`, which takes less time."""
     view = SceneView(dataset, video)
     thumbnails = np.empty((len(video.frames), *shots.THUMBNAIL), np.uint8)
-    for number, entry in enumerate(video.frames):
+    for number in range(len(video.frames)):
+        entry = video.frames[number]
         _, grey = view.scale_image(dataset.read_image(entry, size=video.size, luma=True))
         thumbnails[number] = resize_array(grey, shots.THUMBNAIL)
         advance()
@@ -134,7 +135,8 @@ def measure_video(
     dis = _create_dis()
     previous = None
     first = None
-    for number, entry in enumerate(video.frames):
+    for number in range(len(video.frames)):
+        entry = video.frames[number]
         detailed, grey = view.scale_image(dataset.read_image(entry, size=video.size, luma=True))
         thumbnails[number] = resize_array(grey, shots.THUMBNAIL)
         columns["brightness"][number] = cv2.mean(grey)[0]
