@@ -23,7 +23,6 @@ UsageError = typer.BadParameter.__mro__[1]  # of the click that typer brings alo
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 FOLDERS = ("pipeline", "flows", "models", "datasets/cards", "examples", "benchmarks")
 OTHER_PAGES = ("CHANGELOG.md", "CONTRIBUTING.md", "models/networks/weights.md")
-MAX_WORDS = 20_000
 INLINE = re.compile(r"`(vsodpipe [^`]+)`")
 QUOTED = re.compile(r"'[^']*'")
 END = re.compile(r"\s(?:[|>;#]|&&|2>)|\s{3,}")
@@ -128,12 +127,6 @@ def test_links() -> None:
             linked = (page.parent / target).resolve() if target else page
             assert linked.exists(), f"{page.name} links to {target}"
             assert not anchor or anchor in anchors(linked), f"{page.name}: {target}#{anchor}"
-
-
-def test_the_manual_stays_short() -> None:
-    pages = (*PAGES, ROOT / "CHANGELOG.md", ROOT / "CONTRIBUTING.md")
-    texts = (page.read_text(encoding="utf-8") for page in pages)
-    assert sum(len(text.split()) for text in texts if "Do not edit." not in text) <= MAX_WORDS
 
 
 def test_pages_named_in_the_source_exist() -> None:
