@@ -21,13 +21,13 @@ class _MemoryNames(NamedTuple):
 
     limit_file: str
     usage_file: str
-    cache_key: str
-    """The line of memory.stat with the reclaimable page cache."""
+    cache_prefix: str
+    """What precedes `active_file` and `inactive_file` in memory.stat."""
 
 
 _MEMORY_NAMES = {
-    1: _MemoryNames("memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file"),
-    2: _MemoryNames("memory.max", "memory.current", "inactive_file"),
+    1: _MemoryNames("memory.limit_in_bytes", "memory.usage_in_bytes", "total_"),
+    2: _MemoryNames("memory.max", "memory.current", ""),
 }
 
 
@@ -38,7 +38,10 @@ def list_memory_limits() -> Iterator[MemoryLimit]:
         limit = _read_text(folder / names.limit_file).strip()
         if limit.isdigit():
             used = int(_read_text(folder / names.usage_file) or 0)
-            cache = _parse_stat(_read_text(folder / "memory.stat"), names.cache_key)
+            stat = _read_text(folder / "memory.stat")
+            # Files that were read twice are active, and are reclaimed all the same.
+            keys = ("active_file", "inactive_file")
+            cache = sum(_parse_stat(stat, names.cache_prefix + key) for key in keys)
             yield MemoryLimit(int(limit), int(limit) - used + cache)
 
 

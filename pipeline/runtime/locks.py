@@ -83,18 +83,17 @@ def _acquire_lock(path: Path, wait: bool) -> Release | None:
     """Lock `path` and return what releases it; None if another process holds it."""
     file = _locate_locked_file(path)
     try:
-        import fcntl
+        import fcntl  # noqa: F401
     except ImportError:
         return _acquire_windows_lock(file, wait)
     while (handle := _open_locked_file(file)) is not None:
         try:
-            fcntl.flock(handle, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
+            _lock_handle(handle, wait)
         except BlockingIOError:
             os.close(handle)
             return None
-        except OSError as error:
-            if error.errno != errno.EBADF:  # on NFS, a file that this process may only read
-                _warn_of_missing_locks()
+        except OSError:
+            _warn_of_missing_locks()
         except BaseException:  # Ctrl-C while waiting
             os.close(handle)
             raise
@@ -103,6 +102,19 @@ def _acquire_lock(path: Path, wait: bool) -> Release | None:
                 return partial(_release_lock, file, handle, os.getpid())
         os.close(handle)  # the previous holder has deleted or replaced the file
     return lambda: None
+
+
+def _lock_handle(handle: int, wait: bool) -> None:
+    import fcntl
+
+    blocking = 0 if wait else fcntl.LOCK_NB
+    try:
+        fcntl.flock(handle, fcntl.LOCK_EX | blocking)
+    except OSError as error:
+        if error.errno != errno.EBADF:
+            raise
+        # NFS gives only a shared lock to a user who may only read. It still excludes the owner.
+        fcntl.flock(handle, fcntl.LOCK_SH | blocking)
 
 
 def _open_locked_file(file: Path) -> int | None:
@@ -128,7 +140,8 @@ def _release_lock(file: Path, handle: int, owner: int) -> None:
         if os.getpid() == owner:  # and not a forked child
             with suppress(OSError):
                 is_current = os.path.samestat(os.fstat(handle), os.stat(file))
-                if is_current and file.name.endswith(record_files.LOCK):
+                is_own = fcntl.fcntl(handle, fcntl.F_GETFL) & os.O_RDWR
+                if is_current and is_own and file.name.endswith(record_files.LOCK):
                     file.unlink()
             with suppress(OSError):  # closing alone would leave the lock to forked children
                 fcntl.flock(handle, fcntl.LOCK_UN)

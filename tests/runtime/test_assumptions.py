@@ -170,3 +170,33 @@ def test_a_lock_without_fcntl_ends_with_its_process(without_fcntl, tmp_path):
         holder.kill()
     with locks.hold_lock_or_raise(tmp_path, BlockingIOError):
         pass
+
+
+@pytest.mark.parametrize("is_nfs", [False, True])
+def test_a_user_who_may_only_read_a_lock_respects_it_and_leaves_it(tmp_path, monkeypatch, is_nfs):
+    real_open, real_flock = os.open, fcntl.flock
+
+    def open_to_read(file, flags, *mode):
+        if flags & os.O_RDWR:
+            raise PermissionError(errno.EACCES, "Permission denied")
+        return real_open(file, flags, *mode)
+
+    def flock(handle, operation):
+        if is_nfs and operation & fcntl.LOCK_EX:
+            raise OSError(errno.EBADF, "Bad file descriptor")
+        real_flock(handle, operation)
+
+    with monkeypatch.context() as patch:
+        with locks.hold_lock(tmp_path):
+            (file,) = tmp_path.iterdir()
+            patch.setattr(os, "open", open_to_read)
+            patch.setattr(fcntl, "flock", flock)
+            with (
+                pytest.raises(BlockingIOError),
+                locks.hold_lock_or_raise(tmp_path, BlockingIOError),
+            ):
+                pass
+        file.write_text("")
+        with locks.hold_lock_or_raise(tmp_path, BlockingIOError):
+            pass
+    assert file.exists()

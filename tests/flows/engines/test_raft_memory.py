@@ -184,7 +184,7 @@ def test_memory_limits_of_containers_are_used(monkeypatch: pytest.MonkeyPatch) -
     texts = {
         "/sys/fs/cgroup/memory.max": "1000000000\n",
         "/sys/fs/cgroup/memory.current": "500000000\n",
-        "/sys/fs/cgroup/memory.stat": "anon 1\ninactive_file 100000000\n",
+        "/sys/fs/cgroup/memory.stat": "anon 1\ninactive_file 30000000\nactive_file 70000000\n",
     }
     monkeypatch.setattr(
         "vsodpipe.runtime.cgroups._read_text", lambda file: texts.get(file.as_posix(), "")
