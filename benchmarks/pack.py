@@ -6,13 +6,15 @@
     python benchmarks/pack.py requests 200
     python benchmarks/pack.py against OTHER/bin/python 'clips/*.mp4' datasets/DAVIS_test 1000
     python benchmarks/pack.py arrays DAVIS/JPEGImages/480p/b*
+    python benchmarks/pack.py chunks DAVIS/JPEGImages/480p/b*
 
 Each variant is a whole process, its start included. `against` compares this installation with
 another, on video files, on a dataset's files and on so many tiny videos. `requests` needs moto, and
 talks to its own S3 server on loopback.
 
 `arrays` needs mosaicml-streaming. It times `write_store` and `MDSWriter` within this process, from
-frames and masks in memory until all files are synced to the disk.
+frames and masks in memory until all files are synced to the disk. `chunks` times `write_store` from
+zarr and HDF5 arrays with their default chunks, beside one reading of these arrays.
 """
 
 import argparse
@@ -32,11 +34,14 @@ from functools import partial
 from pathlib import Path
 
 import av
+import h5py
 import numpy as np
+import zarr
 from PIL import Image
 
 import vsodpipe as vp
 from vsodpipe.io.sync import sync_tree
+from vsodpipe.store.reader import Store
 
 BARE_LOOP = """
 import glob, sys, av, cv2
@@ -245,12 +250,46 @@ def compare_writers(folders: list[str], rounds: int) -> None:
         )
 
 
+def compare_chunked_sources(folders: list[str], rounds: int) -> None:
+    """Print the median CPU time of reading each source once, and of writing a store from it."""
+    videos = read_davis_arrays(folders)
+    with tempfile.TemporaryDirectory() as folder, chdir(folder), h5py.File("in.h5", "w") as file:
+        group = zarr.open_group("in.zarr")
+        for name, video in videos.items():
+            for key, frames in video.items():
+                group.create_array(f"{name}/{key}", data=frames)
+                file.create_dataset(f"{name}/{key}", data=frames, compression="gzip")
+        sources = {"memory": videos, "zarr": group, "HDF5, gzip": file}
+        figures: dict[str, list[tuple[float, float]]] = {title: [] for title in sources}
+        fingerprints = set()
+        for _ in range(1 + rounds):
+            for title, source in sources.items():
+                started = time.process_time()
+                for name, video in videos.items():
+                    for key in video:
+                        source[name][key][:]
+                middle = time.process_time()
+                vp.write_store("out.zarr", source, size="native", quiet=True)
+                figures[title].append((middle - started, time.process_time() - middle))
+                fingerprints.add(Store("out.zarr").fingerprint)
+                shutil.rmtree("out.zarr")
+    assert len(fingerprints) == 1, "the sources gave different stores"
+    _, from_memory = np.median(figures.pop("memory")[1:], axis=0)
+    print(f"{sum(len(v['img']) for v in videos.values())} frames; from memory {from_memory:.2f} s")
+    for title, values in figures.items():
+        reading, writing = np.median(values[1:], axis=0)
+        print(
+            f"{title:10} one reading {reading:.2f} s, write_store {writing:.2f} s: as from memory, "
+            f"plus {(writing - from_memory) / reading:.2f} readings"
+        )
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
     parser.add_argument(
-        "what", choices=("speed", "workers", "videos", "requests", "against", "arrays")
+        "what", choices=("speed", "workers", "videos", "requests", "against", "arrays", "chunks")
     )
     parser.add_argument("values", nargs="+", help="a quoted glob, numbers of videos, or folders")
     parser.add_argument("--engine", default="dis")
@@ -259,6 +298,8 @@ def main() -> None:
     options = parser.parse_args()
     if options.what == "arrays":
         return compare_writers(options.values, options.rounds)
+    if options.what == "chunks":
+        return compare_chunked_sources(options.values, options.rounds)
     if options.what == "videos":
         return measure_videos(list(map(int, options.values)))
     if options.what == "against":

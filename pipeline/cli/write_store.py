@@ -29,8 +29,10 @@ def write_store(
 ) -> dict[str, Any]:
     """Write arrays to a store, or add and update videos in a store that this function wrote.
 
-    All frames are checked before anything is written. They are read one at a time, never by two
-    threads at once, and a second time if the store lacks them. An interrupted call resumes.
+    All frames are checked before anything is written. They are read in the calling thread, and a
+    second time if the store lacks them. Arrays of zarr, HDF5 and dask are read by chunk, with at
+    most 256 MB for each key. An interrupted call resumes. A key replaces all its stored frames of
+    that video.
 
     Args:
         out: The path or URL of a `.zarr` store, or the path of an `.h5` file.
@@ -40,6 +42,7 @@ def write_store(
 
             - `img`: uint8 RGB (H, W, 3).
             - `gt`, `ignore`: bool, or 0 and 1, (H, W). By default, `gt` is `object_ids > 0`.
+              Pixels of `ignore` are background in both.
             - `object_ids`: integers (H, W), with 0 as the background. If some videos have them,
               the foreground of a video with only `gt` gets the ID 1.
             - `flow`: (u, v) to the next frame in pixels, (H, W, 2), for every frame.

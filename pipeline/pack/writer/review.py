@@ -6,13 +6,15 @@ is its path for messages.
 """
 
 import math
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import compress
 from pathlib import Path
 from typing import Any
 
 from vsodpipe.arrays import SOFT_MASKS, Array, find_array, get_array
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.pack.source import Listing, PackVideo
@@ -79,6 +81,28 @@ def check_losses(
             ) from None
         reporter.warn(f"{store}: loses {lost_content}.")
     return removed + dropped
+
+
+def count_deleted(
+    stored_videos: Sequence[PackVideo], layout: ShardLayout[Any]
+) -> Iterator[ArrayCount]:
+    """Yield for masks and maps how many frames that stay in the store lose them."""
+    planned = {video.name: video for video in layout.videos}
+    for old in (video for video in stored_videos if video.name in planned):
+        new = planned[old.name]
+        old_hashes, new_hashes = old.hash_arrays(layout.settings), new.hash_arrays(layout.settings)
+        if old_hashes == new_hashes:
+            continue
+        new_names = new.list_names()
+        is_same_video = old_hashes["img"] == new_hashes["img"] and old.count == new.count
+        old_names = new_names if is_same_video else old.list_names()  # a pattern may rename frames
+        new_arrays = {get_array(name).key: name for name in new_hashes}  # a role may have changed
+        for array in map(get_array, old_hashes):
+            if array.name == "gt" or array.origin == "files":
+                lost = set(compress(old_names, old.list_present(array.name))) & set(new_names)
+                if array.key in new_arrays:
+                    lost -= set(compress(new_names, new.list_present(new_arrays[array.key])))
+                yield ArrayCount(old.name, array.key, deleted=len(lost))
 
 
 def _find_dropped(

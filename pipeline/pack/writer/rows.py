@@ -48,11 +48,11 @@ class ReadContext:
 class RowReader:
     """Base class that reads some arrays of consecutive frames. It is pickled for the workers."""
 
-    def decode_frames(self) -> Iterator[Image]:
-        """Yield the video frames that `read_rows` needs.
+    decodes_ahead = True
+    """Whether another thread runs `decode_frames`, ahead of `read_rows`."""
 
-        A thread runs this ahead of `read_rows`.
-        """
+    def decode_frames(self) -> Iterator[Image]:
+        """Yield the video frames that `read_rows` needs."""
         return iter(())
 
     def read_rows(

@@ -262,9 +262,10 @@ class Encoder:
         fetched = fetch_stored_rows([part for segment in segments for part in segment.stored])
         for segment in segments:
             readers = [*segment.readers, *(fetched[part] for part in segment.stored)]
-            row_iterators = [
-                reader.read_rows(self.context, size, self.decoded) for reader in readers
-            ]
+            row_iterators = []
+            for reader in readers:
+                decoded = self.decoded if reader.decodes_ahead else reader.decode_frames()
+                row_iterators.append(reader.read_rows(self.context, size, decoded))
             self._submit_rows(segment.video, row_iterators, size, pending, advance)
         return pending
 
@@ -318,7 +319,8 @@ def open_encoder(
 def _decode_frames(segments: Iterable[Segment]) -> Generator[Image, None, None]:
     for segment in segments:
         for reader in segment.readers:
-            yield from reader.decode_frames()
+            if reader.decodes_ahead:
+                yield from reader.decode_frames()
 
 
 def _encode_frame(

@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Any, Generic
 
+from vsodpipe.datasets.left_out import report_losses
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.io import derived
@@ -72,6 +73,8 @@ def pack_store(request: PackRequest[V], cluster: Cluster, reporter: Reporter) ->
             ledger.check_not_being_read(name)
             if request.remove:
                 review.report_rewrite(name, attributes, removed, stored, layout, reporter)
+            if not request.is_disposable:
+                report_losses(review.count_deleted(stored_videos, layout), reporter)
             provenance = update.describe_source(listing, stored)
             with update.commit_afterwards(layout, provenance, stored) as journal:
                 update.write_shards(journal, layout, stored)

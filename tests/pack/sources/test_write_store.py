@@ -1,5 +1,6 @@
 """`write_store`: arrays become an ordinary store, and nothing about them is guessed."""
 
+import pickle
 import subprocess
 import sys
 import threading
@@ -18,6 +19,7 @@ import vsodpipe as vp
 from helpers.stores import SIZE, have_same_files, use_small_shards
 from helpers.videos import render_shot
 from vsodpipe.pack.sources.decoded import decode
+from vsodpipe.pack.sources.memory import columns, rows
 from vsodpipe.store.reader import Store
 
 URL = "lab_train.zarr"
@@ -137,7 +139,7 @@ BAD_VALUES = [
     ("gt", lambda v: {6: np.zeros(SIZE)}, "key gt, frame 6: expected a frame 0 to 5"),
     ("gt", lambda v: {"a": np.zeros(SIZE)}, "key gt: expected distinct frame numbers"),
     ("gt", lambda v: v["object_ids"][:2] > 0, "key gt: expected 6 frames like img, got 2"),
-    ("gt", lambda v: [None] * 6, "key gt, frame 0: expected bool"),
+    ("gt", lambda v: [None] * 6, "key gt, frame 0: expected .*got NoneType"),
     ("object_ids", lambda v: -v["object_ids"], "frame 0: expected integers from 0"),
     ("edge", lambda v: v["object_ids"], "key 'edge': expected one of .* 'edge:mask'"),
     ("flow", lambda v: np.zeros((6, *SIZE, 2)), "has flow, unlike other videos"),
@@ -333,3 +335,101 @@ def test_a_kill_loses_neither_the_store_nor_finished_shards(monkeypatch):
     monkeypatch.setattr(decode, "flow_to_picture", lambda flow: rendered.append(1) or render(flow))
     write({"dog": videos["dog"]})
     assert 0 < len(rendered) < 10 and have_same_files(Path(URL), Path("fresh", URL))
+
+
+@pytest.mark.parametrize("key", ["gt", "object_ids"])
+@pytest.mark.parametrize("is_sent", [False, True])
+def test_ignored_pixels_are_background(key, is_sent, monkeypatch):
+    if is_sent:  # as to a worker
+        real = rows._slice_column
+        monkeypatch.setattr(rows, "_slice_column", lambda *a: pickle.loads(pickle.dumps(real(*a))))
+    video = make_video()
+    labels = video["object_ids"] if key == "object_ids" else video["object_ids"] > 0
+    void = {1: np.tri(*SIZE, dtype=bool), 4: ~np.tri(*SIZE, dtype=bool)}
+    original = labels.copy()
+    write({"cat": {"img": video["img"], key: labels}})
+    write({"cat": {"img": video["img"], key: LazyFrames(labels), "ignore": void}})
+    assert np.array_equal(labels, original)
+    for frame, pixels in void.items():
+        labels[frame][pixels] = 0
+    assert np.array_equal(read(key), labels) and np.array_equal(read("gt"), labels > 0)
+
+
+def test_the_id_255_without_ignore_gets_a_warning(capsys):
+    videos = {"cat": make_video(), "dog": make_video(1)}
+    ids = videos["dog"]["object_ids"]
+    ids[3, 0, 0] = 255
+    write(videos)
+    assert "warning: dog: the ID 255" in capsys.readouterr().err
+    write({"dog": {**videos["dog"], "ignore": ids == 255}})
+    assert "the ID 255" not in capsys.readouterr().err
+
+
+def test_what_a_stride_or_a_second_call_drops_is_counted(capsys):
+    video = make_video(count=7)
+    mask = np.eye(*SIZE)
+
+    def write_masks(*frames):
+        arrays = {"gt": dict.fromkeys(frames, mask), "edge:mask": {0: mask, 1: mask}}
+        write({"cat": {"img": video["img"], **arrays}}, stride=2)
+        return capsys.readouterr().err
+
+    said = write_masks(0, 1, 2, 3, 5)
+    assert "3 masks left out" in said and "1 edge map left out" in said and "lost" not in said
+    assert "lost" not in write_masks(0, 2, 4)
+    said = write_masks(2, 6)
+    assert "2 frames lost the mask that was stored (in cat)" in said and said.count("lost") == 1
+
+
+@pytest.mark.parametrize(("frames_in_memory", "block"), [(100, 6), (4, 3), (0, 1)])
+def test_chunked_arrays_are_read_in_bounded_blocks(frames_in_memory, block, monkeypatch):
+    frames = {"cat": make_video(0, 14)["img"], "dog": make_video(1, 5)["img"]}
+    videos = {name: {"img": zarr.array(frames[name], chunks=(6, *SIZE, 1))} for name in frames}
+    monkeypatch.setattr(columns, "MAX_BLOCK_BYTES", frames_in_memory * frames["cat"][0].nbytes)
+    real, lengths = zarr.Array.__getitem__, []
+
+    def count_frames(array, index):
+        values = real(array, index)
+        lengths.append(len(values) if values.ndim == 4 else 1)
+        return values
+
+    monkeypatch.setattr(zarr.Array, "__getitem__", count_frames)
+    write(videos)
+    assert max(lengths) == block and sum(lengths) <= 2 * 19 + 2
+    assert np.array_equal(read("img"), np.concatenate([*frames.values()]))
+
+
+@pytest.mark.parametrize("options", [{}, DIS, {**DIS, "dry_run": True}])
+def test_a_reader_stays_in_the_thread_of_the_caller(options):
+    threads = set()
+
+    class Reader(LazyFrames):
+        def __getitem__(self, index):
+            threads.add(threading.current_thread())
+            return super().__getitem__(index)
+
+    write({"cat": {key: Reader(frames) for key, frames in make_video().items()}}, **options)
+    assert threads == {threading.current_thread()}
+
+
+def test_an_error_names_the_type_of_a_frame():
+    with pytest.raises(vp.VsodpipeError, match="frame 0: expected an array, got NDArray"):
+        write({"cat": {"img": [type("NDArray", (), {})()]}})
+
+
+def test_only_a_zarr_group_is_sorted(monkeypatch):
+    videos = {name: {"img": make_video(count=2)["img"]} for name in ("v10", "v2", "v1")}
+    group = zarr.group()
+    for name, video in videos.items():
+        group.create_group(name)["img"] = video["img"]
+    monkeypatch.setattr(zarr.Group, "keys", lambda self: ["img"] if self.path else [*videos])
+    write(group)
+    write(videos, "dict.zarr")
+    assert Store(URL).videos == ["v1", "v2", "v10"] and Store("dict.zarr").videos == [*videos]
+
+
+def test_too_many_frames_are_refused_before_any_is_read(monkeypatch):
+    write({"cat": make_video()})
+    monkeypatch.setattr("vsodpipe.store.settings.MAX_STORE_FRAMES", 12)
+    with pytest.raises(vp.VsodpipeError, match=r"\b12\b"):
+        write({"dog": {"img": [None] * 3}, "eel": {"img": [None] * 4}})

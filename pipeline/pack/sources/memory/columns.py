@@ -5,15 +5,17 @@ a list, a lazy reader, or a *sparse* mapping from frame number to array. The *ro
 as image or mask, decides which shapes and values are valid.
 """
 
+import math
 import pickle
 import threading
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from numbers import Integral
-from typing import Any, Self
+from typing import Any, NamedTuple, Self
 
 import cloudpickle
 import numpy as np
+import zarr
 from numpy.typing import NDArray
 
 from vsodpipe import arrays
@@ -21,6 +23,7 @@ from vsodpipe.arrays import Array
 from vsodpipe.datasets.masks.objects import MAX_ID
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import summarise_error
+from vsodpipe.io.images import natural_key
 from vsodpipe.store.settings import Size
 
 Videos = Mapping[str, Mapping[str, Any]]
@@ -37,13 +40,21 @@ _EXPECTED = {
     "vectors": "finite (u, v) in pixels",
 }
 """The values that each role accepts, for error messages."""
+MAX_BLOCK_BYTES = 2**28
+"""Memory for the frames of one key that are read together from a chunked array."""
 _user_code_lock = threading.RLock()
-"""Held while the user's objects run. There is one lock for all, since they may share a file."""
+"""Held while the user's objects run. They may share a file, and a dask worker has threads."""
 
 
 def is_mapping(value: object) -> bool:
     """Return whether `value` has keys. A zarr group has them, but is no `Mapping`."""
     return callable(getattr(value, "keys", None))
+
+
+def list_video_names(videos: Videos) -> list[str]:
+    """Return the names in the user's order. A zarr group has none, so its names are sorted."""
+    names = list(videos.keys())
+    return sorted(names, key=natural_key) if isinstance(videos, zarr.Group) else names
 
 
 def parse_key(video: str, key: object) -> Array:
@@ -59,6 +70,14 @@ def parse_key(video: str, key: object) -> Array:
     return arrays.get_array(arrays.name_own_map(name, role))
 
 
+class Block(NamedTuple):
+    """Consecutive frames of a chunked array, in memory."""
+
+    video: str
+    start: int
+    frames: NDArray[Any]
+
+
 @dataclass(frozen=True)
 class Column:
     """The frames `videos[video][key]`, which fill `array`.
@@ -71,6 +90,10 @@ class Column:
     video: str
     key: str
     array: Array
+    blocks: dict[str, Block] = field(default_factory=dict, compare=False)
+    """The latest block of each key. All columns of a call share it, which bounds its memory."""
+    void: "Column | None" = None
+    """For `gt` and `object_ids`: the column `ignore`, whose pixels become background."""
 
     def describe(self, frame: int | None = None) -> str:
         """Return the start of an error message about the column, or about one of its frames."""
@@ -101,7 +124,7 @@ class Column:
             )
         return range(count)
 
-    def read_frames(self, numbers: Iterable[int], size: Size | None) -> Iterator[NDArray[Any]]:
+    def read_frames(self, numbers: Sequence[int], size: Size | None) -> Iterator[NDArray[Any]]:
         """Yield frames in the type of the store, but flow as float32 (H, W, 2).
 
         Raises:
@@ -112,17 +135,45 @@ class Column:
         indices = self._index_sparse_frames(value) if is_mapping(value) else {}
         # A lazy reader may reuse its buffer, so always copy. For NumPy, None is "only if needed".
         copy = None if _is_in_memory(value) else True
+        block_length = _choose_block_length(value)
+        with_void = self.void.select_present(numbers) if self.void else {}
+        voids = self.void.read_frames([*with_void], size) if self.void else iter(())
         for number in numbers:
             try:
                 with _user_code_lock:
-                    frame = np.asarray(value[indices.get(number, number)])
-                    frame = np.array(frame, order="C", copy=copy)
+                    if block_length > 1:
+                        item = self._read_from_block(value, number, block_length)
+                    else:
+                        item = value[indices.get(number, number)]
+                    frame = np.array(np.asarray(item), order="C", copy=copy)
             except Exception as error:  # the user's reader may raise anything
                 reason = f"{type(error).__name__}: {summarise_error(error)}"
                 raise DataError(f"{self.describe(number)}: cannot be read ({reason}).") from error
+            if frame.ndim == 0 and frame.dtype == object:
+                raise DataError(
+                    f"{self.describe(number)}: expected an array, got {type(item).__name__}, which "
+                    "NumPy cannot convert. Pass a reader that returns NumPy arrays or tensors."
+                )
             frame = self._convert_frame(frame, number, size)
             size = frame.shape[0], frame.shape[1]
-            yield frame
+            yield frame * (next(voids) == 0) if number in with_void else frame
+
+    def _read_from_block(self, value: Any, number: int, length: int) -> Any:
+        """Return a frame of a chunked array, without decompressing its chunks for each frame."""
+        start = number - number % length
+        if self.blocks.get(self.key, ())[:2] != (self.video, start):
+            self.blocks.pop(self.key, None)  # frees its memory first
+            self.blocks[self.key] = Block(
+                self.video, start, np.asarray(value[start : start + length])
+            )
+        return self.blocks[self.key].frames[number - start]
+
+    def select_present(self, numbers: Sequence[int]) -> dict[int, None]:
+        """Return those of the frames `numbers` that the column has, as an ordered set."""
+        value = self._look_up()
+        if not is_mapping(value):
+            return dict.fromkeys(numbers)
+        return dict.fromkeys(filter(self._index_sparse_frames(value).__contains__, numbers))
 
     def select_frames(self, numbers: Sequence[int]) -> Self:
         """Return a small copy of the column, to send to a worker.
@@ -132,7 +183,8 @@ class Column:
         value = self._look_up()
         if _is_in_memory(value):
             value = dict(zip(numbers, self.read_frames(numbers, None), strict=True))
-        return replace(self, videos={self.video: {self.key: value}})
+        void = self.void and self.void.select_frames([*self.void.select_present(numbers)])
+        return replace(self, videos={self.video: {self.key: value}}, blocks={}, void=void)
 
     def check_picklable(self) -> None:
         """Raise UsageError unless the column can be sent to the workers of a cluster."""
@@ -190,6 +242,17 @@ class Column:
             f"{self.describe(number)}: expected {_EXPECTED[role.name]} of shape "
             f"({expected_shape}), got {actual}."
         )
+
+
+def _choose_block_length(value: Any) -> int:
+    """Return how many frames to read at once: a chunk of zarr, HDF5 or dask, or an equal part."""
+    chunks, shape = getattr(value, "chunks", None), getattr(value, "shape", ())
+    dtype = getattr(value, "dtype", None)
+    if not (isinstance(chunks, tuple) and isinstance(dtype, np.dtype) and len(shape) > 1):
+        return 1
+    chunk_length = max(1, int(np.max(chunks[0])))  # dask lists the length of each chunk
+    max_length = max(1, MAX_BLOCK_BYTES // max(1, math.prod(shape[1:]) * dtype.itemsize))
+    return math.ceil(chunk_length / math.ceil(chunk_length / max_length))
 
 
 def _is_in_memory(value: Any) -> bool:

@@ -73,6 +73,7 @@ class FrameRows(ComputedRows):
     """Reads the frames of a video, and computes their flow if there is an engine."""
 
     frames: ColumnPart
+    decodes_ahead = False  # the user's reader may be tied to its thread, as sqlite3 and decord are
 
     def decode_frames(self) -> Iterator[Image]:
         """Yield the RGB frames at their native size, with the neighbours that the flow needs."""

@@ -13,12 +13,13 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows import shots
 from vsodpipe.io import images
 from vsodpipe.io.video.thumbnails import Change
 from vsodpipe.pack.sources.decoded.naming import clean_name
-from vsodpipe.pack.sources.memory.columns import Column, Videos, is_mapping, parse_key
+from vsodpipe.pack.sources.memory.columns import Block, Column, Videos, is_mapping, parse_key
 from vsodpipe.pack.writer.rows import StoredRows
 from vsodpipe.provenance.records.store_record import MemorySettings
 from vsodpipe.store import shards
@@ -26,6 +27,8 @@ from vsodpipe.store.settings import MAX_VIDEO_FRAMES, PackSettings, Size
 
 ABSENT = -1
 """The checksum of a frame that a sparse column does not have."""
+VOID_ID = 255
+"""The label that DAVIS-2017 and PASCAL VOC give to void pixels."""
 _FROM_MASKS = "gt:"
 """The prefix of the hash of object IDs that are derived from binary masks."""
 
@@ -55,6 +58,9 @@ class MemoryVideo:
     """The column from which each array is made; empty if only the store has the video."""
     stored_masks: StoredRows | None = field(default=None, compare=False)
     """Where the store has the masks of a video without `columns`."""
+    counts: Sequence[ArrayCount] = field(default=(), compare=False)
+    may_have_void: bool = field(default=False, compare=False)
+    """Whether it has the object `VOID_ID`, and no key `ignore`."""
 
     @property
     def has_given_ids(self) -> bool:
@@ -79,7 +85,9 @@ class MemoryVideo:
         return list(self.present[array].tolist())
 
 
-def collect_columns(videos: Videos, name: str) -> dict[str, Column]:
+def collect_columns(
+    videos: Videos, name: str, blocks: dict[str, Block] | None = None
+) -> dict[str, Column]:
     """Return the columns of a video by the names of their arrays. Raises UsageError."""
     video = videos[name]
     keys = list(video.keys()) if is_mapping(video) else []
@@ -89,8 +97,15 @@ def collect_columns(videos: Videos, name: str) -> dict[str, Column]:
             f"video {name}: expected a mapping with the key img, as in "
             f"{{'cat': {{'img': frames}}}}, got {actual}."
         )
-    columns = [Column(videos, name, key, parse_key(name, key)) for key in keys]
-    return {column.array.name: column for column in columns}
+    shared_blocks = {} if blocks is None else blocks
+    # `ignore` comes first, so that it is checked before it is applied
+    keys.sort(key=lambda key: key != "ignore")
+    columns: dict[str, Column] = {}
+    for key in keys:
+        array = parse_key(name, key)
+        void = columns.get("ignore") if key in ("gt", "object_ids") else None
+        columns[array.name] = Column(videos, name, key, array, shared_blocks, void)
+    return columns
 
 
 def measure_video(image_column: Column) -> tuple[int, Size]:
@@ -131,15 +146,23 @@ def scan_video(
     positions = {bisect_left(numbers, cut) for cut in shots.find_cuts(changes)}
     cuts = tuple(sorted(positions - {len(numbers)}))
 
+    counts = []
+    may_have_void = False
     for array, column in columns.items():
         if array == "img":
             continue
-        stored_numbers = [number for number in column.list_frames(length) if number in numbers]
+        given_numbers = column.list_frames(length)
+        stored_numbers = [number for number in given_numbers if number in numbers]
+        if column.array.origin != "engine":
+            key = "gt" if array == "object_ids" and "gt" not in columns else column.array.key
+            counts.append(ArrayCount(column.video, key, len(given_numbers), len(stored_numbers)))
         if stored_numbers:
             checksums = np.full(len(numbers), ABSENT, np.int64)
-            checksums[np.array(stored_numbers) // stride] = _compute_checksums(
-                column.read_frames(stored_numbers, size)
-            )
+            frames = column.read_frames(stored_numbers, size)
+            for number, frame in zip(stored_numbers, frames, strict=True):
+                checksums[number // stride] = shards.crc32c(frame)
+                if array == "object_ids" and column.void is None:
+                    may_have_void = may_have_void or VOID_ID in frame
             scanned_columns[array] = ScannedColumn(column, checksums)
 
     by_array = _assign_columns(scanned_columns, settings)
@@ -151,6 +174,8 @@ def scan_video(
         hashes={array: _hash_column(column, cuts) for array, column in by_array.items()},
         present={array: column.checksums != ABSENT for array, column in by_array.items()},
         columns=by_array,
+        counts=counts,
+        may_have_void=may_have_void,
     )
 
 

@@ -8,10 +8,12 @@ has under one key, such as `videos["cat"]["gt"]`.
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from vsodpipe.arrays import get_array, sort_names
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.datasets.left_out import report_losses
+from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.flows import Engine
 from vsodpipe.io import derived
 from vsodpipe.manifest import inheritance
@@ -19,7 +21,7 @@ from vsodpipe.manifest.schema import Selection
 from vsodpipe.pack.source import BadVideo, ListContext, Listing, Provenance, SourceSample
 from vsodpipe.pack.sources.decoded.naming import clean_name
 from vsodpipe.pack.sources.memory import scan
-from vsodpipe.pack.sources.memory.columns import Column, Videos
+from vsodpipe.pack.sources.memory.columns import Block, Column, Videos, list_video_names
 from vsodpipe.pack.sources.memory.rows import StoredMaskIDs, plan_rows
 from vsodpipe.pack.sources.memory.scan import MemoryVideo
 from vsodpipe.pack.writer.rows import ReadContext, RowReader, StoredRows
@@ -27,7 +29,7 @@ from vsodpipe.provenance.records.store_record import MemorySettings
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import schema
 from vsodpipe.store.reader import Store
-from vsodpipe.store.settings import Size, check_frame_count, check_video_count
+from vsodpipe.store.settings import MAX_VIDEO_FRAMES, Size, check_frame_count, check_video_count
 
 LENGTHS = "video_lengths"
 """Key in the store attribute `packed_from.made`: the length of each video before a stride."""
@@ -47,6 +49,7 @@ class MemorySource:
     """The engine of the main process, which is timed for the advice on speed."""
     skip_bad: bool = False
     is_cheap: bool = field(default=False, init=False)
+    _blocks: dict[str, Block] = field(default_factory=dict, init=False, compare=False)
 
     @property
     def context(self) -> ReadContext:
@@ -71,11 +74,16 @@ class MemorySource:
         """
         stored = [] if context.is_rebuilt else context.stored
         by_name = {video.name: video for video in stored if not context.is_removed(video.name)}
-        names = [name for name in self.videos.keys() if not context.is_removed(clean_name(name))]
-        unlisted_count = len(by_name.keys() - map(clean_name, names))
+        names = [
+            name
+            for name in list_video_names(self.videos)
+            if not context.is_removed(clean_name(name))
+        ]
+        unlisted = by_name.keys() - map(clean_name, names)
+        unlisted_count = len(unlisted)
         check_video_count(unlisted_count + len(names))
+        self._check_frame_count(names, sum(by_name[name].count for name in unlisted))
         skipped = []
-        frame_count = 0
         with context.reporter.task(f"scan {self.dataset}", len(names), "video") as counter:
             for name in names:
                 columns = self._list_columns(name)
@@ -92,8 +100,6 @@ class MemorySource:
                     if video.name in by_name:
                         _check_kept_arrays(by_name[video.name], columns)
                     by_name[video.name] = video
-                    frame_count += video.count
-                    check_frame_count(frame_count)
                 counter.advance()
         videos = scan.complete_object_ids(list(by_name.values()))
         _check_roles(videos)
@@ -101,9 +107,19 @@ class MemorySource:
         is_stored = videos == stored and has_same_skipped
         return Listing(videos, skipped, is_stored, unlisted_count if names else 0)
 
+    def _check_frame_count(self, names: Sequence[str], frame_count: int) -> None:
+        """Refuse videos that would make the store too long, by their lengths alone."""
+        for name in names:
+            length = 0
+            with suppress(DataError):  # the scan reports a bad video
+                length = len(self._list_columns(name)["img"].list_frames())
+            if length <= MAX_VIDEO_FRAMES:  # a longer video is a bad one
+                frame_count += math.ceil(length / self.settings.require_stride())
+            check_frame_count(frame_count)
+
     def _list_columns(self, name: str) -> dict[str, Column]:
         """Return the columns of a video. Raises UsageError if its flow does not fit the store."""
-        columns = scan.collect_columns(self.videos, name)
+        columns = scan.collect_columns(self.videos, name, self._blocks)
         if "flow" in columns and self.settings.engine is not None:
             raise make_two_flows_error(name)
         if ("flow" in columns) != self.settings.has_given_flow:
@@ -172,7 +188,13 @@ class MemorySource:
         )
 
     def report_videos(self, videos: Sequence[MemoryVideo], reporter: Reporter) -> None:
-        """Report nothing, since arrays leave nothing to infer."""
+        """Warn of what a stride has left out, and of an ID that usually means void."""
+        report_losses((count for video in videos for count in video.counts), reporter)
+        if names := [video.name for video in videos if video.may_have_void]:
+            reporter.warn(
+                f"{few(names)}: the ID {scan.VOID_ID} is stored as an object. If it means void, "
+                f"as in DAVIS-2017, add the key 'ignore': ids == {scan.VOID_ID}."
+            )
 
     def take_sample(self, frames: int) -> SourceSample:
         """Return frame counts and readers of the first frames, for the estimate of a dry run.
@@ -182,7 +204,7 @@ class MemorySource:
         counts: Counter[Size] = Counter()
         first_video = None
         video_count = 0
-        for name in self.videos.keys():
+        for name in list_video_names(self.videos):
             columns = self._list_columns(name)
             try:
                 length, size = scan.measure_video(columns["img"])
