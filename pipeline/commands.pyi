@@ -46,7 +46,8 @@ def import_(
         own: Import your own videos: folders, video files, globs, patterns, archives.
         masks: With own: folder, archive, export, or pattern such as 'gt/{video}_{frame+1}.png'
             (default: found near the videos).
-        class_: With own: only masks of this class; or a list.
+        class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
+            a list.
         map: Add maps of your own as the key NAME; or a list. NAME:ROLE sets the role: image, mask,
             labels, scalar, float or float3 (default: detected). FOLDER may be a pattern.
         stride: Import every Nth frame (default: as the card says).
@@ -148,6 +149,7 @@ def manifest(
     preview: int | None = None,
     out: str | Path = "manifests",
     data: str | Path | None = None,
+    class_: str | Path | Iterable[str | Path] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Write manifests: checked lists of frames, masks and flow, for training and evaluation.
@@ -171,6 +173,8 @@ def manifest(
         preview: Also write a contact sheet with N frames per dataset.
         out: Output folder.
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
+        class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
+            a list.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe manifest --json` prints. Raises VsodpipeError.
@@ -398,6 +402,7 @@ def pack(
     data: str | Path | None = None,
     force: bool = False,
     unlabelled: Literal["skip", "empty"] | None = None,
+    class_: str | Path | Iterable[str | Path] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Pack videos or a dataset, with masks and flow, into a zarr or HDF5 store.
@@ -447,6 +452,8 @@ def pack(
         force: Replace existing results.
         unlabelled: empty: in videos with masks, frames without one show no object, and get an empty
             mask (default: skip).
+        class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
+            a list.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe pack --json` prints. Raises VsodpipeError.
@@ -644,6 +651,7 @@ def stats(
     cluster: str | Path | None = None,
     data: str | Path | None = None,
     force: bool = False,
+    class_: str | Path | Iterable[str | Path] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Measure motion, image quality and masks, and find duplicates. Motion is in percent of the
@@ -662,6 +670,8 @@ def stats(
         cluster: Dask cluster: local:N for N processes, or the tcp:// address of a scheduler.
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
         force: Measure all videos again.
+        class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
+            a list.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe stats --json` prints. Raises VsodpipeError.

@@ -172,6 +172,15 @@ MasksAsOption = Annotated[
     choices.MasksAs | None,
     Option("--masks-as", help="What counts as foreground in the masks (default: detected)."),
 ]
+ClassOption = Annotated[
+    list[str] | None,
+    Option(
+        "--class",
+        metavar="VALUE",
+        help="The foreground: a number or R,G,B in mask images, or a class of exported labels; "
+        "repeatable.",
+    ),
+]
 MapOption = Annotated[
     list[str] | None,
     Option(

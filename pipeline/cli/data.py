@@ -115,10 +115,7 @@ def import_(
             "'gt/{video}_{frame+1}.png' (default: found near the videos)."
         ),
     ] = None,
-    classes: Annotated[
-        list[str] | None,
-        Option("--class", help="With --own: only masks of this class; repeatable."),
-    ] = None,
+    classes: app.ClassOption = None,
     maps: app.MapOption = None,
     stride: Annotated[
         int | None, Option(min=1, help="Import every Nth frame (default: as the card says).")
@@ -243,6 +240,7 @@ def manifest(
     ] = None,
     out: Annotated[Path, Option(help="Output folder.")] = Path("manifests"),
     data: app.DataOption = None,
+    classes: app.ClassOption = None,
 ) -> None:
     """Write manifests: checked lists of frames, masks and flow, for training and evaluation."""
 

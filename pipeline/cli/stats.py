@@ -42,6 +42,7 @@ def stats(
     cluster: app.ClusterOption = None,
     data: app.DataOption = None,
     force: Annotated[bool, Option("--force", help="Measure all videos again.")] = False,
+    classes: app.ClassOption = None,
 ) -> None:
     """Measure motion, image quality and masks, and find duplicates.
 

@@ -194,6 +194,7 @@ def pack(
     data: app.DataOption = None,
     force: app.ForceOption = False,
     unlabelled: UnlabelledOption = None,
+    classes: app.ClassOption = None,
 ) -> None:
     """Pack videos or a dataset, with masks and flow, into a zarr or HDF5 store."""
 

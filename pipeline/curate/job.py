@@ -18,7 +18,7 @@ from vsodpipe.curate.preview import write_preview
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.text import LIST_SUFFIXES
-from vsodpipe.manifest import build, hashing, saving, subset
+from vsodpipe.manifest import build, hashing, mask_encodings, saving, schema, subset
 from vsodpipe.manifest.layouts.read import read_layout
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.resolve import compact
@@ -50,6 +50,7 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
     for source in _build_manifests(options, root, reporter, failures):
         review.check_lists_not_overwritten(source, options)
         try:
+            source = _inherit_classes(source, options, reporter)
             written = save_source(source, options.out, root, reporter)
             if options.preview is not None:
                 written.append(options.out / f"{source.manifest.name}.jpg")
@@ -116,9 +117,27 @@ def _build_manifests(
                 f"--layout {options.layout}: expected one folder, got {len(names)} names."
             )
         folder = Path(options.names[0])
-        manifest = read_layout(folder, options.layout, reporter, root, options.masks_as)
+        manifest = read_layout(folder, options.layout, reporter, root, options.foreground)
         return [Source(manifest, folder, manifest.root, is_built=True)]
     return open_complete_manifests(options, names, root, reporter, failures)
+
+
+def _inherit_classes(source: Source, options: ManifestOptions, reporter: Reporter) -> Source:
+    """Return `source` with the `--class` of the manifest that it replaces."""
+    if options.foreground is not None:
+        return source
+    try:
+        earlier = schema.read_outline(options.out / f"{source.manifest.name}.json")
+    except DataError:  # no readable manifest yet
+        return source
+    encodings = {split.dataset: split.masks for split in earlier.datasets}
+
+    def choose_encoding(split: Split) -> dict[str, str | None]:
+        own = source.of(split)
+        encoding = None if own.store else encodings.get(split.dataset)
+        return {"masks": mask_encodings.inherit_classes(split, own.root, encoding, reporter)}
+
+    return replace(source, manifest=source.manifest.updated(choose_encoding))
 
 
 def _path_to_dataset_name(name: str, root: Path) -> str:

@@ -8,10 +8,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
+from vsodpipe.datasets.masks.mask_options import MaskReading
 
 
 @dataclass(frozen=True)
-class ManifestOptions:
+class ManifestOptions(MaskReading):
     """What goes into manifests, and where they are written."""
 
     names: Sequence[str] = ()
@@ -37,7 +38,6 @@ class ManifestOptions:
     """Folder that the paths in txt files are relative to."""
     layout: str | None = None
     """The published layout of a folder; by default it is detected."""
-    masks_as: str | None = None
     preview: int | None = None
     """Frames per dataset on a contact sheet."""
     out: Path = Path("manifests")
@@ -75,6 +75,8 @@ def build_command(options: ManifestOptions) -> list[object]:
     add_option("--root", options.start)
     add_option("--layout", options.layout)
     add_option("--masks-as", options.masks_as)
+    for value in options.classes:
+        add_option("--class", value)
     return [*words, *catalogue.data_option(catalogue.data_root(options.data))]
 
 

@@ -60,8 +60,8 @@ def decode_array(
     role = array.role
     if array.origin == "masks":  # the ground truth
         return mask_decoding.decode_mask(path, data, encoding).view(np.uint8)
-    if _is_numpy(path) and array.key in arrays.USUAL_MAPS:
-        return _decode_npy_to_8_bits(array, path, data)
+    if needs_scaling(array, path, data):
+        return _scale_to_8_bits(array, path, data)
     if role.channels == 3 and role.dtype == "uint8" and not _is_numpy(path):
         return images.decode_image(path, data)
     if array.channels > role.channels:  # stored in grey and repeated in a sample, as depth is
@@ -97,6 +97,21 @@ def read_size(path: Path) -> tuple[int, ...]:
     return images.image_size(path)
 
 
+def read_loadable_size(array: Array, path: Path) -> tuple[int, ...]:
+    """Return the (height, width) of a map's file. Raises DataError unless samples can have it."""
+    return read_array(choose_stored_array(array, [path]), path).shape[:2]
+
+
+def needs_scaling(array: Array, path: str | Path, data: bytes | None = None) -> bool:
+    """Return whether a file is a depth or thermal map of any range: NumPy or float TIFF."""
+    if array.key not in arrays.USUAL_MAPS:
+        return False
+    if not str(path).lower().endswith((".tif", ".tiff")):
+        return _is_numpy(path)
+    with images.stored(path, io.BytesIO(data or read_bytes(path))) as image:
+        return image.mode == "F"
+
+
 def _make_role_error(array: Array, path: str | Path, problem: str) -> DataError:
     remedy = "Save all its files alike"
     if array.is_own and array.role.name != "float":
@@ -106,13 +121,15 @@ def _make_role_error(array: Array, path: str | Path, problem: str) -> DataError:
     )
 
 
-def _decode_npy_to_8_bits(array: Array, path: str | Path, data: bytes) -> NDArray[np.uint8]:
-    """Return a depth or thermal map of NumPy with 8 bits, which is what the networks take.
+def _scale_to_8_bits(array: Array, path: str | Path, data: bytes) -> NDArray[np.uint8]:
+    """Return a depth or thermal map with 8 bits, which is what the networks take.
 
     All such files of a folder share one range. Pixels without a finite value are black.
     """
     values = decode_values(path, data)
     if values.dtype != np.uint8:
+        if "://" in str(path):
+            raise DataError(f"{path}: float {array.key} is scaled by folder. Download or pack it.")
         low, high = _find_value_range(Path(path))
         levels = (values.astype(np.float64) - low) * (255 / (high - low or 1))
         values = np.rint(np.nan_to_num(levels, posinf=0, neginf=0)).astype(np.uint8)
@@ -124,7 +141,7 @@ def _decode_npy_to_8_bits(array: Array, path: str | Path, data: bytes) -> NDArra
 
 
 def _find_value_range(file: Path) -> tuple[float, float]:
-    """Return the values that become black and white when a `.npy` file is scaled to 8 bits.
+    """Return the values that become black and white when a file is scaled to 8 bits.
 
     They are the extremes of its series: the files of its folder whose names differ only in digits.
     A series within 0..1 keeps the range 0..1.
@@ -141,7 +158,7 @@ def _find_value_range(file: Path) -> tuple[float, float]:
 def _measure_series(
     folder: Path, name: str, _mtime_ns: int
 ) -> tuple[float, float, dict[str, str | None]]:
-    """Read a series of `.npy` files, and return (minimum, maximum, file name -> stamp).
+    """Read a series of files, and return (minimum, maximum, file name -> stamp).
 
     Args:
         folder: The folder of the files.
@@ -169,10 +186,8 @@ def _strip_digits(name: str) -> str:
 
 def warn_of_lost_precision(array: Array, files: Iterable[Path]) -> None:
     """Warn of those `files` of a depth or thermal map that are scaled to 8 bits."""
-    if array.key not in arrays.USUAL_MAPS:
-        return
-    for file in filter(_is_numpy, files):
-        if decode_values(file, read_bytes(file)).dtype != np.uint8:
+    for file in files:
+        if needs_scaling(array, file) and decode_values(file, read_bytes(file)).dtype != np.uint8:
             low, high = _find_value_range(file)
             log.warning(
                 f"{array.key} has 8 bits, so each folder is scaled: in {file.parent}, {low:g} is "

@@ -15,6 +15,7 @@ from typing import Any
 from vsodpipe.datasets import catalogue, lookup_errors, user_maps
 from vsodpipe.datasets.catalogue import get_group_and_split
 from vsodpipe.datasets.discovery.nearby_masks import NearbyMasks
+from vsodpipe.datasets.masks.mask_options import Foreground
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.flows.foreign import adoption
 from vsodpipe.flows.records import record as flow_record
@@ -38,7 +39,7 @@ def build_manifests(
     reporter: Reporter,
     *,
     name: str | None = None,
-    masks_as: str | None = None,
+    masks_as: Foreground | None = None,
 ) -> dict[str, schema.Manifest]:
     """Return one manifest per group of datasets (DAVIS_train and DAVIS_test are `davis`).
 
@@ -51,7 +52,7 @@ def build_manifests(
         out: The folder that the manifests are for. Warns if one in it would lose datasets.
         reporter: Receives progress, notes and warnings.
         name: Put all datasets into one manifest of this name.
-        masks_as: How to read ambiguous masks, a value of `--masks-as`.
+        masks_as: The value of `--masks-as`, or the values of `--class`.
     """
     groups = select_datasets(names, root, reporter)
     if name is not None:
@@ -66,7 +67,7 @@ def build_manifests(
 
 
 def build_folder_manifest(
-    name: str, datasets: Sequence[str], root: Path, reporter: Reporter, masks_as: str | None
+    name: str, datasets: Sequence[str], root: Path, reporter: Reporter, masks_as: Foreground | None
 ) -> schema.Manifest:
     """Build one manifest called `name` from `datasets` in the data root, with an absolute root."""
     splits = tuple(
@@ -156,7 +157,7 @@ def _make_outside_root_error(name: str | Path, root: Path) -> UsageError:
 
 
 def build_folder_split(
-    dataset: catalogue.Dataset, root: Path, reporter: Reporter, masks_as: str | None = None
+    dataset: catalogue.Dataset, root: Path, reporter: Reporter, masks_as: Foreground | None = None
 ) -> schema.Split:
     """Build the manifest entry of a dataset folder in the data root `root`, with flow and cuts.
 

@@ -83,7 +83,7 @@ def _find_encoding_change(source: Source, split: Split) -> str | None:
 
     Only masks that have changed are read.
     """
-    if split.masks is None:
+    if split.masks is None or split.stated_encoding.classes:  # chosen values are not detected
         return None
     fingerprints = fingerprint_videos(source, split, ("gt",))
     # `video.contents` has the hashes from when the manifest was written.

@@ -12,18 +12,20 @@ import numpy as np
 
 from vsodpipe.datasets.card import Card
 from vsodpipe.datasets.importing.import_record import is_imported
-from vsodpipe.datasets.masks import cut_outs, mask_survey
+from vsodpipe.datasets.masks import class_values, cut_outs, mask_survey
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
+from vsodpipe.datasets.masks.mask_options import Foreground
 from vsodpipe.errors import DataError
 from vsodpipe.io import images
 from vsodpipe.io.text import LIST_SUFFIXES
 from vsodpipe.manifest.schema import Frame, Source, Split, Video, full_path
+from vsodpipe.runtime.progress import Reporter
 
 
 def choose_encoding(
     videos: Sequence[Video],
     root: str | Path,
-    choice: str | None,
+    choice: Foreground | None,
     card: Card | None = None,
     *,
     imported: bool = False,
@@ -33,7 +35,7 @@ def choose_encoding(
     Args:
         videos: The videos of one dataset.
         root: The folder or URL that the paths of the frames are relative to.
-        choice: The value of `--masks-as`, if given.
+        choice: The value of `--masks-as` or the values of `--class`, if given.
         card: The dataset's card, if any.
         imported: Whether `vsodpipe import` wrote the masks, which are then white on black.
 
@@ -45,6 +47,8 @@ def choose_encoding(
     has_soft_masks = card is not None and any(layout.mask == "soft" for layout in card.layouts)
     masks = list_masks(videos, str(root))
     frames = [full_path(str(root), frame.img) for frame in annotated_frames]
+    if isinstance(choice, tuple):
+        class_values.require_values(choice, masks)
     survey = mask_survey.survey_masks(
         masks,
         choice=choice,
@@ -62,6 +66,16 @@ def choose_encoding(
                 "with their frames and saves them as PNG: vsodpipe import --own NAME FOLDER"
             )
     return str(survey.encoding)
+
+
+def inherit_classes(split: Split, root: str, earlier: str | None, reporter: Reporter) -> str | None:
+    """Return `split.masks` with the `--class` of the `earlier` encoding of a manifest or store."""
+    classes = class_values.list_classes(earlier)
+    if not classes or split.masks is None or split.stated_encoding.classes:
+        return split.masks
+    option = class_values.format_option(classes)
+    reporter.say(f"note: {split.dataset} keeps {option}; --class or --masks-as chooses anew")
+    return choose_encoding(split.videos, root, classes)
 
 
 def find_encoding(split: Split, root: str) -> MaskEncoding:

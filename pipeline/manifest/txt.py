@@ -13,6 +13,7 @@ from vsodpipe.datasets import card
 from vsodpipe.datasets.catalogue import VideoFiles, get_group_and_split
 from vsodpipe.datasets.lists.flow_locations import attach_computed_flow
 from vsodpipe.datasets.lists.videos import FrameList, VideoRows, read_list
+from vsodpipe.datasets.masks.mask_options import Foreground
 from vsodpipe.errors import DataError, use_slashes
 from vsodpipe.flows.compute.video_plan import hash_all_sources
 from vsodpipe.flows.foreign import adoption, vector_files
@@ -30,7 +31,11 @@ UNKNOWN_METADATA = {"engine": {"engine": "unknown"}, "fingerprint": "published-t
 
 
 def read_txt_manifest(
-    file: Path, root: Path | None, data: Path | None, masks_as: str | None, reporter: Reporter
+    file: Path,
+    root: Path | None,
+    data: Path | None,
+    masks_as: Foreground | None,
+    reporter: Reporter,
 ) -> Manifest:
     """Build the manifest of a txt list. Its root is the common folder of all listed files.
 
@@ -38,7 +43,7 @@ def read_txt_manifest(
         file: The list.
         root: The folder that relative paths in the list start from (`--root`), if given.
         data: The data root.
-        masks_as: How to read ambiguous masks, a value of `--masks-as`.
+        masks_as: The value of `--masks-as`, or the values of `--class`.
         reporter: Receives progress, notes and warnings.
 
     Raises DataError for invalid rows and missing files.

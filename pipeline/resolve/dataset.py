@@ -19,7 +19,7 @@ from typing import Any, Self
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.arrays import Array
+from vsodpipe.arrays import Array, get_file_array
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets.masks import mask_decoding, mask_survey, mask_values, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding, Pixels
@@ -216,9 +216,15 @@ class Dataset:
         relative = self._require_file(frame, kind)
         if self.is_stored:
             image = self.read_stored(relative)
-            return image if image.ndim == 3 else np.dstack([image] * 3)
-        path = self.locate_file(relative)
-        return self._check_size(images.decode_image(path, read_bytes(path), luma), relative, size)
+        else:
+            path = self.locate_file(relative)
+            data = read_bytes(path)
+            if array_files.needs_scaling(get_file_array(kind), path, data):
+                image = array_files.decode_array(get_file_array(kind), path, data)
+            else:
+                image = images.decode_image(path, data, luma)
+        self._check_size(image, relative, size)
+        return image if image.ndim == 3 else np.dstack([image] * 3)
 
     def read_mask(self, frame: Frame, *, size: Size | None = None) -> NDArray[np.bool_]:
         """Return the foreground of the ground truth, (H, W)."""

@@ -22,6 +22,7 @@ from vsodpipe.datasets import card, catalogue, lookup_errors
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.importing import repair
 from vsodpipe.datasets.masks import mask_survey
+from vsodpipe.datasets.masks.mask_options import Foreground
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, shell
 from vsodpipe.io import images
@@ -50,7 +51,7 @@ def open_source(
     *,
     data: Path | None = None,
     start: Path | None = None,
-    masks_as: str | None = None,
+    masks_as: Foreground | None = None,
 ) -> Source:
     """Read the manifest file `name`, or build a manifest in memory for the data of that name.
 
@@ -59,7 +60,7 @@ def open_source(
         reporter: Receives progress and notes; by default nothing is printed.
         data: The data root; by default the configured one.
         start: The folder that relative paths in a txt list start from.
-        masks_as: Overrides how masks are read, as `--masks-as`.
+        masks_as: Overrides how masks are read, as `--masks-as` or `--class`.
 
     Raises DataError or UsageError for anything else, such as video files.
     """
@@ -104,13 +105,15 @@ def open_source(
     return _override_encoding(load_manifest(path), masks_as)
 
 
-def _override_encoding(source: Source, choice: str | None) -> Source:
-    """Return `source` with the encoding that `--masks-as CHOICE` gives; unchanged for None."""
+def _override_encoding(source: Source, choice: Foreground | None) -> Source:
+    """Return `source` with the encoding that the user has chosen; unchanged for None."""
 
     def choose_encoding(split: Split) -> dict[str, str | None]:
         dataset = Dataset(source, split)
         if not (dataset.is_stored and split.has_any("gt")):
             return {"masks": mask_encodings.choose_encoding(split.videos, dataset.root, choice)}
+        if isinstance(choice, tuple):
+            raise _make_binary_masks_error(dataset.location, choice)
         frames = {dataset.locate_file(f.gt): f for v in split.videos for f in v.frames if f.gt}
         survey = mask_survey.survey_masks(
             [*frames], choice=choice, read_stats=lambda file: dataset.summarise_mask(frames[file])
@@ -245,7 +248,7 @@ def abbreviate(name: str) -> str:
 
 
 def open_groups(
-    names: Sequence[str], root: Path, reporter: Reporter, masks_as: str | None = None
+    names: Sequence[str], root: Path, reporter: Reporter, masks_as: Foreground | None = None
 ) -> dict[str, Source]:
     """Return a manifest for each group of the named datasets, such as davis; by default for all.
 
@@ -264,7 +267,7 @@ def _open_group(
     root_stores: Mapping[str, Store],
     root: Path,
     reporter: Reporter,
-    masks_as: str | None,
+    masks_as: Foreground | None,
 ) -> Source:
     """Build one manifest of a group's `datasets`, which are folders or among `root_stores`."""
     parts = []
@@ -288,14 +291,19 @@ def _open_group(
     )
 
 
-def _describe_store(store: Store, root: Path, masks_as: str | None) -> Source:
-    """Build the manifest of a store. Raises UsageError if `--masks-as` is given."""
+def _describe_store(store: Store, root: Path, masks_as: Foreground | None) -> Source:
+    """Build the manifest of a store. Raises UsageError if a foreground is chosen."""
     if masks_as is not None:
-        raise UsageError(
-            f"--masks-as: the masks in {store.url} were made binary when it was packed. Remove the "
-            "option, or pack it again with it."
-        )
+        raise _make_binary_masks_error(store.url, masks_as)
     return stores.describe_store(store, root)
+
+
+def _make_binary_masks_error(url: str, choice: Foreground) -> UsageError:
+    option = "--masks-as" if isinstance(choice, str) else "--class"
+    return UsageError(
+        f"{option}: the masks in {url} were made binary when it was packed. Remove the option, or "
+        "pack it again with it."
+    )
 
 
 def _name_for_commands(source: Source, name: str, root: Path) -> Path | str:

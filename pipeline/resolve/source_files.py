@@ -8,6 +8,7 @@ computed on the way.
 
 from collections.abc import Container, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
 
@@ -60,6 +61,9 @@ def read_inputs(store: Store, dataset: Dataset) -> InputHashes:
         packed_hashes |= {
             key: _read_recorded_hashes(store).get(key, "") for key in (MASK_READING, FLOW_KIND)
         }
+    elif chosen_encoding := store_inputs.read_chosen_encoding(store.attributes):
+        packed_hashes[MASK_READING] = chosen_encoding
+        current_hashes[MASK_READING] = str(replace(mask_encoding, void=None))
     elif split.masks is not None and catalogue.is_dataset(Path(dataset.root, store.dataset)):
         # For a decoded store, assume the encoding that is detected in the dataset's folder.
         with suppress(DataError, UsageError):  # a broken video need not be part of `split`

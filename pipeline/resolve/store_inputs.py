@@ -8,6 +8,7 @@ of flow vectors, which manifests do not list.
 import hashlib
 import os
 from collections.abc import Container, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from pathlib import Path
@@ -20,7 +21,8 @@ from vsodpipe.arrays import SOFT_MASKS, get_array
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.lists.rows import Row as ListRow
 from vsodpipe.datasets.lists.videos import group_rows
-from vsodpipe.errors import DataError
+from vsodpipe.datasets.masks import class_values
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.files import STEPS, read_flo, read_kitti
 from vsodpipe.flows.flow_options import FLOW_FORMATS, get_display_name
 from vsodpipe.flows.output import raw as flow_raw
@@ -45,6 +47,18 @@ def get_input_kind(name: str) -> str:
     """Return the KIND in the input key `VIDEO/KIND` for the array `name`."""
     array = get_array(name)
     return array.title if array.is_vectors else array.kind
+
+
+def read_chosen_encoding(attributes: Mapping[str, Any]) -> str | None:
+    """Return the mask encoding of a store, if it was packed with values of `--class`."""
+    with suppress(LookupError, TypeError, ValueError, UsageError):  # no such record, or names
+        record = attributes["packed_from"]
+        if MASK_READING in record["inputs"]:
+            classes = class_values.list_classes(record["inputs"][MASK_READING])
+        else:
+            classes = record["made"]["mask_choices"][-1]["classes"]
+        return str(class_values.parse_classes(classes))
+    return None
 
 
 def hash_stored_frames(store: Store, array: str, rows: NDArray[np.int64]) -> str:

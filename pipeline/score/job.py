@@ -6,9 +6,11 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
+from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.datasets.naming.folders import find_run_folder
 from vsodpipe.errors import UsageError, shell
 from vsodpipe.resolve.names import open_source
+from vsodpipe.runtime.option_fields import name_flag
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import (
@@ -37,6 +39,7 @@ _ONLY_FOR_MAPS = (
     "frames",
     "resize",
     "masks_as",
+    "classes",
     "curves",
     "attributes",
     "compare",
@@ -46,7 +49,7 @@ _ONLY_FOR_MAPS = (
 
 
 @dataclass(frozen=True, kw_only=True)
-class ScoreOptions(EvalOptions):
+class ScoreOptions(EvalOptions, MaskReading):
     """Which saliency maps to evaluate, how, and what to add."""
 
     folders: Sequence[Path]
@@ -54,8 +57,6 @@ class ScoreOptions(EvalOptions):
     manifest: Sequence[str] = ()
     truth: Path | None = None
     """Folder of ground-truth flow; `folders` then hold flow, not maps."""
-    masks_as: str | None = None
-    """What counts as foreground in the masks; by default it is detected."""
     metric: Sequence[str] = ()
     """The metrics to show and compare; by default those of the protocol."""
     form: str = "table"
@@ -92,7 +93,8 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
         attributes.read_attributes(options.attributes) if options.attributes else None
     )
     sources = [
-        open_source(manifest, reporter, masks_as=options.masks_as) for manifest in options.manifest
+        open_source(manifest, reporter, masks_as=options.foreground)
+        for manifest in options.manifest
     ]
     folders = match_maps.find_folders(options.folders, sources, reporter)
     if options.compare and len({folder.dataset.name for folder in folders}) == len(folders):
@@ -131,7 +133,7 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
     return Outcome(
         result,
         tuple(summary),
-        "" if options.masks_as else report,  # which would read the masks in another way
+        "" if options.foreground else report,  # which would read the masks in another way
         shown=_format_result(result, options.form, metrics, table),
     )
 
@@ -139,7 +141,7 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
 def _run_on_flow(options: ScoreOptions, truth: Path, reporter: Reporter) -> Outcome:
     for name in _ONLY_FOR_MAPS:
         if getattr(options, name):
-            option = f"--{name.replace('_', '-')}"
+            option = name_flag(name)
             raise UsageError(f"{option} is for saliency maps, and --truth for flow. Remove one.")
     metrics = flow_tables.choose_metrics(options.metric)
     result = flow.evaluate_flow(

@@ -7,6 +7,7 @@ from typing import Any
 
 import numpy as np
 
+from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.errors import DataError, UsageError, check_suffix, counted, unknown
 from vsodpipe.io import images
 from vsodpipe.manifest import freshness
@@ -25,7 +26,7 @@ MAX_PREVIEW_ROWS = 20
 
 
 @dataclass(frozen=True)
-class StatsOptions:
+class StatsOptions(MaskReading):
     """What to measure, and how to show it."""
 
     names: Sequence[str]
@@ -34,7 +35,6 @@ class StatsOptions:
     reverse: bool = False
     csv: Path | None = None
     preview: Path | None = None
-    masks_as: str | None = None
     cluster: str | None = None
     data: Path | None = None
     force: bool = False
@@ -47,7 +47,7 @@ def run(options: StatsOptions, reporter: Reporter) -> Outcome:
     """
     _check_options(options)
     source = open_source(
-        list(options.names), reporter, data=options.data, masks_as=options.masks_as
+        list(options.names), reporter, data=options.data, masks_as=options.foreground
     )
     freshness.check_up_to_date(source)
     table = compute_table(source, reporter, cluster=options.cluster, force=options.force)

@@ -33,7 +33,7 @@ FRAME_CASES = {
 """Option -> a value, and the frames that it keeps of a video with 20 frames at 10 frames/s."""
 MASK_CASES = {
     "masks": "other/{video}/{frame}.png",
-    "classes": ("cat",),
+    "classes": ("0",),
     "masks_as": "black",
     "unlabelled": "empty",
 }
@@ -127,11 +127,11 @@ def test_a_mask_option_changes_the_record_and_flags_of_an_import(name):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", [name for name in MASK_FIELDS if name != "classes"])
+@pytest.mark.parametrize("name", MASK_FIELDS)
 def test_a_mask_option_changes_the_key_and_masks_of_a_store_and_is_inherited(clip, name):
     pack(masks="first/{video}/{frame}.png")
     (before,) = load_videos("clip.zarr")
-    pack(**{name: MASK_CASES[name]})
+    pack(**{"class_" if name == "classes" else name: MASK_CASES[name]})
     (after,) = load_videos("clip.zarr")
     assert after.labels.stamp != before.labels.stamp
     assert after.labels.content != before.labels.content

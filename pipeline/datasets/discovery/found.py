@@ -7,7 +7,7 @@ such as VIDEO/RGB with VIDEO/GT.
 
 import os
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -40,6 +40,8 @@ class FileSet:
     """For masks that were converted from labels: each mask -> the file of its labels."""
     omits_empty: bool = False
     """Whether the label format cannot tell a frame without objects from an unlabelled frame."""
+    has_class_names: bool = False
+    """Whether the labels name their classes, so that their conversion has applied `--class`."""
 
     def list_files(self) -> list[str]:
         """Return the path or URL of each file."""
@@ -159,3 +161,14 @@ def make_absolute(frame: FrameFiles) -> FrameFiles:
     """Return a frame without flow and with absolute paths, for workers in another directory."""
     files = {kind: file.absolute() for kind, file in frame.files().items() if kind != "flow"}
     return FrameFiles.from_files(frame.name, files)
+
+
+def list_masks_with_values(videos: Iterable[FoundVideo]) -> list[str]:
+    """Return the masks of `videos` in which `--class` selects pixel values."""
+    files: list[str] = []
+    for video in videos:
+        if video.masks is None:
+            files += (str(frame.gt) for frame in video.frames if frame.gt)
+        elif not video.masks.has_class_names:
+            files += video.masks.list_files()
+    return files

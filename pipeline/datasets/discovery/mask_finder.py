@@ -15,6 +15,7 @@ from vsodpipe.datasets.discovery.footage import Footage
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest, MaskSource
 from vsodpipe.datasets.discovery.nearby_masks import NearbyMasks
+from vsodpipe.datasets.masks.mask_options import are_values
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import shorten_location
 from vsodpipe.redaction import redact
@@ -86,8 +87,9 @@ class MaskFinder:
         The first access also fills `_siblings`, and adds to `_unused_sources`.
         """
         sources_of = {}
+        needs_names = self._request.classes and not are_values(self._request.classes)
         for video in self._footage.videos:
-            if "://" in video.url or (video.has_masks and not self._request.classes):
+            if "://" in video.url or (video.has_masks and not needs_names):
                 continue
             sources = self._nearby.list_sources(video.path, is_file=not video.frames)
             if sibling := self._nearby.find_sibling(video.locate_outer_path()):

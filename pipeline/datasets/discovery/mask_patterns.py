@@ -61,6 +61,7 @@ def find_masks(
                 is_named=True,
                 origins=origins,
                 omits_empty=review.omits_empty,
+                has_class_names=bool(review.seen_classes),
             )
     if pattern.has("frame"):
         review.report(str(pattern), reporter)

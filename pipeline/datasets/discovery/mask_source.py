@@ -235,6 +235,7 @@ class MaskSource:
             is_named=self._request.source is not None,
             origins={file: self._origins[os.path.normpath(file)] for file in converted_masks},
             omits_empty=self._review.omits_empty,
+            has_class_names=bool(self._review.seen_classes),
         )
 
 

@@ -146,12 +146,16 @@ def import_maps(target: Path, frames: Sequence[ImportFrame], force: bool) -> Non
 
 
 def _link_files(array: arrays.Array, target: Path, files: Mapping[str, Path], force: bool) -> None:
-    """Fill an array's folder with links, given new name -> file. NumPy files are converted."""
+    """Fill an array's folder with links, given new name -> file.
+
+    NumPy files and float depth are converted.
+    """
     if force or not has_exact_files(target / array.folder, files):
         with replace_atomically(target / array.folder) as draft:
             draft.mkdir()
             for name, file in files.items():
-                if file.suffix.lower() != array_files.NUMPY_SUFFIX:
+                is_numpy = file.suffix.lower() == array_files.NUMPY_SUFFIX
+                if not (is_numpy or array_files.needs_scaling(array, file)):
                     link_or_copy(file, draft / name, relative=True)
                     continue
                 suffix, data = array_files.encode_array(array, array_files.read_array(array, file))

@@ -11,7 +11,7 @@ from vsodpipe.io import images
 
 @dataclass(frozen=True, kw_only=True)
 class ImportSettings(FrameSelection, MaskOptions):
-    """How to import a dataset. A benchmark takes only `stride`, `masks_as` and `force`.
+    """How to import a dataset. A benchmark takes only `stride`, `foreground` and `force`.
 
     The stride is the distance between frame numbers, and by default that of the card.
     """
@@ -29,7 +29,7 @@ class ImportSettings(FrameSelection, MaskOptions):
         self.require_stride()
         # The command line gives a path and a list, which are compared with recorded values.
         object.__setattr__(self, "masks", None if self.masks is None else str(self.masks))
-        object.__setattr__(self, "classes", tuple(self.classes or ()))
+        object.__setattr__(self, "classes", tuple(map(str, self.classes or ())))
 
 
 @dataclass(frozen=True, slots=True)

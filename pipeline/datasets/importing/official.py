@@ -22,7 +22,7 @@ from vsodpipe.datasets.importing.import_types import (
 )
 from vsodpipe.datasets.importing.locate import SplitFiles
 from vsodpipe.datasets.importing.official_frames import STILLS_KEY, FramesByVideo, collect_split
-from vsodpipe.datasets.masks import mask_survey, objects
+from vsodpipe.datasets.masks import class_values, mask_survey, objects
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.datasets.naming import file_tree
 from vsodpipe.errors import DataError, UsageError, few, shell, unknown
@@ -110,7 +110,8 @@ def _import_splits(
         videos, map_notes = _resolve_map_kinds(videos)
         written = tuple(video for video in videos if video != STILLS_KEY)
         added = tuple(video for video in written if not (folder / video).exists())
-        _write_split(videos, downloads[name].layout.mask, folder, reporter, settings)
+        split_settings = _inherit_classes(settings, folder, reporter)
+        _write_split(videos, downloads[name].layout.mask, folder, reporter, split_settings)
         if card.kind == "video":
             masks = (
                 mask
@@ -118,7 +119,7 @@ def _import_splits(
                 for frame in video_frames
                 for mask in frame.masks
             )
-            call = import_record.ImportCall.from_settings([str(source)], settings)
+            call = import_record.ImportCall.from_settings([str(source)], split_settings)
             import_record.write_record(folder, card.key, call, stride, masks)
         video_count = len(videos) if card.kind == "video" else 0
         frame_count = sum(map(len, videos.values()))
@@ -205,10 +206,22 @@ def _resolve_map_kinds(videos: FramesByVideo) -> tuple[FramesByVideo, tuple[str,
     return renamed, tuple(notes)
 
 
+def _inherit_classes(settings: ImportSettings, folder: Path, reporter: Reporter) -> ImportSettings:
+    """Return `settings` with the `--class` of the last import into `folder`."""
+    classes = next((call.classes for call in import_record.read_calls(folder)), ())
+    if settings.force or settings.foreground or not classes:
+        return settings
+    reporter.say(f"note: {folder} keeps {class_values.format_option(classes)}; --force starts anew")
+    return replace(settings, classes=classes)
+
+
 def _write_split(
     videos: FramesByVideo, rule: str, folder: Path, reporter: Reporter, settings: ImportSettings
 ) -> None:
     """Write the videos of a split to `folder`; their masks follow a `rule` of `mask_rules`."""
+    if settings.classes:
+        all_masks = [mask for frames in videos.values() for f in frames for mask in f.masks]
+        class_values.require_values(settings.classes, all_masks)
     surveys = []
     overlapping = []
     are_stills = STILLS_KEY in videos
@@ -221,10 +234,10 @@ def _write_split(
         for video, frames in videos.items():
             masks = [mask for frame in frames for mask in frame.masks]
             encoding: mask_rules.Rule = rule
-            if rule in ("objects", "soft"):  # these rules detect the encoding from sampled masks
+            if settings.classes or rule in ("objects", "soft"):  # these need a sample of masks
                 survey = mask_survey.survey_masks(
                     masks,
-                    choice=settings.masks_as,
+                    choice=settings.foreground,
                     expected=WHITE_ON_BLACK if rule == "soft" else None,
                     official=True,
                     sample_size=sample_size,

@@ -16,6 +16,7 @@ from vsodpipe.datasets import catalogue, video_layouts
 from vsodpipe.datasets.importing import import_record, source_record
 from vsodpipe.datasets.importing.import_record import ImportCall
 from vsodpipe.datasets.importing.import_types import ImportSettings
+from vsodpipe.datasets.masks.mask_options import are_values
 from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.removal import Removal
 from vsodpipe.errors import UsageError, few, shell
@@ -51,6 +52,11 @@ def inherit_settings(
         for name, value in mask_call.mask_arguments.items()
         if name != "masks" and name not in settings.mask_arguments
     }
+    # Chosen values and `--masks-as` replace each other.
+    if are_values(settings.classes):
+        reading_options.pop("masks_as", None)
+    if settings.masks_as and are_values(mask_call.classes):
+        reading_options.pop("classes", None)
     stride = import_record.read_stride(folder) if settings.stride is None else None
 
     # Collect only the inherited options, so that the note can show them as arguments.

@@ -18,7 +18,7 @@ from vsodpipe import arrays, record_files
 from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets import user_maps, video_layouts
 from vsodpipe.datasets.discovery import search
-from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.discovery.found import FoundVideo, list_masks_with_values
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
 from vsodpipe.datasets.importing import data_folder, import_record, update
@@ -30,7 +30,7 @@ from vsodpipe.datasets.importing.import_types import (
     ImportSettings,
 )
 from vsodpipe.datasets.importing.video_importer import VideoImporter
-from vsodpipe.datasets.masks import mask_survey
+from vsodpipe.datasets.masks import class_values, mask_survey
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import UsageError, few, shell
 from vsodpipe.io import archive
@@ -53,7 +53,7 @@ def import_own(
     `discovery` finds the videos at `sources` with their masks and maps; archives are unpacked below
     the data root. Frames and maps are linked; video files are decoded to JPEG (quality 95, full
     chroma), numbered from 0. Masks are written as white on black. Their encoding is detected for
-    each video (`mask_survey`), or given by `settings.masks_as`.
+    each video (`mask_survey`), or given by `settings.foreground`.
 
     Existing videos are kept, except those of `settings.remove`; if one has other frames, this is an
     error unless `settings.force`. Returns the dataset as it then is. Raises UsageError for invalid
@@ -94,6 +94,11 @@ def _add_videos(
         videos = [video for video in discovery.find_masks(request) if video.name not in removed]
         _check_mask_options(videos, settings)
 
+        if settings.classes:
+            calls = import_record.read_calls(dataset_dir)
+            is_update = any(call.classes == settings.classes for call in calls)
+            warn = reporter.warn if is_update else None
+            class_values.require_values(settings.classes, list_masks_with_values(videos), warn=warn)
         labeller = FrameLabeller(
             _open_map_folders(maps, dataset_dir, discovery), settings.unlabelled
         )

@@ -12,7 +12,7 @@ from functools import partial
 from itertools import chain, islice
 from pathlib import Path
 
-from vsodpipe import record_files
+from vsodpipe import arrays, record_files
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets.discovery.found import FoundVideo
@@ -64,11 +64,15 @@ class VideoImporter:
         if self.overlapping:
             self.reporter.warn(f"{dataset}: {objects.describe_overlap(self.overlapping)}")
 
-    def _detect_mask_encoding(self, frames: Sequence[ImportFrame]) -> MaskEncoding:
+    def _detect_mask_encoding(
+        self, video: FoundVideo, frames: Sequence[ImportFrame]
+    ) -> MaskEncoding:
         """Return how the masks of a video are encoded, and add the findings to `surveys`."""
         masks = [mask for frame in frames for mask in frame.masks]
         files = [frame.img for frame in frames for _ in frame.masks]
-        survey = mask_survey.survey_masks(masks, choice=self.settings.masks_as, image_files=files)
+        has_values = masks and not (video.masks and video.masks.has_class_names)
+        choice = self.settings.foreground if has_values else self.settings.masks_as
+        survey = mask_survey.survey_masks(masks, choice=choice, image_files=files)
         if masks:
             self.surveys.append(survey)
         return survey.encoding
@@ -77,7 +81,7 @@ class VideoImporter:
         self, video: FoundVideo, frames: Sequence[ImportFrame], target: Path
     ) -> None:
         """Import a folder of frames."""
-        encoding = self._detect_mask_encoding(frames)
+        encoding = self._detect_mask_encoding(video, frames)
         _check_sizes(video.name, frames)
         rgb_dir = target / "RGB"
         force = self.settings.force
@@ -143,18 +147,18 @@ class VideoImporter:
                 video, length, folders.index_frames(draft or rgb_dir)
             )
             record.made.update(frames=len(frames), length=length)
-            self._import_masks_and_maps(video.name, frames, target)
+            self._import_masks_and_maps(video, frames, target)
 
     def _import_masks_and_maps(
-        self, name: str, frames: Sequence[ImportFrame], target: Path
+        self, video: FoundVideo, frames: Sequence[ImportFrame], target: Path
     ) -> None:
         """Check the sizes of a video's decoded `frames`, and write their masks and maps."""
         force = self.settings.force
-        encoding = self._detect_mask_encoding(frames)
-        _check_sizes(name, frames)
+        encoding = self._detect_mask_encoding(video, frames)
+        _check_sizes(video.name, frames)
         has_overlap = mask_writer.import_masks(encoding, target, frames, force, self.reporter.say)
         if has_overlap:
-            self.overlapping.append(name)
+            self.overlapping.append(video.name)
         data_folder.import_maps(target, frames, force)
 
 
@@ -185,8 +189,8 @@ def _locate_linked_folder(link: Path) -> str:
 
 
 def _check_sizes(video: str, frames: Sequence[ImportFrame]) -> None:
-    """Raise DataError if frames, masks or maps have different sizes."""
-    size = images.image_size(frames[0].img)
+    """Raise DataError if frames, masks or maps have different sizes, or cannot be loaded."""
+    size = images.read_image(frames[0].img).shape[:2]
     like = f"like the first frame of {video}"
     card_file = f"{dataset_cards.PRIVATE_FOLDER}/NAME.toml"
     remedy = f"Resize it. Your own still images need a card: {card_file} in the data root."
@@ -195,8 +199,8 @@ def _check_sizes(video: str, frames: Sequence[ImportFrame]) -> None:
         images.check_size(frame.img, frame_size, size, like, remedy)
         if mismatch := frame.describe_size_mismatch():
             raise DataError(f"{mismatch}. Resize one of them.")
-        for file in frame.maps.values():
-            actual = array_files.read_size(file)
+        for kind, file in frame.maps.items():
+            actual = array_files.read_loadable_size(arrays.get_file_array(kind), file)
             images.check_size(file, actual, size, "like its frame", "Resize it.")
 
 

@@ -8,6 +8,8 @@ A histogram's `codes` are the distinct values in ascending order. `pixels` count
 everywhere, and `interior` among equal neighbours: objects fill areas, while soft edges are thin
 lines. Void pixels are unlabelled. A centre is a colour that fills areas, around which compression
 scatters similar colours.
+
+A new convention of values gets no rule here: users name their values with `--class`.
 """
 
 from collections.abc import Sequence
@@ -192,18 +194,24 @@ def _detect_id_encoding(
     merged = merge_histograms(histograms)
     background = find_background(histograms, int(merged.codes[0]), choice)
     ids = set(merged.codes.tolist()) - {background}
-    void = None
-    if choice != "objects":
-        # Three conventions mark void: white beside small IDs, PASCAL VOC's grey, and MOTS's ID.
-        white = 2**16 - 1 if 2**16 - 1 in ids else 255
-        if ids - {white} and max(ids - {white}) <= MAX_OBJECT_ID:
-            void = white
-        elif ids - {VOID_GREY} and ids - {VOID_GREY} <= VOC_GREYS:
-            void = VOID_GREY
-        elif ids - {MOTS_VOID} and all(n in MOTS_IDS for n in ids - {MOTS_VOID}):
-            void = MOTS_VOID
+    void = None if choice == "objects" else find_void(ids)
     encoding = MaskEncoding(by, background, None, void if void != background else None)
     return encoding, len(ids - {void})
+
+
+def find_void(ids: set[int]) -> int | None:
+    """Return the number that marks void pixels, given the numbers besides the background.
+
+    Three conventions mark void: white beside small IDs, PASCAL VOC's grey, and MOTS's ID.
+    """
+    white = 2**16 - 1 if 2**16 - 1 in ids else 255
+    if ids - {white} and max(ids - {white}) <= MAX_OBJECT_ID:
+        return white
+    if ids - {VOID_GREY} and ids - {VOID_GREY} <= VOC_GREYS:
+        return VOID_GREY
+    if ids - {MOTS_VOID} and all(n in MOTS_IDS for n in ids - {MOTS_VOID}):
+        return MOTS_VOID
+    return None
 
 
 def _detect_colour_encoding(

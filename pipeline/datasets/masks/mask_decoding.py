@@ -39,7 +39,11 @@ _ENCODING_TEXT = re.compile(
 """Matches an encoding in a manifest, such as `grey background=0 void=255`."""
 
 
-Kind = Literal["grey", "alpha", "colour"]
+_CLASSES_TEXT = re.compile(r"(number|colour) classes=(\w{1,6}(?:,\w{1,6})*)(?: void=(\w{1,6}))?")
+"""Matches an encoding that `--class` has chosen, such as `number classes=24,26`."""
+
+Kind = Literal["grey", "alpha", "colour", "number"]
+"""`number` is the index in a palette of colours, and the grey level in any other file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +63,8 @@ class MaskEncoding:
     """Value of pixels to ignore, which count as background here."""
     has_varying_palettes: bool = False
     """Whether a colour's palette index differs between files, and so cannot be an object ID."""
+    classes: tuple[int, ...] = ()
+    """If there are any, exactly these values are foreground, and `background` does not apply."""
 
     def __str__(self) -> str:
         """Return the text used in manifests."""
@@ -67,6 +73,8 @@ class MaskEncoding:
         words = [
             f"{key}={form.format(value)}" for key, value in values.items() if value is not None
         ]
+        if self.classes:
+            words[0] = f"classes={','.join(map(form.format, self.classes))}"
         if self.has_varying_palettes:
             words.append("palettes=vary")
         return " ".join([self.by, *words])
@@ -74,6 +82,11 @@ class MaskEncoding:
     @classmethod
     def parse(cls, text: str) -> MaskEncoding:
         """Parse the output of `str`. Raises ValueError for any other text."""
+        if match := _CLASSES_TEXT.fullmatch(text):
+            base = 16 if match[1] == "colour" else 10
+            classes = tuple(int(value, base) for value in match[2].split(","))
+            void = int(match[3], base) if match[3] else None
+            return cls(cast(Kind, match[1]), void=void, classes=classes)
         match = _ENCODING_TEXT.fullmatch(text)
         if match is None:
             raise ValueError("expected a mask encoding, such as: grey background=0 void=255")
@@ -110,6 +123,10 @@ class Pixels:
     def is_rgb(self) -> bool:
         """Whether the values are colours."""
         return self.values.ndim == (3 if self.index is None else 2)
+
+    @property
+    def has_colour_palette(self) -> bool:
+        return self.index is not None and self.is_rgb and bool(np.ptp(self.values, axis=1).any())
 
 
 def read_mask(path: str | Path, encoding: MaskEncoding) -> NDArray[np.bool_]:
@@ -190,7 +207,7 @@ def pixels_to_levels(decoded: Pixels, encoding: MaskEncoding) -> NDArray[np.uint
 def extract_values(decoded: Pixels, by: str) -> NDArray[Any]:
     """Return one number for each pixel, or for each palette entry of a palette image.
 
-    `by` chooses the number: `grey`, `alpha` (255 without transparency), or `colour` as 0xRRGGBB.
+    `by` is a `Kind`. Alpha is 255 without transparency, and colours are 0xRRGGBB.
     """
     colours = decoded.values
     if by == "colour":
@@ -204,6 +221,8 @@ def extract_values(decoded: Pixels, by: str) -> NDArray[Any]:
         return np.full(colours.shape[:-1] if decoded.is_rgb else colours.shape, 255, np.uint8)
     if not decoded.is_rgb:
         return colours
+    if by == "number" and decoded.has_colour_palette:
+        return np.arange(len(colours), dtype=np.uint8)
     flat = colours.reshape(1, -1, 3)
     return np.array(Image.fromarray(flat).convert("L")).reshape(colours.shape[:-1])
 
@@ -216,6 +235,8 @@ def colours_to_grey(colours: NDArray[Any]) -> NDArray[np.uint8]:
 
 def values_to_levels(values: NDArray[Any], encoding: MaskEncoding) -> NDArray[np.uint8]:
     """Convert values to levels: 0 for background, 255 for foreground, others in between."""
+    if encoding.classes:
+        return np.isin(values, encoding.classes) * np.uint8(255)
     if encoding.by == "colour":
         return _classify_colours(values, encoding)
     return _rescale_levels(values, encoding)

@@ -1,4 +1,4 @@
-"""Where `import` and `pack` find masks, and how they read them.
+"""Where `import` and `pack` find masks, and how all commands read them.
 
 A new option is a field here, a parameter in `cli/`, and a row in `MASK_CASES` of
 `tests/pack/test_settings.py`. The record of an import, what a repeated import inherits, proposed
@@ -6,34 +6,60 @@ commands and the cache key of a store's masks follow from the fields. For the up
 inherit the option, `provenance/records/mask_choices.py` has to keep it, which that test checks.
 """
 
+import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from vsodpipe.errors import UsageError
 from vsodpipe.runtime.option_fields import collect_given
+
+Foreground = str | tuple[str, ...]
+"""What the user says is foreground: a value of `--masks-as`, or the values of `--class`."""
+
+
+def are_values(classes: Sequence[str]) -> bool:
+    """Return whether there are classes, and all may be pixel values, as `24` or `64,0,128`."""
+    return bool(classes) and all(re.fullmatch(r"[0-9]+(,[0-9]+,[0-9]+)?", c) for c in classes)
 
 
 @dataclass(frozen=True, kw_only=True)
-class MaskOptions:
+class MaskReading:
+    """The options of every command that reads masks."""
+
+    classes: tuple[str, ...] = ()
+    """The foreground: values of mask images, or classes of a labelling tool (default: all)."""
+    masks_as: str | None = None
+    """What counts as foreground, a value of `mask_survey.CHOICES` (default: detected)."""
+
+    @property
+    def foreground(self) -> Foreground | None:
+        """The choice for mask images; None to detect it. Raises UsageError for two choices."""
+        if self.classes and self.masks_as:
+            raise UsageError("--class and --masks-as both say what the foreground is. Remove one.")
+        return tuple(map(str, self.classes)) if self.classes else self.masks_as
+
+
+@dataclass(frozen=True, kw_only=True)
+class MaskOptions(MaskReading):
     """The options for masks. Those of a job and the record of an import inherit them."""
 
     masks: str | None = None
     """A folder, archive, video, array, export of a labelling tool, or a pattern."""
-    classes: tuple[str, ...] = ()
-    """Classes of these masks that are foreground (default: all). Only `import` has this option."""
-    masks_as: str | None = None
-    """What counts as foreground, a value of `mask_survey.CHOICES` (default: detected)."""
     unlabelled: str | None = None
     """`empty` gives empty masks to the frames without one, in videos that have any; or `skip`."""
 
     @property
     def mask_arguments(self) -> dict[str, Any]:
         """The fields that are set, such as {"masks_as": "black"}."""
-        return collect_given(self, MaskOptions)
+        source = {} if self.masks is None else {"masks": self.masks}  # commands name it first
+        return source | collect_given(self, MaskOptions)
 
     @property
     def own_mask_options(self) -> list[str]:
         """The fields that are set, and that a benchmark or a manifest cannot follow."""
-        return [name for name in self.mask_arguments if name != "masks_as"]
+        shared = ("masks_as", "classes") if are_values(self.classes) else ("masks_as",)
+        return [name for name in self.mask_arguments if name not in shared]
 
     @property
     def mask_key(self) -> list[Any]:

@@ -13,7 +13,7 @@ from typing import Any
 
 import numpy as np
 
-from vsodpipe.datasets.masks import cut_outs, mask_decoding, mask_values
+from vsodpipe.datasets.masks import class_values, cut_outs, mask_decoding, mask_values
 from vsodpipe.datasets.masks.encoding_detection import (
     DARK_BACKGROUND,
     MIN_USUAL_FOREGROUND,
@@ -21,9 +21,12 @@ from vsodpipe.datasets.masks.encoding_detection import (
     detect_encoding,
 )
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
+from vsodpipe.datasets.masks.mask_options import Foreground
 from vsodpipe.datasets.masks.mask_values import VOID, MaskStats, compute_stats, merge_histograms
+from vsodpipe.datasets.masks.odd_masks import separate_odd_masks
 from vsodpipe.errors import UsageError, few
 from vsodpipe.io import images
+from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 
 CHOICES = ("white", "black", "objects", "alpha")
@@ -34,6 +37,8 @@ MAX_MISSED_SHARE = 0.1
 """Largest fraction of the examined files in which the detected encoding may miss the object."""
 MAX_USUAL_FOREGROUND = 0.6
 """Foreground fraction above which a warning is shown."""
+MAX_LABEL_LEVELS = 6
+"""Masks with at most this many grey levels have labels, as in CDnet, and not soft edges."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,10 +57,16 @@ class Survey:
     """Number of different objects, if they have their own numbers or colours."""
     doubtful_levels: tuple[int, ...] = ()
     """Grey levels that count as objects beside white, but may mean that a pixel has no label."""
+    odd_file: str = ""
+    """A mask whose values differ from those of the others, and have not decided the encoding."""
+    shares: class_values.Shares = ()
+    """The values of the masks, if anything is in doubt."""
 
 
 def describe_encoding(encoding: MaskEncoding, object_count: int = 0) -> str:
     """Describe `encoding`; `object_count` is the number of different objects, 0 if unknown."""
+    if encoding.classes:
+        return class_values.format_option(class_values.list_classes(encoding))
     if cut_outs.is_lossy(encoding):
         return "the objects themselves, cut out of the frames"
     if encoding.by == "alpha":
@@ -78,7 +89,7 @@ def describe_encoding(encoding: MaskEncoding, object_count: int = 0) -> str:
 def survey_masks(
     files: Sequence[str | Path],
     *,
-    choice: str | None = None,
+    choice: Foreground | None = None,
     expected: MaskEncoding | None = None,
     official: bool = False,
     maps: bool = False,
@@ -90,7 +101,7 @@ def survey_masks(
 
     Args:
         files: The mask files.
-        choice: One of CHOICES, which settles ambiguities.
+        choice: One of CHOICES, which settles ambiguities; or the values of `--class`.
         expected: An encoding to use, unless it finds no foreground in files that are not empty.
         official: Whether this is a published dataset, and so has a dark background.
         maps: Whether the files are saliency maps, with probabilities as grey levels and no void.
@@ -108,6 +119,8 @@ def survey_masks(
     stats = [read_stats(file) for file in images.sample_evenly(files, sample_size)]
     if len(stats) < len(files) and all(len(file.values.codes) == 1 for file in stats):
         stats = [read_stats(file) for file in images.sample_evenly(files, 4 * sample_size)]
+    if isinstance(choice, tuple):
+        return measure_sample(stats, len(files), class_values.make_encoding(choice, stats))
     expected_fits = (
         expected is not None and choice is None and not _find_missed_files(stats, expected)
     )
@@ -115,6 +128,7 @@ def survey_masks(
     object_count = 0
     has_many_values = any(len(file.values.codes) > mask_values.MAX_MASK_COLOURS for file in stats)
     cut_out_encoding = None
+    odd_masks: Sequence[MaskStats] = ()
     if not expected_fits and image_files and choice is None and has_many_values:
         # Masks have few values. These files may be frames whose background was painted over.
         cut_out_encoding = mask_values.detect_cut_outs(files, image_files)
@@ -123,17 +137,22 @@ def survey_masks(
         if cut_outs.is_lossy(cut_out_encoding):
             cut_outs.check_readable(files, image_files, cut_out_encoding)
     elif not expected_fits:
+        rule = choice or (DARK_BACKGROUND if official else None)
+        usual_masks, odd_masks = (stats, ()) if maps else separate_odd_masks(stats, rule)
         try:
-            encoding, object_count = detect_encoding(
-                stats, choice or (DARK_BACKGROUND if official else None), maps
-            )
+            encoding, object_count = detect_encoding(usual_masks, rule, maps)
         except UnclearMasksError as error:
-            raise UnclearMasksError(f"{Path(files[0]).parent}: the masks {error}") from error
+            raise UnclearMasksError(
+                f"{Path(files[0]).parent}: the masks {error} {_propose_classes(stats)}"
+            ) from error
         if not (choice or maps):
-            _check_one_encoding(stats, encoding)
-    return _summarise_survey(
-        encoding, stats, len(files), object_count, is_settled=bool(choice or maps)
-    )
+            _check_one_encoding(usual_masks, encoding)
+    doubtful = () if maps else _list_doubtful_levels(encoding, stats, is_settled=bool(choice))
+    return _summarise_survey(encoding, stats, len(files), object_count, doubtful, odd_masks)
+
+
+def _propose_classes(stats: Sequence[MaskStats]) -> str:
+    return class_values.propose_classes([class_values.measure_shares(stats)])
 
 
 def _check_one_encoding(stats: Sequence[MaskStats], encoding: MaskEncoding) -> None:
@@ -145,8 +164,8 @@ def _check_one_encoding(stats: Sequence[MaskStats], encoding: MaskEncoding) -> N
         )
         raise UnclearMasksError(
             f"{missed_files[0].file}: this mask is {kind}, but others are "
-            f"{describe_encoding(encoding)}. Import each kind as its own dataset: vsodpipe import "
-            "--own"
+            f"{describe_encoding(encoding)}. {_propose_classes(stats)} Or import each kind as its "
+            "own dataset: vsodpipe import --own"
         )
 
 
@@ -155,12 +174,14 @@ def measure_sample(
 ) -> Survey:
     """Return the survey of `file_count` masks with a known `encoding`, from a sample of them.
 
-    Unless the encoding `is_settled`, the survey also lists grey levels that may not be objects.
+    Unless the encoding `is_settled`, the survey also lists doubtful levels and an odd mask.
     """
     codes = merge_histograms([file.get_histogram(encoding.by) for file in stats]).codes
     is_foreground = mask_decoding.values_to_levels(codes, encoding) > mask_decoding.THRESHOLD
     object_count = int(is_foreground.sum()) if encoding.foreground is None else 0
-    return _summarise_survey(encoding, stats, file_count, object_count, is_settled)
+    doubtful = _list_doubtful_levels(encoding, stats, is_settled)
+    odd_masks = () if is_settled or encoding.classes else separate_odd_masks(stats, None)[1]
+    return _summarise_survey(encoding, stats, file_count, object_count, doubtful, odd_masks)
 
 
 def _summarise_survey(
@@ -168,26 +189,43 @@ def _summarise_survey(
     stats: Sequence[MaskStats],
     file_count: int,
     object_count: int,
-    is_settled: bool,
+    doubtful_levels: tuple[int, ...],
+    odd_masks: Sequence[MaskStats],
 ) -> Survey:
     """Build the Survey from the `stats` of a sample of `file_count` files; see `measure_sample`."""
     share = float(np.mean([file.measure_foreground(encoding) for file in stats]))
-    doubtful = () if is_settled else _list_doubtful_levels(encoding, stats)
-    return Survey(encoding, share, len(stats), len(stats) == file_count, object_count, doubtful)
+    is_usual = MIN_USUAL_FOREGROUND <= share <= MAX_USUAL_FOREGROUND
+    is_in_doubt = doubtful_levels or odd_masks or not is_usual
+    return Survey(
+        encoding,
+        share,
+        len(stats),
+        len(stats) == file_count,
+        object_count,
+        doubtful_levels,
+        odd_file=redact(odd_masks[0].file) if odd_masks else "",
+        shares=class_values.measure_shares(stats) if is_in_doubt else (),
+    )
 
 
-def _list_doubtful_levels(encoding: MaskEncoding, stats: Sequence[MaskStats]) -> tuple[int, ...]:
-    """Return the greys of masks that also have white objects, as in CDnet and in trimaps."""
-    if encoding != MaskEncoding("grey"):
-        return ()
+def _list_doubtful_levels(
+    encoding: MaskEncoding, stats: Sequence[MaskStats], is_settled: bool
+) -> tuple[int, ...]:
+    """Return the greys that are foreground beside white objects, as in CDnet and in trimaps."""
     levels = merge_histograms([file.get_histogram("grey") for file in stats]).codes.tolist()
-    has_white = levels[-1] == 255
-    return tuple(level for level in levels if 0 < level < 255) if has_white else ()
+    if levels[-1] != 255:
+        return ()
+    if encoding == MaskEncoding("grey") and not is_settled:
+        return tuple(level for level in levels if 0 < level < 255)
+    if encoding == WHITE_ON_BLACK and len(levels) <= MAX_LABEL_LEVELS:
+        nearly_white = 255 - mask_values.NOISE_LEVELS
+        return tuple(level for level in levels if mask_decoding.THRESHOLD < level < nearly_white)
+    return ()
 
 
-def check_choice(choice: str | None) -> None:
-    """Raise UsageError unless `choice` is a value of `--masks-as`."""
-    if choice is not None and choice not in CHOICES:
+def check_choice(choice: Foreground | None) -> None:
+    """Raise UsageError for an unknown value of `--masks-as`."""
+    if isinstance(choice, str) and choice not in CHOICES:
         raise UsageError(f"--masks-as {choice}: expected one of {', '.join(CHOICES)}.")
 
 
@@ -226,20 +264,26 @@ def report_surveys(
     )
     words = _describe_share(share, all(part.is_complete for part in surveys))
     text = f"{name}: {what}: {', '.join(encodings)}, {words if share else 'all empty'}"
-    if levels := sorted({level for part in surveys for level in part.doubtful_levels}):
+    advice = class_values.propose_classes([part.shares for part in surveys])
+    if odd_files := [part.odd_file for part in surveys if part.odd_file]:
+        reporter.warn(
+            f"{few(odd_files, 3)}: has other values than the masks beside it, and may be misread. "
+            f"{advice}"
+        )
+    # Soft masks with few levels look the same, and their users are warned only once.
+    doubted = [part for part in surveys if not (is_known and part.encoding == WHITE_ON_BLACK)]
+    if levels := sorted({level for part in doubted for level in part.doubtful_levels}):
         reporter.warn(
             f"{text}. Besides white, these grey levels count as foreground: "
-            f"{few(list(map(str, levels)))}. If they mark shadows or unlabelled pixels, use "
-            f"--masks-as white, which takes the levels above {mask_decoding.THRESHOLD}; else "
-            "--masks-as objects."
+            f"{few(list(map(str, levels)))}. They may mark shadows or unlabelled pixels. {advice}"
         )
-    elif MIN_USUAL_FOREGROUND <= share <= MAX_USUAL_FOREGROUND:
+    elif MIN_USUAL_FOREGROUND <= share <= MAX_USUAL_FOREGROUND or surveys[0].encoding.classes:
         if not is_known:
             reporter.say(text)
+    elif what == "maps":
+        reporter.warn(f"{text}. If that is wrong, write white objects on black.")
     else:
-        mask_remedy = "use vsodpipe manifest --masks-as"
-        remedy = "write white objects on black" if what == "maps" else mask_remedy
-        reporter.warn(f"{text}. If that is wrong, {remedy}.")
+        reporter.warn(f"{text}. If that is wrong, use --masks-as or --class. {advice}")
 
 
 def report_saliency_maps(name: str, survey: Survey, reporter: Reporter, *, are_ours: bool) -> None:

@@ -83,9 +83,13 @@ class MaskStats:
     """Whether values jump from 0 to 2 or more. Object IDs do, but dim saliency maps fade out."""
     palette: dict[int, int]
     """The colour of each entry of the palette that is used."""
+    entries: Histogram | None = None
+    """The histogram of the indices, if the file has a palette of colours."""
 
     def get_histogram(self, by: str) -> Histogram:
-        """Return the histogram of the grey levels, alpha levels or colours, as `by` says."""
+        """Return the histogram of the values of this `mask_decoding.Kind`."""
+        if by == "number":
+            return self.entries or self.get_histogram("grey")
         if by == "alpha":
             opaque = np.full(self.values.codes.shape, 255)
             return self.alpha or self.values.regroup(opaque)
@@ -129,6 +133,9 @@ def summarise_pixels(file: str | Path, pixels: mask_decoding.Pixels) -> MaskStat
     if pixels.index is not None:
         colours = mask_decoding.extract_values(pixels, "colour")
         palette = {number: int(colours[number]) for number in np.unique(index_image).tolist()}
+    entries = None
+    if pixels.has_colour_palette:
+        entries = _build_histogram(index_image, np.arange(256), interior)
     return MaskStats(
         file=str(file),
         is_coloured=is_coloured,
@@ -138,6 +145,7 @@ def summarise_pixels(file: str | Path, pixels: mask_decoding.Pixels) -> MaskStat
         has_opaque_mask=has_opaque_mask,
         has_steps=not is_coloured and _has_steps(index_image, interior),
         palette=palette,
+        entries=entries,
     )
 
 

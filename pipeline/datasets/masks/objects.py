@@ -94,12 +94,12 @@ def pixels_to_objects(
     elif index is None:
         index, values = values, np.arange(np.iinfo(values.dtype).max + 1)
     is_void = values == encoding.void
-    is_object = (values != encoding.background) & ~is_void
+    is_object = mask_decoding.values_to_levels(values, encoding) > 0
 
     # Give each row of the table an ID.
     if encoding.by != "colour":
-        numbers = values  # the grey or alpha level
-    elif pixels.index is not None and not encoding.has_varying_palettes:
+        numbers = values.astype(np.int64)  # the level or number
+    elif pixels.index is not None and not (encoding.has_varying_palettes or encoding.classes):
         numbers = np.arange(len(values))  # the palette index
     else:
         numbers = _number_colours(path, values)

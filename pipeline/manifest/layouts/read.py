@@ -16,6 +16,7 @@ from pathlib import Path
 from vsodpipe import arrays
 from vsodpipe.datasets import card, catalogue, scanning, video_layouts
 from vsodpipe.datasets.importing import locate
+from vsodpipe.datasets.masks.mask_options import Foreground
 from vsodpipe.datasets.naming import file_tree, flat
 from vsodpipe.datasets.naming.folders import is_flow_name, list_images
 from vsodpipe.errors import DataError, few, shell
@@ -38,7 +39,7 @@ def read_layout(
     layout: str | None,
     reporter: Reporter,
     data: Path | None = None,
-    masks_as: str | None = None,
+    masks_as: Foreground | None = None,
 ) -> Manifest:
     """Build the manifest of a folder in a published layout, with an absolute root.
 
@@ -51,7 +52,7 @@ def read_layout(
             such; otherwise the layout that matches most files is used.
         reporter: Receives progress and notes.
         data: The data root, whose cards name the datasets together with the built-in cards.
-        masks_as: How to read ambiguous masks, a value of `--masks-as`.
+        masks_as: The value of `--masks-as`, or the values of `--class`.
 
     Raises DataError if no layout matches, or several match equally well.
     """

@@ -1,4 +1,4 @@
-"""What a store remembers of the options `--masks` and `--unlabelled`.
+"""What a store remembers of the options `--masks`, `--class` and `--unlabelled`.
 
 After `pack clips --masks 'labels/{video}/{frame}.png'`, a plain `pack clips` has to use the same
 pattern, and `trace` has to notice new mask files. So the store keeps a `MaskChoice` for each such
@@ -15,6 +15,7 @@ from pydantic import BaseModel, TypeAdapter, ValidationError
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.importing import source_record
+from vsodpipe.datasets.masks.mask_options import MaskReading, are_values
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.redaction import redact
 
@@ -46,6 +47,8 @@ class MaskChoice(BaseModel):
 
     With `empty`, frames without a mask file get an empty mask, and so count as background.
     """
+    classes: tuple[str, ...] = ()
+    """The values of `--class`."""
     ignores_nearby: bool = False
     """Whether the command had or inherited `--masks none`, and so did not search for masks."""
     file_count: int = 0
@@ -112,6 +115,7 @@ def inherit_choice(
     names: Sequence[str],
     masks: str | None,
     unlabelled: str | None,
+    reading: MaskReading,
 ) -> MaskChoice:
     """Return the mask options of a new command, completed from the last command for its videos.
 
@@ -120,6 +124,7 @@ def inherit_choice(
         names: The video arguments of the new command.
         masks: The value of `--masks`; None if omitted.
         unlabelled: The value of `--unlabelled`; None if omitted.
+        reading: The values of `--class` and `--masks-as`.
     """
     sources = sorted(redact(name) if "://" in name else os.path.abspath(name) for name in names)
     choice = MaskChoice(sources=sources, ignores_nearby=masks == NO_MASKS)
@@ -135,6 +140,10 @@ def inherit_choice(
         # `redact` changes a URL with a password. Such a pattern must not be written to the store.
         choice.pattern = patterns.PathPattern(masks).text
     choice.unlabelled = unlabelled or earlier_choice.unlabelled
+    choice.classes = tuple(map(str, reading.classes))
+    if not choice.classes and stored_choices:  # also further videos get the classes of the store
+        classes = (related_choices or stored_choices)[-1].classes
+        choice.classes = () if reading.masks_as and are_values(classes) else classes
     choice.file_count, choice.names_hash = _count_and_hash_matches(choice.pattern)
     return choice
 

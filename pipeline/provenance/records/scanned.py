@@ -108,6 +108,9 @@ class Labels:
     """If masks are skipped: the stored frames that have the video's first or last mask."""
     doubtful_levels: tuple[int, ...] = ()
     """Grey levels that were read as objects, but may mark unlabelled pixels."""
+    odd_file: str = ""
+    shares: tuple[tuple[str, float], ...] = ()
+    """Both are those of the `mask_survey.Survey`."""
     pattern: str = ""
     """The value of `--masks` if it is a pattern, without passwords; else empty."""
     object_ids: str = ""

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from vsodpipe.datasets.masks import objects
+from vsodpipe.datasets.masks.mask_options import are_values
 from vsodpipe.errors import DataError, few
 from vsodpipe.io import text
 from vsodpipe.runtime.progress import Reporter
@@ -55,6 +56,8 @@ class LabelReview:
             reporter.warn(f"{few(files, 3)}: not read: {reason}.")
         seen_classes = sorted(self.seen_classes - {""})
         selected_classes = set(map(normalise_label, self.selected_classes))
+        if not self.seen_classes and are_values(self.selected_classes):
+            selected_classes = set()  # they are applied when the masks are decoded
         if selected_classes and selected_classes.isdisjoint(map(normalise_label, seen_classes)):
             classes = f"only {few(seen_classes)}" if seen_classes else "no names of classes"
             raise DataError(f"--class {' '.join(self.selected_classes)}: {source} has {classes}.")

@@ -219,7 +219,7 @@ class DecodedSource:
             stored_labels = Labels()
             if stored_video and stored_video.stamp == video.stamp:
                 stored_labels = stored_video.labels
-            may_have_new_labels = video.masks or video.frames or self.masks.unlabelled
+            may_have_new_labels = video.masks or video.frames or self.masks.mask_arguments
             if last_scan and not may_have_new_labels and last_scan.labels == stored_labels:
                 reused_scans[video.url] = replace(last_scan, name=video.name, pattern=video.pattern)
                 continue

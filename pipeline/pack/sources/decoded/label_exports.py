@@ -49,7 +49,12 @@ _VOID_ID = 255
 
 
 def find_lasting_masks(
-    discovery: search.Discovery, source: str | None, root: Path, *, is_required: bool
+    discovery: search.Discovery,
+    source: str | None,
+    root: Path,
+    classes: Sequence[str] = (),
+    *,
+    is_required: bool,
 ) -> list[FoundVideo]:
     """Return the videos with their masks, as files that outlast this command.
 
@@ -57,6 +62,7 @@ def find_lasting_masks(
         discovery: The videos of the command.
         source: The value of `--masks`; None to search near the videos.
         root: The data root.
+        classes: The values of `--class`.
         is_required: Whether a `source` without any mask is an error.
     """
     if source == NO_MASKS:
@@ -64,17 +70,19 @@ def find_lasting_masks(
     with tempfile.TemporaryDirectory(prefix="vsodpipe-labels-") as temporary:
         work = Path(temporary, annotation_masks.FOLDER)
         unpack = partial(search.choose_unpacked_folder, root=root)
-        videos = discovery.find_masks(MaskRequest(source, work, unpack, is_required=is_required))
+        videos = discovery.find_masks(
+            MaskRequest(source, work, unpack, classes, is_required=is_required)
+        )
         by_source: dict[str, list[tuple[FoundVideo, FileSet]]] = {}
         for video in videos:
             if video.masks is not None and _must_be_saved(video.masks):
                 by_source.setdefault(video.masks.source, []).append((video, video.masks))
         saved_masks: dict[str, FileSet] = {}
         for export, labelled_videos in by_source.items():
-            saved_masks |= _save_source_masks(export, labelled_videos, root)
+            saved_masks |= _save_source_masks(export, labelled_videos, root, classes)
     if source is None:
         _note_nearby_masks(videos, discovery.reporter)
-    _warn_of_vanished_masks(videos, by_source, root, discovery.reporter)
+    _warn_of_vanished_masks(videos, by_source, root, classes, discovery.reporter)
     return [replace(v, masks=saved_masks[v.url]) if v.url in saved_masks else v for v in videos]
 
 
@@ -101,7 +109,11 @@ def _note_nearby_masks(videos: Sequence[FoundVideo], reporter: Reporter) -> None
 
 
 def _warn_of_vanished_masks(
-    videos: Sequence[FoundVideo], sources: Collection[str], root: Path, reporter: Reporter
+    videos: Sequence[FoundVideo],
+    sources: Collection[str],
+    root: Path,
+    classes: Sequence[str],
+    reporter: Reporter,
 ) -> None:
     """Warn of videos for which an earlier command has converted masks, but this one finds none."""
     if not (root / CONVERTED_FOLDER).is_dir():
@@ -112,7 +124,9 @@ def _warn_of_vanished_masks(
     for video in videos:
         if video.masks is None:
             candidates = (video.url, *shared_sources)
-            if any(_locate_mask_folder(source, video, root).is_dir() for source in candidates):
+            if any(
+                _locate_mask_folder(source, video, root, classes).is_dir() for source in candidates
+            ):
                 emptied.append(video.name)
     if emptied:
         reporter.warn(
@@ -121,21 +135,26 @@ def _warn_of_vanished_masks(
         )
 
 
-def _locate_mask_folder(source: str, video: FoundVideo, root: Path) -> Path:
+def _locate_mask_folder(source: str, video: FoundVideo, root: Path, classes: Sequence[str]) -> Path:
     """Return where a video's masks are saved: `CONVERTED_FOLDER/SOURCE_HASH/VIDEO_HASH/NAME`."""
-    export = root / CONVERTED_FOLDER / _hash_path(source, root)
+    export = root / CONVERTED_FOLDER / _hash_path(source, root, *classes)
     return Path(os.path.abspath(export / _hash_path(video.url, root) / video.name))
 
 
 def _save_source_masks(
-    source: str, labelled_videos: Sequence[tuple[FoundVideo, FileSet]], root: Path
+    source: str,
+    labelled_videos: Sequence[tuple[FoundVideo, FileSet]],
+    root: Path,
+    classes: Sequence[str],
 ) -> dict[str, FileSet]:
     """Save the masks that videos have from one `source`, such as a labelling tool's export.
 
     Records beside the masks name the source, so that later commands notice when it changes. Returns
     the saved masks by the URL of their video.
     """
-    targets = {video.url: _locate_mask_folder(source, video, root) for video, _ in labelled_videos}
+    targets = {
+        video.url: _locate_mask_folder(source, video, root, classes) for video, _ in labelled_videos
+    }
     saved_masks = {
         video.url: _save_video_masks(masks, targets[video.url]) for video, masks in labelled_videos
     }
@@ -174,8 +193,10 @@ def _make_portable(location: str, folder: Path) -> str:
     return redact(location) if "://" in location else name_in_project(location, folder)
 
 
-def _hash_path(path: str | Path, root: Path) -> str:
-    return hashlib.sha256(os.fsencode(_make_portable(str(path), root))).hexdigest()[:12]
+def _hash_path(path: str | Path, root: Path, *classes: str) -> str:
+    """Return a folder name. Stores with different `classes` of one export share no masks."""
+    text = "\n".join([_make_portable(str(path), root), *classes])
+    return hashlib.sha256(os.fsencode(text)).hexdigest()[:12]
 
 
 def _sync_mask_folder(

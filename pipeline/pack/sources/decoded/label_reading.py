@@ -89,6 +89,8 @@ def read_labels(
         left_out_files=sum(map(len, skipped_masks)) if has_object_files else None,
         ends=ends if left_out else None,
         doubtful_levels=survey.doubtful_levels,
+        odd_file=survey.odd_file,
+        shares=survey.shares,
     )
 
 
@@ -137,7 +139,7 @@ def _detect_mask_encoding(
     with tempfile.TemporaryDirectory(prefix="vsodpipe-frames-") as folder:
         return mask_survey.survey_masks(
             list(positions),
-            choice=settings.masks_as,
+            choice=settings.foreground,
             expected=WHITE_ON_BLACK if settings.is_official else None,
             official=settings.is_official,
             image_files=mask_rows.FramesOnDemand(video, list(positions.values()), Path(folder)),

@@ -24,7 +24,8 @@ from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.locations import get_folder
 from vsodpipe.datasets.discovery.matching import FrameMatch, Matcher
 from vsodpipe.datasets.importing.mask_rules import LOSSLESS
-from vsodpipe.datasets.masks import mask_survey
+from vsodpipe.datasets.masks import class_values, mask_survey
+from vsodpipe.datasets.masks.mask_options import are_values
 from vsodpipe.errors import DataError, counted, shell
 from vsodpipe.pack.sources.decoded.label_arrays import assign_object_ids, to_file_list
 from vsodpipe.pack.sources.decoded.label_reading import (
@@ -33,6 +34,7 @@ from vsodpipe.pack.sources.decoded.label_reading import (
     hash_json,
     read_labels,
 )
+from vsodpipe.provenance.records.converted_labels import find_converted
 from vsodpipe.provenance.records.scanned import Frames, Labels, ScannedVideo
 from vsodpipe.redaction import redact
 
@@ -58,6 +60,7 @@ def scan_labels(
             deleted so that the store would lose them.
     """
     stored_labels = stored_video.labels if stored_video else Labels()
+    settings = replace(settings, classes=_choose_values(source, settings, stored_labels))
     # whether frames without a mask get an empty one
     is_filled = settings.unlabelled == "empty" if settings.unlabelled else stored_labels.is_filled
 
@@ -76,7 +79,10 @@ def scan_labels(
         if not earlier_masks:
             return Labels()
         has_same_frames = stored_video is not None and stored_video.frames.numbers == frames.numbers
-        if has_same_frames and stored_labels.stamp and stored_labels.is_filled == is_filled:
+        is_read_alike = stored_labels.is_filled == is_filled and (
+            settings.classes == class_values.list_classes(stored_labels.reading)
+        )
+        if has_same_frames and stored_labels.stamp and is_read_alike:
             return stored_labels
     if stored_video and stored_labels.pattern and earlier_masks and not new_stamps:
         new_masks = _restore_pattern_masks(stored_video, frames)
@@ -112,6 +118,21 @@ def scan_labels(
         labels = add_mask_details(labels, frames, match.object_ids, is_filled)
     note = "; ".join(match.notes)
     return replace(labels, stamp=stamp, note=note, doubt=match.doubt, pattern=pattern)
+
+
+def _choose_values(source: FoundVideo, settings: MaskSettings, stored: Labels) -> tuple[str, ...]:
+    """Return the pixel values of `--class` for a video: those of the command, else as stored."""
+    stored_values = class_values.list_classes(stored.reading)
+    if source.masks is not None and source.masks.has_class_names:
+        return ()
+    if not settings.classes:
+        return () if settings.masks_as else stored_values
+    if source.masks is None and not source.has_masks and not stored_values:
+        masks = filter(None, stored.list_files()["gt"]) if "gt" in stored.arrays else ()
+        is_converted = all(find_converted(to_file_list(mask)[0]) for mask in masks)
+        if is_converted or not are_values(settings.classes):  # the classes are those of an export
+            return ()
+    return class_values.list_classes(class_values.parse_classes(settings.classes))
 
 
 def _index_layout_files(source: FoundVideo) -> dict[str, dict[str, Any]]:

@@ -64,5 +64,8 @@ class WatchedSource(DecodedSource):
         if arguments:
             details[RECORD_KEY] = arguments
         if self.choices:
-            details[mask_choices.RECORD_KEY] = [choice.model_dump() for choice in self.choices]
+            details[mask_choices.RECORD_KEY] = [
+                choice.model_dump(mode="json", exclude=set() if choice.classes else {"classes"})
+                for choice in self.choices
+            ]
         return replace(provenance, record=replace(provenance.record, made=details))

@@ -1,0 +1,168 @@
+"""`--class` chooses the values of mask images in every command, and updates remember it."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+
+import vsodpipe as vp
+from vsodpipe import commands
+from vsodpipe.datasets.masks import class_values, mask_survey, objects
+from vsodpipe.datasets.masks.mask_decoding import MaskEncoding, read_mask
+from vsodpipe.errors import DataError, UsageError
+from vsodpipe.runtime.progress import Reporter
+
+LABELS = np.full((20, 30), 7, np.uint8)
+LABELS[:4] = 0
+LABELS[6:12, 4:10] = 24
+LABELS[6:12, 14:24] = 26
+LABELS[-2:] = 255
+DATASET = "datasets/city_train"
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("VSODPIPE_DATA", raising=False)
+
+
+def save(path, values, has_palette=False):
+    Path(path).parent.mkdir(parents=True, exist_ok=True)
+    image = Image.fromarray(values)
+    if has_palette:
+        image.putpalette(objects.PALETTE.tobytes())
+    image.save(path)
+    return path
+
+
+def add_video(frames, masks, labels=LABELS):
+    for number in range(2):
+        noise = np.random.default_rng(list(frames.encode())).integers(0, 255, (20, 30, 3), np.uint8)
+        save(f"{frames}/{number}.png", noise)
+        save(f"{masks}/{number}.png", labels)
+
+
+def list_foreground(source):
+    samples = vp.VideoDataset(source, keys=("img", "gt"))
+    masks = (samples[n]["gt"][0].numpy() > 0 for n in range(0, len(samples), 2))
+    return [np.unique(LABELS[mask]).tolist() for mask in masks]
+
+
+@pytest.mark.parametrize("form", ["grey", "16 bits", "palette", "colours"])
+@pytest.mark.parametrize("values", [(24, 26), (0,), (255,)])
+def test_only_chosen_values_are_foreground_and_void_stays_void(form, values):
+    pixels = {"16 bits": LABELS.astype(np.uint16), "colours": objects.PALETTE[LABELS]}
+    file = save("0.png", pixels.get(form, LABELS), form == "palette")
+    parts = [objects.PALETTE[value] if form == "colours" else [value] for value in values]
+    classes = tuple(",".join(map(str, part)) for part in parts)
+    encoding = mask_survey.survey_masks([file], choice=classes).encoding
+    assert MaskEncoding.parse(str(encoding)) == encoding
+    assert set(class_values.list_classes(encoding)) == set(classes)
+    ids, ignore = objects.read_objects(file, encoding)
+    assert np.array_equal(read_mask(file, encoding), np.isin(LABELS, values))
+    assert np.array_equal(ids > 0, np.isin(LABELS, values))
+    assert np.array_equal(ignore, (LABELS == 255) & (255 not in values))
+
+
+@pytest.mark.parametrize(
+    ("file", "pixels", "classes", "message"),
+    [
+        ("0.png", LABELS, ["24", "25"], r"^--class 25: .* 7 \(54 %\), 0 \(20 %\), 26"),
+        ("0.png", objects.PALETTE[LABELS], ["24"], r"colours, not numbers.* 128,128,128 \(54"),
+        ("0.jpg", LABELS, ["24"], "JPEG has changed"),
+        ("0.png", LABELS, ["car"], "no names of classes"),
+        ("0.png", LABELS, ["1", "1,2,3"], "either numbers"),
+    ],
+)
+def test_values_that_masks_cannot_have_are_refused(file, pixels, classes, message):
+    with pytest.raises((DataError, UsageError), match=message):
+        class_values.require_values(classes, [save(file, pixels)])
+
+
+@pytest.mark.parametrize("zeros", [np.s_[:], np.s_[0, :6]])
+def test_an_odd_mask_does_not_change_the_others(zeros, capsys):
+    labels = np.tile(np.uint8(LABELS == 26) + 1, (4, 4))
+    files = [save(f"{number}.png", labels) for number in range(3)]
+    labels[zeros] = 0
+    survey = mask_survey.survey_masks([*files, save("odd.png", labels)])
+    assert np.array_equal(read_mask(files[0], survey.encoding)[:20, :30], LABELS == 26)
+    mask_survey.report_surveys("cad", [survey], Reporter())
+    assert "odd.png: has other values" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("choice", [None, "white"])
+def test_grey_beside_white_is_listed_with_its_share(choice, capsys):
+    file = save("0.png", np.uint8(170 * (LABELS == 24) + 255 * (LABELS == 26)))
+    mask_survey.report_surveys("cd", [mask_survey.survey_masks([file], choice=choice)], Reporter())
+    assert "170 (6 %); name those of the foreground, as in --class 255" in capsys.readouterr().err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("way", ["import", "manifest", "copy", "decode", "folders"])
+def test_classes_are_checked_remembered_and_replaced(way):
+    store = {"out": "city.zarr", "size": "native"}
+    command, arguments, options, result = {
+        "import": (commands.import_, ["own", [DATASET]], {"own": True}, "own"),
+        "manifest": (commands.manifest, [], {}, "manifests/city.json"),
+        "copy": (commands.pack, ["city_train"], store, "city.zarr"),
+        "decode": (commands.pack, ["city_train"], store | {"engine": "dis"}, "city.zarr"),
+        "folders": (commands.pack, ["clips"], store | {"masks": "far/away"}, "city.zarr"),
+    }[way]
+
+    def add(video, labels=LABELS):
+        add_video(f"{DATASET}/{video}/RGB", f"{DATASET}/{video}/GT", labels)
+        add_video(f"clips/{video}", f"far/away/{video}", labels)
+
+    def run(**chosen):
+        command(*arguments, **options, **chosen)
+        return list_foreground(result)
+
+    add("a")
+    with pytest.raises(DataError, match="--class 25: occurs in no mask"):
+        run(class_=["24", "25"])
+    with pytest.raises(UsageError, match="Remove one"):
+        run(class_=["24"], masks_as="white")
+    assert run(class_=[24, 26]) == [[24, 26]]
+    add("b", np.where(LABELS == 24, 7, LABELS).astype(np.uint8))
+    assert run() == [[24, 26], [26]]
+    assert run(class_=["7"]) == run() == [[7], [7, 24]]
+    assert run(masks_as="white") == [[255], [255]]
+
+
+@pytest.mark.slow
+def test_pack_takes_the_classes_of_an_export():
+    add_video("clips/a", "unused/b")
+    Path("far/a").mkdir(parents=True)
+    Path("far/a/0.txt").write_text("0 .2 .4 .3 .4 .3 .5 .2 .5\n1 .5 .4 .7 .4 .7 .5 .5 .5\n")
+    for label in "01":
+        commands.pack("clips", masks="far", class_=[label], size="native", out=f"{label}.zarr")
+    for options in ({}, {"force": True}, {"masks": "far"}):
+        commands.pack("clips", out="0.zarr", **options)
+        assert (list_foreground("0.zarr"), list_foreground("1.zarr")) == ([[24]], [[26]])
+
+
+@pytest.mark.slow
+def test_eval_and_stats_take_classes():
+    add_video(f"{DATASET}/a/RGB", f"{DATASET}/a/GT")
+    add_video("unused", "maps/a", np.uint8(LABELS == 26) * 255)
+    for value, share, error in (("26", 0.1, 0), ("24", 0.06, 0.16)):
+        scores = commands.eval("maps", manifest="city_train", class_=[value], protocol="pysod")
+        assert scores[0]["total"]["MAE"] == pytest.approx(error)
+        commands.stats("city_train", class_=[value], csv="frames.csv")
+        assert f",{share}," in Path("frames.csv").read_text()
+
+
+@pytest.mark.slow
+def test_float_depth_loads_from_a_folder_an_import_and_a_store():
+    add_video(f"{DATASET}/a/RGB", f"{DATASET}/a/GT")
+    for number in range(2):
+        save(f"{DATASET}/a/depth/{number}.tiff", LABELS / np.float32(10) + 3)
+    commands.import_("own", [DATASET], own=True)
+    commands.pack("city_train", size="native", out="city.zarr")
+    for source in ("city_train", "own", "city.zarr"):
+        depth = vp.VideoDataset(source, keys=("img", "depth"))[0]["depth"][0]
+        assert np.allclose(depth.numpy(), LABELS / 255)
+    save("wide/a/1.tiff", LABELS.astype(np.int32) * 1000)
+    with pytest.raises(DataError, match="expected 8 or 16 bits"):
+        commands.import_("wide", [DATASET], own=True, map=["depth=wide"])
