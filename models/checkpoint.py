@@ -4,7 +4,7 @@ import logging
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from functools import cache
 from pathlib import Path
 from typing import Any, cast
@@ -13,12 +13,13 @@ import torch
 from torch import nn
 
 from vsodpipe import __version__, models, record_files
-from vsodpipe.errors import UsageError, WeightsError, check_local, shell, unknown
+from vsodpipe.errors import UsageError, WeightsError, check_local, few, shell, unknown
 from vsodpipe.io import torch_file
 from vsodpipe.io.files import replace_atomically
 from vsodpipe.io.torch_file import plain_state, strip_wrapper_prefixes
 from vsodpipe.models import recipe
 from vsodpipe.models.provenance import TrainingProvenance, read_run_json
+from vsodpipe.runtime.progress import escape_unprintable
 
 __all__ = ["load_published", "save_published"]
 
@@ -46,6 +47,8 @@ class Checkpoint:
     """What the network was trained on; empty for published weights."""
     is_plain: bool = False
     """Whether this is only a state dict of the user's own network; `stage` then has defaults."""
+    trained_as: str | None = None
+    """The network that was trained, if `model` is another one that its weights fit."""
 
 
 class DamagedCheckpointError(WeightsError):
@@ -162,12 +165,17 @@ def read(path: Path, model: str | None, others: Sequence[str] = ()) -> Checkpoin
 
     `path` is as for `locate`. Without `model`, any network is accepted. Published weights, and a
     plain state dict of the user's own network, get the recipe of the last stage. Only tensors and
-    plain values are loaded. Raises WeightsError for other files and other networks.
+    plain values are loaded. One of the user's networks among `model` and `others` also takes the
+    run of another network, if the weights fit. Raises WeightsError for other files and networks.
     """
     file = locate(path)
     content = load(file)
     is_native = isinstance(content, dict) and content.get("format") == FORMAT
     trained = content.get("model") if is_native else None
+    named = [name for name in (model, *others) if name is not None]
+    if isinstance(trained, str) and trained not in (named if model else models.names()):
+        if own_networks := list(filter(models.is_own, named)):
+            return _adopt_checkpoint(file, content, own_networks)
     if isinstance(trained, str) and trained not in models.names():
         raise WeightsError(
             f"{file}: was trained with your own network {trained[:100]}. Add its file with "
@@ -251,6 +259,44 @@ def _parse_checkpoint(file: Path, content: dict[str, Any], model: str) -> Checkp
         ) from error
 
 
+def _adopt_checkpoint(file: Path, content: dict[str, Any], names: Sequence[str]) -> Checkpoint:
+    """Return the `content` that `save` wrote as a checkpoint of another network, with a note.
+
+    Raises WeightsError unless the weights fit exactly one of the user's networks `names`.
+    """
+    trained = content["model"][:100]
+    try:
+        options = dict(content["stage"]["network"])
+    except (KeyError, TypeError, ValueError, IndexError) as error:
+        raise WeightsError(f"{file}: invalid checkpoint ({error}).") from error
+    fitting = []
+    problem = ""
+    for name in names:
+        try:
+            keys = {option.name for option in fields(models.load(name).Options)}
+            stage = {**content["stage"], "network": {k: options[k] for k in options if k in keys}}
+            saved = _parse_checkpoint(file, {**content, "model": name, "stage": stage}, name)
+            saved = replace(saved, trained_as=trained)
+            build(saved)
+            fitting.append(saved)
+        except (UsageError, WeightsError) as error:  # a file also defines the parts of its network
+            problem = str(error).removeprefix(f"{file}: ")
+    if not fitting:
+        raise WeightsError(f"{file}: has weights of {trained}, expected {names[-1]}: {problem}")
+    saved = fitting[-1]
+    if len(fitting) > 1:
+        raise WeightsError(
+            f"{file}: has weights of {trained}, which fit {few([c.model for c in fitting])}. "
+            f"Name the class, as in FILE.py:{saved.model}."
+        )
+    note = f"note: {file} was trained as {trained}({', '.join(saved.stage.data.inputs)}), and its "
+    note += f"weights fit {saved.model}"
+    if dropped := [f"{k}={v}" for k, v in options.items() if k not in vars(saved.stage.network)]:
+        note += f", which does not take its options {', '.join(dropped)}"
+    log.warning(escape_unprintable(note))
+    return saved
+
+
 def _read_own_state_dict(
     file: Path, state: dict[str, torch.Tensor], model: str | None, others: Sequence[str]
 ) -> Checkpoint | None:
@@ -308,6 +354,8 @@ def _describe_mismatch(checkpoint: Checkpoint) -> tuple[str, str]:
     what = f"{checkpoint.file}: does not fit {checkpoint.model}"
     if checkpoint.is_plain:
         return what, "A state dict has no settings: make them the defaults of __init__."
+    if checkpoint.trained_as:
+        return what, f"Use {checkpoint.trained_as}, or another checkpoint."
     return what, "Use the recipe of the checkpoint."
 
 

@@ -1,16 +1,27 @@
 """Choose the stages of a training run, and apply changes from the command line."""
 
-from collections.abc import Container, Mapping, Sequence
+import logging
+from collections.abc import Container, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from vsodpipe import models
-from vsodpipe.errors import DataError, UsageError, shell, unknown
+from vsodpipe.errors import DataError, UsageError, few, shell, unknown
 from vsodpipe.io.text import read_toml
 from vsodpipe.models import recipe
 from vsodpipe.models.recipe import Stage
 from vsodpipe.runtime.progress import Reporter
+
+log = logging.getLogger(__name__)
+
+_FORMER_DEFAULTS = {
+    ("dpa", "pretrain"): ["validate.split=DAVIS_test"],
+    ("dpa", "finetune"): ["validate.split=DAVIS_test"],
+    ("dpa_pretrain", "pretrain"): ["validate.split=DAVIS_test"],
+}
+"""(network, stage) -> the settings in which its recipe differed in earlier versions."""
 
 
 def choose_stages(
@@ -19,6 +30,7 @@ def choose_stages(
     assignments: Sequence[str],
     backbone_weights: str | None,
     file: Path | None = None,
+    begun: Sequence[Stage] = (),
 ) -> tuple[Stage, ...]:
     """Return the stages to run, with the changes of `--set`.
 
@@ -28,10 +40,39 @@ def choose_stages(
     applies to the first stage and to those that start from random weights. If only the number of
     epochs changes, the steps of the learning rate schedule are scaled with it. Raises UsageError
     for an unknown stage, key or loss term, and DataError for an invalid recipe file.
+
+    `begun` are the stages of a run that is continued. If the same options gave them with the
+    defaults of an earlier version, these defaults apply, so that the command still resumes its run.
     """
+    choice = (model, names, assignments, backbone_weights, file)
+    if begun:
+        with suppress(UsageError):  # the options may need the present defaults
+            former = _build_stages(*choice, has_former_defaults=True)
+            if _list_settings(former) == _list_settings(begun):
+                return former
+    return _build_stages(*choice, has_former_defaults=False)
+
+
+def _list_settings(stages: Sequence[Stage]) -> list[dict[str, Any]]:
+    """Return the values of `stages` without their datasets, which `fit_stages` may change."""
+    return [recipe.to_dict(replace(s, data=replace(s.data, datasets=()))) for s in stages]
+
+
+def _build_stages(
+    model: str,
+    names: Sequence[str],
+    assignments: Sequence[str],
+    backbone_weights: str | None,
+    file: Path | None,
+    *,
+    has_former_defaults: bool,
+) -> tuple[Stage, ...]:
     available = models.stages(model)
+    if has_former_defaults:
+        for name, stage in available.items():
+            available[name] = recipe.override(stage, _FORMER_DEFAULTS.get((model, name), ()))
     if file is not None:
-        available = _read_recipe_file(file, model, available)
+        available = _read_recipe_file(file, model, available, has_former_defaults)
     for name in names:
         if name not in available:
             raise unknown(f"stage of {file or model}", name, available)
@@ -149,10 +190,13 @@ def _check_datasets(stages: Sequence[Stage], known: Sequence[Stage]) -> None:
                 )
 
 
-def _read_recipe_file(file: Path, model: str, published: Mapping[str, Stage]) -> dict[str, Stage]:
+def _read_recipe_file(
+    file: Path, model: str, published: Mapping[str, Stage], has_former_defaults: bool
+) -> dict[str, Stage]:
     """Return the stages of a TOML file with one table per stage.
 
-    A table named like a stage of the model only has to list changes; others must be complete.
+    A table named like a stage of the model only has to list changes. So does a table of any name
+    if the model has a single stage, as a plain class does.
     """
     tables = read_toml(file)
     if not tables or not all(isinstance(table, dict) for table in tables.values()):
@@ -160,19 +204,59 @@ def _read_recipe_file(file: Path, model: str, published: Mapping[str, Stage]) ->
             f"{file}: expected one table per stage, such as [finetune]. "
             f"Print one: {shell('vsodpipe', 'recipe', model)}"
         )
+    main_stages = [stage for name, stage in published.items() if name != "debug"]
+    stages = {}
     try:
-        return {name: _parse_stage(model, name, table, published) for name, table in tables.items()}
+        for name, table in tables.items():
+            values = {**table, "name": name}
+            if name in published:
+                stages[name] = _update_stage(published[name], values)
+            elif len(main_stages) == 1 and not has_former_defaults:
+                stages[name] = _update_stage(_allow_clips(main_stages[0], table), values)
+            else:
+                options = models.load(model).Options
+                stages[name] = recipe.stage_from_dict({"network": {}, **values}, options)
+                if not has_former_defaults:
+                    _warn_of_general_defaults(file, model, stages[name], values)
     except UsageError as error:
         raise UsageError(f"{file}: {error}") from error
+    return stages
 
 
-def _parse_stage(
-    model: str, name: str, table: dict[str, Any], published: Mapping[str, Stage]
-) -> Stage:
-    values = {**table, "name": name}
-    if name in published:
-        stage = recipe.update(published[name], values)
-        return _scale_step_epochs(
-            published[name], stage, {f"optim.{key}" for key in table.get("optim", ())}
+def _update_stage(base: Stage, values: Mapping[str, Any]) -> Stage:
+    stage = recipe.update(base, values)
+    return _scale_step_epochs(base, stage, {f"optim.{key}" for key in values.get("optim", ())})
+
+
+def _allow_clips(base: Stage, table: Mapping[str, Any]) -> Stage:
+    """Return `base`, which samples clips instead of frames if `table` gives them a length."""
+    match table:
+        case {"data": {"clip": length}} if length != 1 and base.data.sample == "frame":
+            return replace(base, data=replace(base.data, sample="clip"))
+    return base
+
+
+def _warn_of_general_defaults(
+    file: Path, model: str, stage: Stage, given: Mapping[str, Any]
+) -> None:
+    """Warn if a stage that starts from none of the model's leaves out keys that the model sets."""
+    usual = models.stages(model)[models.load(model).CHAIN[-1]]
+    settings = _list_omitted(given, recipe.to_dict(stage), recipe.to_dict(usual))
+    if omitted := sorted(settings, key=lambda setting: "." in setting.partition("=")[0]):
+        log.warning(
+            f"{file}: {model} has several stages, and none is called {stage.name}, so missing keys "
+            f"have general defaults: {few(omitted)}. Call the table [{usual.name}], or start "
+            f"from: {shell('vsodpipe', 'recipe', models.code(model).get('file', model))}"
         )
-    return recipe.stage_from_dict({"network": {}, **values}, models.load(model).Options)
+
+
+def _list_omitted(
+    given: Mapping[str, Any], values: Mapping[str, Any], usual: Mapping[str, Any]
+) -> Iterator[str]:
+    """Yield `key=value` for each of the nested `values` that is neither `given` nor `usual`."""
+    for key, value in values.items():
+        if isinstance(value, dict):
+            inner = _list_omitted(given.get(key, {}), value, usual.get(key, value))
+            yield from (f"{key}.{setting}" for setting in inner)
+        elif key not in given and value != usual.get(key):
+            yield f"{key}={value}"

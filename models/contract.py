@@ -7,8 +7,8 @@ used:
                       a default also ref_img and ref_flow (B, data.references, 3, H, W), object_ids,
                       ignore, or a map of your own. A single argument with another name gets img
     frames_per_clip   class attribute for clips (B, T, 3, H, W) instead of frames (B, 3, H, W)
-    clip_sampler, sample_transform   class attributes that choose and transform the frames of
-                      training samples; see `vsodpipe.models.data_hooks`
+    clip_sampler, sample_transform   class attributes, or names in the same file, that choose and
+                      transform the frames of training samples; see `vsodpipe.models.data_hooks`
     frozen_encoder    class attribute that names a submodule whose features training caches; see
                       `vsodpipe.models.frozen`
     __init__          arguments with a default are the options `network.*` of the recipe
@@ -40,7 +40,7 @@ from torch.nn.functional import binary_cross_entropy_with_logits, interpolate
 
 from vsodpipe import arrays
 from vsodpipe.errors import UsageError, unknown
-from vsodpipe.models import outputs
+from vsodpipe.models import data_hooks, outputs
 from vsodpipe.models.networks._losses import average_over_annotated, bce
 from vsodpipe.models.recipe import FLOW_KEYS, Data, Stage
 
@@ -58,6 +58,7 @@ HOOKS = {
     "objective": ("network", "sample", "stage", "epoch"),
     "augment_batch": ("sample", "stage"),
     "count_loss_terms": ("batch",),
+    **data_hooks.ARGUMENTS,
 }
 """The optional functions of a file, and their arguments."""
 BUILD_NAMES = (
@@ -256,7 +257,7 @@ def wrap_class(
     for name, function in (_find_hooks(module) if module else {}).items():
         if name == "objective":
             model.use_objective(function)
-        else:
+        elif getattr(model, name, None) is None:  # a hook in the class comes first
             setattr(model, name, function)
     return cast("Model", model)
 

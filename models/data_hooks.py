@@ -1,7 +1,7 @@
 """The functions with which a network chooses and transforms its training samples.
 
-They are the attributes `clip_sampler` and `sample_transform` of its class; in a file with `build`,
-they are names of that file. Validation and inference use neither.
+They are the attributes `clip_sampler` and `sample_transform` of its class, or else names at the top
+level of its file. A file with `build` has only the latter. Validation and inference use neither.
 """
 
 import inspect
@@ -12,7 +12,8 @@ from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import Stage
 
-_ARGUMENTS = {"clip_sampler": ("anchor", "rng"), "sample_transform": ("sample",)}
+ARGUMENTS = {"clip_sampler": ("anchor", "rng"), "sample_transform": ("sample",)}
+"""The arguments of each hook."""
 
 
 class DataHooks(NamedTuple):
@@ -28,8 +29,8 @@ NO_HOOKS = DataHooks()
 def get_data_hooks(name: str, stage: Stage) -> DataHooks:
     """Return the hooks of network `name`. Raises UsageError if `stage` cannot use them."""
     model = models.load(name)
-    functions = {hook: getattr(model, hook, None) for hook in _ARGUMENTS}
-    for hook, arguments in _ARGUMENTS.items():
+    functions = {hook: getattr(model, hook, None) for hook in ARGUMENTS}
+    for hook, arguments in ARGUMENTS.items():
         if functions[hook] is not None and not can_call(functions[hook], len(arguments)):
             raise UsageError(
                 f"{name}.{hook}: expected a function of ({', '.join(arguments)}). In the class, "
@@ -74,10 +75,14 @@ def warn_of_unused_hooks(
 ) -> None:
     """Warn if a built `network` has a hook, or takes reference frames, without effect."""
     model = models.load(name)
-    remedy = "at the top level of the file" if inspect.ismodule(model) else "in the class itself"
-    for hook in _ARGUMENTS:
+    remedy = "at the top level of the file" if inspect.ismodule(model) else "in or beside the class"
+    for hook in ARGUMENTS:
         if callable(getattr(network, hook, None)) and getattr(model, hook, None) is None:
             warn(f"{name}: training does not use its {hook}. Define that {remedy}.")
+    if getattr(model, "has_default_loss", False):
+        for hook in ("loss", "objective"):
+            if callable(getattr(type(network), hook, None)):
+                warn(f"{name}: training does not use its {hook}. Define that beside the class.")
     arguments = inspect.signature(network.forward).parameters
     for key in ("ref_img", "ref_flow"):
         if stage.data.references and key in arguments and key not in stage.data.inputs:

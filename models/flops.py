@@ -1,16 +1,18 @@
 """Counting the floating-point operations (FLOPs) of inference, with torch's `FlopCounterMode`.
 
 It counts convolutions, matrix products and attention, and a multiply-add as two operations.
+Costly layers for which it has no formula, such as a deformable convolution, are named instead.
 
 Shapes: T frames of a clip, C channels, H W rows and columns.
 """
 
 import copy
 import math
+import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
-from typing import Any
+from typing import Any, NamedTuple
 
 import torch
 from torch import Tensor, nn
@@ -24,6 +26,18 @@ from vsodpipe.models.recipe import FLOW_KEYS, Data, Stage, without_backbone_weig
 CONVENTION = "a multiply-add counts as two; with attention, without computing the flow"
 MAX_PIXELS = 2**27
 """Pixels in the frames of a sample, above which no inputs are made; a recipe may be corrupt."""
+_COSTLY_FUNCTION = re.compile(
+    r"lstm|gru|rnn_\w+|bilinear|[cp]dist|matmul|(add)?mv|addbmm|v?dot|conv_tbc|fft_\w*fft[2n]?"
+    r"|inverse|(linalg_)?(svd|qr|eigh?|p?inv|solve|lstsq|cholesky)"
+)
+"""The names of torch's functions that do many multiply-adds, but may count as 0."""
+
+
+class FlopCount(NamedTuple):
+    """The FLOPs of a forward pass, and the names of the costly functions that they leave out."""
+
+    total: int
+    left_out: tuple[str, ...]
 
 
 def measure_flops(
@@ -31,6 +45,7 @@ def measure_flops(
 ) -> dict[str, Any]:
     """Return `flops` for one frame and the `flops_input`; or else `flops_problem`, the reason.
 
+    `flops_left_out` names the layers that could not be counted, if there are any.
     `network` is the network `model` of `stage`, and stays as it is. `example` has a real frame
     (1, C, H, W) of each input. Without one, inputs are random, and a user's map has one channel.
     """
@@ -42,7 +57,7 @@ def measure_flops(
         return {"flops_problem": "its input is too large"}
     try:
         with torch.random.fork_rng(devices=[]):
-            total = _count_forward_pass(model, stage, network, example)
+            total, left_out = _count_forward_pass(model, stage, network, example)
     except Exception as error:  # of the user's code
         return {"flops_problem": " ".join(f"{type(error).__name__}: {error}".split())[:200]}
     details = [f"{data.size[0]}x{data.size[1]} px"]
@@ -50,7 +65,10 @@ def measure_flops(
         details.append(f"in clips of {frames}")
     if any(key.startswith("ref_") for key in data.inputs):
         details.append(f"with {counted(data.references, 'reference frame')}")
-    return {"flops": total // (frames or 1), "flops_input": ", ".join(details)}
+    measurement = {"flops": total // (frames or 1), "flops_input": ", ".join(details)}
+    if left_out:
+        measurement["flops_left_out"] = ", ".join(left_out)
+    return measurement
 
 
 def describe_flops(measurement: Mapping[str, Any]) -> str:
@@ -59,7 +77,9 @@ def describe_flops(measurement: Mapping[str, Any]) -> str:
         return f"FLOPs not counted: {measurement['flops_problem']}"
     flops = measurement["flops"]
     number = f"{flops / 1e9:,.2f} GFLOPs" if flops >= 1e8 else f"{flops:,} FLOPs"
-    return f"{number} for a frame of {measurement['flops_input']} ({CONVENTION})"
+    line = f"{number} for a frame of {measurement['flops_input']} ({CONVENTION})"
+    left_out = measurement.get("flops_left_out")
+    return f"{line}; not counted: {left_out}" if left_out else line
 
 
 def _count_clip_frames(model: str, data: Data) -> int | None:
@@ -72,7 +92,7 @@ def _count_clip_frames(model: str, data: Data) -> int | None:
 
 def _count_forward_pass(
     model: str, stage: Stage, network: nn.Module, example: Mapping[str, Tensor]
-) -> int:
+) -> FlopCount:
     frames = _count_clip_frames(model, stage.data)
     inputs = [_make_input(key, stage.data, frames, example) for key in stage.data.inputs]
     if not models.is_own(model):
@@ -85,7 +105,7 @@ def _count_forward_pass(
 
 
 @cache
-def _count_from_shapes(model: str, options: Any, shapes: tuple[torch.Size, ...]) -> int:
+def _count_from_shapes(model: str, options: Any, shapes: tuple[torch.Size, ...]) -> FlopCount:
     """Return the FLOPs of a built-in network on meta tensors, which take no time and no memory."""
     with torch.device("meta"):
         network = models.load(model).build(options)
@@ -108,16 +128,17 @@ def _make_input(key: str, data: Data, frames: int | None, example: Mapping[str, 
     return values[None] if length else values
 
 
-def count_flops(network: nn.Module, inputs: Sequence[Tensor]) -> int:
+def count_flops(network: nn.Module, inputs: Sequence[Tensor]) -> FlopCount:
     """Return the FLOPs of `network(*inputs)`. The network is left frozen, and in eval mode."""
     from torch.utils.flop_counter import FlopCounterMode  # slow to import
 
     formulas = {torch.ops.aten._scaled_dot_product_flash_attention_for_cpu: _count_attention}
     counter = FlopCounterMode(display=False, custom_mapping=formulas)
     network.eval().requires_grad_(False)
-    with torch.no_grad(), _WithoutFusedLayers(), counter:
+    watch = _UncountedFunctions(counter.get_total_flops)
+    with torch.no_grad(), watch, counter:
         network(*inputs)
-    return int(counter.get_total_flops())
+    return FlopCount(int(counter.get_total_flops()), tuple(sorted(watch.names)))
 
 
 def _count_attention(
@@ -127,10 +148,24 @@ def _count_attention(
     return 2 * math.prod(query[:-1]) * key[-2] * (query[-1] + value[-1])
 
 
-class _WithoutFusedLayers(TorchFunctionMode):
-    """Under any such mode, torch's Transformer layers avoid fused kernels, which count as 0."""
+class _UncountedFunctions(TorchFunctionMode):
+    """Collects the costly functions, and the operators of other libraries, that count as 0.
+
+    Under any such mode, torch's Transformer layers also avoid fused kernels, which count as 0.
+    """
+
+    def __init__(self, get_total: Callable[[], int]) -> None:
+        self._get_total = get_total
+        self.names: set[str] = set()
 
     def __torch_function__(
         self, func: Callable[..., Any], types: Any, args: Sequence[Any] = (), kwargs: Any = None
     ) -> Any:
-        return func(*args, **(kwargs or {}))
+        name = getattr(func, "__name__", "").partition(".")[0]
+        package, _, library = str(getattr(func, "__module__", "")).rpartition(".")
+        is_foreign = package == "torch._ops" and library not in ("aten", "prim", "profiler")
+        before = self._get_total()
+        result = func(*args, **(kwargs or {}))
+        if (is_foreign or _COSTLY_FUNCTION.fullmatch(name)) and self._get_total() == before:
+            self.names.add(name)
+        return result

@@ -1,7 +1,7 @@
 """Identify weights files: the network, the origin, and whether they load."""
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
@@ -46,7 +46,9 @@ class WeightsReport:
         return {**values, **cost, "file": str(self.file), "loads": self.loads}
 
 
-def identify_weights(path: Path, *, count_flops: bool = False) -> WeightsReport:
+def identify_weights(
+    path: Path, *, count_flops: bool = False, own_networks: Sequence[str] = ()
+) -> WeightsReport:
     """Identify the weights at `path`, a file or a run folder.
 
     Only tensors and plain values are loaded, never code. Raises WeightsError for unreadable files
@@ -66,7 +68,8 @@ def identify_weights(path: Path, *, count_flops: bool = False) -> WeightsReport:
         network = str(content.get("model"))
         origin = "vsodpipe train"
         try:
-            saved = checkpoint.read(file, network)
+            saved = checkpoint.read(file, None, own_networks)
+            network = saved.model
             origin = f"vsodpipe train, stage {saved.stage.name}"
             details = {"stage": saved.stage.name, "provenance": saved.provenance}
             # Only the network itself knows its other buffers, and which weights it shares.
@@ -96,7 +99,8 @@ def identify_weights(path: Path, *, count_flops: bool = False) -> WeightsReport:
         problems = (f"no known network has tensors such as {', '.join(list(state)[:3])}",)
     cost = {}
     if count_flops and kind in ("checkpoint", "published") and not problems:
-        saved = checkpoint.read(file, network)
+        if kind == "published":
+            saved = checkpoint.read(file, network)
         cost = flops.measure_flops(saved.model, saved.stage, checkpoint.build(saved))
     return WeightsReport(
         file, sha256, kind, network, origin, len(state or {}), parameters, problems, details, cost

@@ -1,5 +1,7 @@
 """Networks in the user's own file: `my_network.py`, or `my_network.py:CLASS`."""
 
+from collections.abc import Iterable
+
 from vsodpipe import models
 from vsodpipe.models import contract
 from vsodpipe.runtime import own_code
@@ -24,6 +26,11 @@ def register_networks(spec: str) -> tuple[str, ...]:
     for title, network in networks.items():
         models.register(title, network)
     return tuple(networks)
+
+
+def register_files(specs: Iterable[str]) -> tuple[str, ...]:
+    """Register and return the networks of all values of `--network`."""
+    return tuple(dict.fromkeys(name for spec in specs for name in register_networks(spec)))
 
 
 def register_network(spec: str) -> str:

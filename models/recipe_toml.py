@@ -75,6 +75,11 @@ def _apply_change(recipe: R, change: Mapping[str, Any], where: str) -> R:
     ((key, value),) = change.items()
     names = [field.name for field in fields(recipe)]  # type: ignore[arg-type]
     if key not in names:
+        groups = [name for name in names if is_dataclass(getattr(recipe, name))]
+        if meant := [f"{where}{g}.{key}" for g in groups if key in vars(getattr(recipe, g))]:
+            raise UsageError(
+                f"unknown recipe key {where + key!r}. Did you mean {' or '.join(meant)}?"
+            )
         raise unknown("recipe key", where + key, (where + name for name in names))
     if is_dataclass(part := getattr(recipe, key)):
         value = _apply_change(part, value, f"{where}{key}.")

@@ -5,6 +5,7 @@ letters select datasets: the task, and r for training or e for testing, such as 
 """
 
 import tomllib
+from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -49,6 +50,11 @@ def expand_dataset_code(code: str) -> tuple[str, ...]:
     return task.train if code[1] == "r" else task.test
 
 
-def name_pseudo_dataset(dataset: str) -> str:
-    """Return the name of a training set with pseudo labels (DUTS_train: DUTS_pseudo)."""
-    return f"{dataset.rpartition('_')[0]}_pseudo"
+def name_pseudo_dataset(dataset: str, beside: Collection[str] = ()) -> str:
+    """Return the name of a training set with pseudo labels (DUTS_train: DUTS_pseudo).
+
+    The whole name is kept if the datasets that are labelled `beside` it would share a name.
+    """
+    stems = {name: name.rpartition("_")[0] or name for name in (dataset, *beside)}
+    is_unique = len(set(stems.values())) == len(stems)
+    return f"{stems[dataset] if is_unique else dataset}_pseudo"

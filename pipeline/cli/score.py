@@ -51,9 +51,8 @@ def inspect(
     """Identify a weights file: its network, its origin, its FLOPs, and whether it loads."""
     from vsodpipe.models import identify, own_file
 
-    for network_file in network or []:
-        own_file.register_networks(network_file)
-    report = identify.identify_weights(file, count_flops=True)
+    own_networks = own_file.register_files(network or [])
+    report = identify.identify_weights(file, count_flops=True, own_networks=own_networks)
     outcome = Outcome(report.as_dict(), shown=_describe_weights(report))
     app.print_outcome(outcome, Reporter(), as_json=as_json)
     if not report.loads:

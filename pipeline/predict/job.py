@@ -28,8 +28,6 @@ def run(options: PredictOptions, reporter: Reporter) -> Outcome:
     """Write saliency maps, and an overlay video, for any videos."""
     device = devices.resolve_device(options.device)
     dataset = _find_videos(options, reporter)
-    for file in options.network:
-        own_file.register_networks(file)
     names = options.checkpoint or [default.choose_network(reporter.warn)]
     predictors = networks.load_predictors(names, device, reporter, options)
     jobs = video_maps.make_jobs(dataset.videos, predictors, _parse_forms(options), options)
@@ -136,16 +134,19 @@ class TestOptions:
 def test(options: TestOptions, reporter: Reporter) -> Outcome:
     """Write the saliency maps of a network for the datasets of a manifest."""
     device = ",".join(devices.resolve_device(name.strip()) for name in options.device.split(","))
-    for file in options.network:
-        own_file.register_networks(file)
+    own_networks = own_file.register_files(options.network)
     saved = options.checkpoint
     out = options.out
     if not isinstance(saved, checkpoints.Checkpoint):
         path = saved
         names = own_file.register_networks(options.model) if options.model else ()
-        saved = checkpoints.read(path, names[0] if names else None, names[1:])
+        saved = checkpoints.read(
+            path, names[0] if names else None, names[1:] if names else own_networks
+        )
         if out is None and path.is_dir():
-            out = path / (f"maps-{options.crf}" if options.crf else "maps")
+            # the maps of another class or of a CRF must not replace those of the run itself
+            other_class = saved.model if saved.trained_as else None
+            out = path / "-".join(filter(None, ("maps", other_class, options.crf)))
     source = options.manifest
     if not isinstance(source, Source):
         source = open_source(source, reporter)

@@ -98,7 +98,8 @@ def predict(
     """
     changes.warn_of_changes(source, datasets, reporter.warn)
     _check_manifest(saved, list_datasets(source, datasets))
-    if changed_code := models.describe_code_change(saved.model, saved.provenance.get("network")):
+    changed_code = models.describe_code_change(saved.model, saved.provenance.get("network"))
+    if changed_code and not saved.trained_as:
         reporter.warn(
             f"{changed_code} has changed since the training, so its weights run through other "
             "code. Restore that code, or train again."

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from vsodpipe.errors import UsageError
 from vsodpipe.flows import Engine
-from vsodpipe.models import checkpoint
+from vsodpipe.models import checkpoint, own_file
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.predict.options import PredictOptions
 from vsodpipe.predict.predictor import Predictor, check_inputs
@@ -22,7 +22,7 @@ def load_predictors(
     checkpoint, and UsageError for a network with other inputs than frames and flow, for invalid or
     repeated names, and for options of flow that no network uses.
     """
-    checkpoints = _read_checkpoints(names)
+    checkpoints = _read_checkpoints(names, own_file.register_files(options.network))
     for saved in checkpoints.values():
         check_inputs(saved)
     with_flow = sum(saved.stage.data.takes_flow for saved in checkpoints.values())
@@ -49,11 +49,13 @@ def load_predictors(
     return predictors
 
 
-def _read_checkpoints(names: Sequence[str]) -> dict[str, checkpoint.Checkpoint]:
+def _read_checkpoints(
+    names: Sequence[str], own_networks: Sequence[str]
+) -> dict[str, checkpoint.Checkpoint]:
     """Return the checkpoints by the titles of their panels."""
     checkpoints: dict[str, checkpoint.Checkpoint] = {}
     for label, path in map(_split_label, names):
-        saved = checkpoint.read(path, None)
+        saved = checkpoint.read(path, None, own_networks)
         title = label or saved.model
         if not label and title in checkpoints:
             title = saved.file.parent.parent.name if path.is_dir() else saved.file.stem

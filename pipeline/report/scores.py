@@ -138,6 +138,8 @@ def read_cost(folder: Folder) -> NetworkCost:
         if _keep_positive([provenance.get("flops")]):
             cost["flops"] = provenance["flops"]
             cost["flops_note"] = f"FLOPs for a frame of {provenance.get('flops_input')}"
+            if left_out := provenance.get("flops_left_out"):
+                cost["flops_note"] += f"; not counted: {left_out}"
             break
         if "flops_problem" in provenance:
             cost["flops_note"] = f"FLOPs not counted: {provenance['flops_problem']}"

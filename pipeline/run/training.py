@@ -69,7 +69,13 @@ def _choose_network(word: str, options: RunOptions, splits: Splits) -> Network:
     name = own_file.register_network(word)
     run = options.folder / name
     names = options.stage or _choose_stage_names(name, run, options)
-    stages = choose.choose_stages(name, names, options.assignments, options.backbone_weights)
+    try:
+        begun = run_folder.read_recipe(run, name)
+    except (DataError, UsageError):  # a new run, or one that `check_run` will refuse
+        begun = ()
+    stages = choose.choose_stages(
+        name, names, options.assignments, options.backbone_weights, begun=begun
+    )
     datasets = [dataset.name for dataset in splits.datasets]
     stages = choose.fit_stages(name, stages, datasets)
     return Network(name=name, model=word, run=run, maps=run / "maps", stages=stages)

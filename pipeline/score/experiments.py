@@ -78,6 +78,7 @@ def _read_test(folder: Folder) -> tuple[Path | None, Facts]:
             ("weights", "tested checkpoint"): weights.name,
             ("weights", "training"): str(made.get("unfinished", "finished")),
             ("code", "in the test"): _hash_value(code),
+            ("code", "tested network"): str(settings.get("model")),
             ("recipe", "CRF of the test"): _format_value(settings.get("crf")),
         }
         if flow := made.get("flow"):

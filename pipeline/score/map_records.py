@@ -91,9 +91,11 @@ class MapDetails(InferenceCost, total=False):
     variant: str
     """`cpu` for the small variant of a network."""
     flops: int
-    """The FLOPs for one frame. This key and the next two come from `flops.measure_flops`."""
+    """The FLOPs for one frame. This key and the next three come from `flops.measure_flops`."""
     flops_input: str
     """The input for which the FLOPs were counted, such as `352x352 px`."""
+    flops_left_out: str
+    """The layers that the FLOPs do not include, such as `deform_conv2d`."""
     flops_problem: str
     """Why the FLOPs could not be counted."""
     pretrained_weights: dict[str, str]

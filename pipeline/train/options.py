@@ -219,7 +219,7 @@ def _build_recipe(
         return saved_stages
     names = _choose_stage_names(options, model, device, reporter, saved_stages)
     stages = options.recipe or choose.choose_stages(
-        model, names, options.assignments, options.backbone_weights, options.file
+        model, names, options.assignments, options.backbone_weights, options.file, saved_stages
     )
     if device == "cpu" and not saved_stages:
         _warn_of_full_recipe(options, model, reporter)

@@ -24,6 +24,7 @@ from vsodpipe.provenance import changes
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score.dataset_names import NON_TEST_SPLITS
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import loader
 from vsodpipe.stream.loader import Clips
@@ -31,6 +32,11 @@ from vsodpipe.stream.reading.readers import FileReader
 from vsodpipe.stream.sampling.shard_window import REMOTE_WINDOW
 from vsodpipe.train.run_provenance import account_for_datasets, find_changed_data
 from vsodpipe.train.settings import Job, Position, StageData, StageRun
+from vsodpipe.train.stage_data import (
+    format_datasets_option,
+    is_unusable_still_dataset,
+    list_lacking,
+)
 from vsodpipe.train.state import TrainState, find_updating_layers
 
 FEW_VIDEOS = 500
@@ -83,6 +89,7 @@ def announce_stage(run: StageRun, state: TrainState) -> None:
         reporter.say(f"stage {stage.name}: {note}")
     warn_of_narrow_batch_norm(run, state.network)
     if job.ranks.is_main:
+        _warn_of_test_data(stage, run.data, reporter)
         report_datasets(stage, run.data, run.clips, reporter)
         report_masks(stage, run.clips, run.data, reporter)
         if not is_built_in:
@@ -150,7 +157,7 @@ def report_missing_datasets(job: Job, data: Sequence[StageData], reporter: Repor
             if stage.data.datasets in ((), default_datasets):  # not chosen by the user
                 recipe_datasets |= dict.fromkeys(default_datasets)
     used_datasets = dict.fromkeys(name for stage_data in data for name in stage_data.datasets)
-    lacking = ", ".join(name for name in recipe_datasets if name not in used_datasets)
+    lacking = ", ".join(list_lacking(recipe_datasets, used_datasets))
     if not lacking:
         return
     if recipe_datasets.keys().isdisjoint(job.source.names()):
@@ -192,9 +199,21 @@ def _describe_validation(stage: Stage, splits: Sequence[Split]) -> str:
         text = f"{stage.name}-best.pt is chosen on {names}"
     if len(splits) > 1:
         text += ", with equal weight per dataset"
-    if not is_held_out and any(split.split == "test" for split in splits):
-        text += " (this is test data, so its test scores will be biased)"
     return text
+
+
+def _warn_of_test_data(stage: Stage, data: StageData, reporter: Reporter) -> None:
+    """Warn if a stage trains on test data, or chooses its checkpoint on it."""
+    uses = [("trains on", data.training, "")]
+    if stage.validate.split != "train":
+        remedy = " To avoid that, start a run with --set validate.split=train"
+        uses.append((f"{stage.name}-best.pt is chosen on", data.validation, remedy))
+    for use, datasets, remedy in uses:
+        if names := [d.name for d in datasets if d.split.split not in (None, *NON_TEST_SPLITS)]:
+            reporter.warn(
+                f"stage {stage.name}: {use} {', '.join(names)} (this is test data, so its test "
+                f"scores will be biased).{remedy}"
+            )
 
 
 def _count_videos(split: Split) -> str:
@@ -218,11 +237,29 @@ def report_datasets(stage: Stage, data: StageData, clips: loader.Clips, reporter
         else ""
     )
     reporter.say(f"stage {stage.name}: an epoch has {counts_text}{subset_note}, in {steps_text}")
-    for name, usage in usages.items():
-        if "left_out" in usage:
-            is_intended = bool(stage.data.datasets) and name not in stage.data.datasets
-            report = reporter.say if is_intended else reporter.warn
-            report(f"stage {stage.name}: does not use {name}: {usage['left_out']}")
+    reasons = {name: usage["left_out"] for name, usage in usages.items() if "left_out" in usage}
+    unnamed = [dataset.name for dataset in data.left_out] if stage.data.datasets else []
+    if unnamed:
+        reason = reasons[unnamed[0]] if len(unnamed) == 1 else _explain_unnamed(stage, data)
+        reporter.say(f"stage {stage.name}: does not use {', '.join(unnamed)}: {reason}")
+    names_by_reason: dict[str, list[str]] = {}
+    for name, reason in reasons.items():
+        if name not in unnamed:
+            names_by_reason.setdefault(reason, []).append(name)
+    for reason, names in names_by_reason.items():
+        reporter.warn(f"stage {stage.name}: does not use {', '.join(names)}: {reason}")
+
+
+def _explain_unnamed(stage: Stage, data: StageData) -> str:
+    """Return the reason and the remedy for several datasets that the recipe leaves out."""
+    splits = [d.split for d in data.left_out if d.split.has_any("gt") or not stage.data.labels]
+    if not splits:
+        return "they have no masks"
+    options = format_datasets_option([*data.datasets, *(split.dataset for split in splits)])
+    if any(is_unusable_still_dataset(stage, split) for split in splits):
+        options += " --set data.without_flow=zero"
+    which = "them" if len(splits) == len(data.left_out) else "those with masks"
+    return f"the recipe does not name them. To include {which}: {options}"
 
 
 def report_binary_masks(dataset: Dataset, store: Store, reporter: Reporter) -> None:

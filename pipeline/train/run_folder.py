@@ -257,6 +257,17 @@ def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Sta
     Raises DataError if `run` is not a valid run folder, or has another model or other
     training data. Test data may change, and validation data once the run has finished.
     """
+    stages = read_recipe(run, model)
+    is_finished = bool(stages) and (run / "checkpoints" / f"{stages[-1].name}.pt").is_file()
+    if not run_provenance.has_same_data(read_run_json(run), source, stages, is_finished):
+        raise OtherDataError(
+            f"{source.file} is not the manifest that {run} was started with. {_NEW_RUN_REMEDY}"
+        )
+    return stages
+
+
+def read_recipe(run: Path, model: str) -> tuple[recipe.Stage, ...]:
+    """Return the stages of a run, whatever its data. Raises DataError if it is none of `model`."""
     record_file = run / record_files.RUN
     recipe_file = run / record_files.RECIPE
     if not record_file.is_file() or not recipe_file.is_file():
@@ -270,13 +281,7 @@ def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Sta
         raise DataError(f"{run}: run.json or recipe.toml is corrupt. Start a new run.") from error
     if trained_model != model:
         raise DataError(f"{run} is a run of {trained_model}, not {model}. {_NEW_RUN_REMEDY}")
-    stages = tuple(recipe.stage_from_dict(s, models.load(model).Options) for s in stage_tables)
-    is_finished = bool(stages) and (run / "checkpoints" / f"{stages[-1].name}.pt").is_file()
-    if not run_provenance.has_same_data(record, source, stages, is_finished):
-        raise OtherDataError(
-            f"{source.file} is not the manifest that {run} was started with. {_NEW_RUN_REMEDY}"
-        )
-    return stages
+    return tuple(recipe.stage_from_dict(s, models.load(model).Options) for s in stage_tables)
 
 
 def remove_unless_started(run: Path) -> None:

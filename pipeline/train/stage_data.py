@@ -5,7 +5,7 @@ the loss.
 """
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
 import numpy as np
@@ -13,6 +13,7 @@ import torch
 
 from vsodpipe import models
 from vsodpipe.errors import DataError, shell
+from vsodpipe.manifest.layouts.table import ALIASES
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.data_hooks import NO_HOOKS, DataHooks
@@ -36,7 +37,7 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
     """
     recipe_datasets = stage.data.datasets or _find_train_splits(stage, source)
     datasets = list_datasets(source, [name for name in recipe_datasets if name in source.names()])
-    lacking = tuple(name for name in recipe_datasets if name not in source.names())
+    lacking = list_lacking(recipe_datasets, source.names())
     if not datasets or (strict and lacking):
         needs = f"all of {', '.join(lacking)}" if datasets else f"one of {', '.join(lacking)}"
         raise DataError(
@@ -52,6 +53,18 @@ def select_data(stage: Stage, source: Source, *, strict: bool = False) -> StageD
         if dataset.split.split in ("train", None) and dataset.name not in used_names
     )
     return StageData(stage, tuple(training), tuple(datasets), tuple(validation), left_out, lacking)
+
+
+def list_lacking(wanted: Collection[str], present: Collection[str]) -> tuple[str, ...]:
+    """Return the `wanted` datasets that are not `present`.
+
+    A recipe may name a published folder, such as TrainSet_Flow, beside the datasets in it. A
+    manifest has that data under either name, so each stands for the other.
+    """
+    found = {name for name in wanted if name in present}
+    parts = {part for name in found for part in ALIASES.get(name, ())}
+    folders = {name for name in wanted if found.intersection(ALIASES.get(name, ()))}
+    return tuple(name for name in wanted if name not in found | parts | folders)
 
 
 def open_clips(

@@ -24,7 +24,7 @@ from torch import Tensor, nn
 from torch.nn import functional as F
 
 from vsodpipe import models
-from vsodpipe.errors import VsodpipeError, counted
+from vsodpipe.errors import UsageError, VsodpipeError, counted
 from vsodpipe.models import frozen, layout, outputs
 from vsodpipe.models.recipe import Data, Stage
 from vsodpipe.runtime import devices
@@ -246,10 +246,14 @@ def retry_until_it_fits(
                 reason = f"even with one sample at a time{devices.quote_ambiguous_error(error)}"
                 raise _explain_too_large(state, reason) from error
         except ValueError as error:
-            # Batch norm refuses a single sample. Explain that only if our splitting has caused it.
+            is_single = _compute_micro_batch_size(batch_size, state.accumulate) == 1
             has_split_further = state.accumulate != state.stage.accumulate
-            if not has_split_further or _SINGLE_VALUE_ERROR not in str(error):
+            if _SINGLE_VALUE_ERROR not in str(error):
                 raise
+            if not has_split_further:
+                if not is_single:  # the network itself has taken the batch apart
+                    raise
+                raise _explain_single_sample(state.stage) from error
             reason = "with two samples at a time, and its batch norm cannot train on one"
             raise _explain_too_large(state, reason) from error
         # Outside of `except`, because the error's traceback keeps the activations alive.
@@ -259,6 +263,18 @@ def retry_until_it_fits(
             state.is_checkpointing = True
         else:
             state.accumulate = min(2 * state.accumulate, batch_size)
+
+
+def _explain_single_sample(stage: Stage) -> UsageError:
+    """Return the error for a recipe that gives batch norm one pooled sample at a time."""
+    shares = ["ranks"] if stage.batch > stage.accumulate else []
+    if stage.accumulate > 1:
+        shares.append("micro-batches")
+    cause = f"is divided among the {' and '.join(shares)}" if shares else "is too small"
+    return UsageError(
+        f"stage {stage.name}: its batch norm cannot train on one sample at a time, and the batch "
+        f"of {stage.batch} {cause}. Start a new run with --set batch={2 * stage.batch}"
+    )
 
 
 def _explain_too_large(state: TrainState, reason: str) -> VsodpipeError:

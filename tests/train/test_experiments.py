@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import torch
 from torch import nn
+from torchvision.ops import DeformConv2d
 
 import vsodpipe as vp
 from helpers.stills import as_stills
@@ -138,7 +139,19 @@ def test_flops_include_attention_also_in_fused_layers():
     multiply_adds = tokens * width * (4 * width + 2 * hidden + 2 * tokens)
     for device in ("cpu", "meta"):
         inputs = [torch.ones(1, tokens, width, device=device)]
-        assert flops.count_flops(layer.to(device), inputs) == 2 * multiply_adds
+        assert flops.count_flops(layer.to(device), inputs) == (2 * multiply_adds, ())
+
+
+def test_flops_name_the_layers_that_they_leave_out():
+    class Uncounted(DeformConv2d):
+        def forward(self, img):
+            rows = super().forward(img, img[:, :2]).flatten(2)
+            return torch.cdist(rows, rows) @ rows
+
+    count = flops.count_flops(Uncounted(3, 2, 1), [torch.ones(1, 3, 4, 4)])
+    assert count == (128, ("cdist", "deform_conv2d"))
+    recurrent = flops.count_flops(nn.LSTM(4, 4), [torch.ones(2, 1, 4)])
+    assert recurrent in ((0, ("lstm",)), (512, ()))  # depends on torch's kernels
 
 
 @pytest.mark.slow

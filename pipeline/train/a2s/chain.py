@@ -44,7 +44,7 @@ from vsodpipe.score.results import MetricRow
 from vsodpipe.store import view
 from vsodpipe.store.settings import PackSettings
 from vsodpipe.train import run_provenance
-from vsodpipe.train.a2s import pseudo_labels
+from vsodpipe.train.a2s import pseudo_labels, task_data
 from vsodpipe.train.a2s.chain_options import (
     Chain,
     ChainOptions,
@@ -58,7 +58,6 @@ from vsodpipe.train.a2s.chain_recipes import (
     check_second_input,
     choose_stage1,
     choose_stage2,
-    list_training_sets,
     select_tasks,
 )
 from vsodpipe.train.options import TrainOptions
@@ -163,9 +162,9 @@ def run_parts(chain: Chain, reporter: Reporter) -> dict[str, TaskScores]:
     with other contents, and DataError if the manifest lacks training data of the task or the second
     input of stage 2.
     """
-    letters = select_tasks(chain)
-    stage1 = choose_stage1(chain.options, letters)
-    stage2_by_task = {letter: choose_stage2(chain.options, letter) for letter in letters}
+    tasks = select_tasks(chain, reporter)
+    stage1 = choose_stage1(chain.options, tasks)
+    stage2_by_task = {letter: choose_stage2(chain.options, letter) for letter in tasks}
     check_losses("a2s", [stage1])
     for letter, stage in stage2_by_task.items():
         check_losses(a2s_tasks.TASKS[letter].network, [stage])
@@ -174,8 +173,9 @@ def run_parts(chain: Chain, reporter: Reporter) -> dict[str, TaskScores]:
             "both stages start from random weights; the paper starts from MoCo-v2: "
             f"--backbone-weights {MOCO}"
         )
-    for letter in letters:
-        check_second_input(chain, letter)
+    pseudo_labels.check_local_files(chain.source)
+    for letter, names in tasks.items():
+        check_second_input(chain, letter, names)
     is_new = create_or_check_run(chain)
     try:
         teacher = _train_stage(chain, "a2s", stage1, chain.source, chain.run / "stage1", reporter)
@@ -184,17 +184,21 @@ def run_parts(chain: Chain, reporter: Reporter) -> dict[str, TaskScores]:
             remove(chain.run)
         raise
     scores = {}
-    for letter in letters:
-        scores[letter] = _run_task(chain, letter, teacher, stage2_by_task[letter], reporter)
+    for letter, names in tasks.items():
+        scores[letter] = _run_task(chain, letter, names, teacher, stage2_by_task[letter], reporter)
     write_bytes(chain.run / record_files.SCORES, json.dumps(scores, indent=1).encode() + b"\n")
     return scores
 
 
 def _run_task(
-    chain: Chain, letter: str, teacher: Checkpoint, stage: recipe.Stage, reporter: Reporter
+    chain: Chain,
+    letter: str,
+    training_sets: tuple[str, ...],
+    teacher: Checkpoint,
+    stage: recipe.Stage,
+    reporter: Reporter,
 ) -> TaskScores:
     """Label the data of one task with `teacher`, train stage 2, and return the task's metrics."""
-    training_sets = list_training_sets(chain.options, letter)
     datasets = [name for name in training_sets if name in chain.source.names()]
     label_dir = chain.run / f"pseudo-{letter}"
     labelled_source = _subsample_frames(chain.source, datasets, stage.data.anchor_stride)
@@ -220,7 +224,7 @@ def _run_task(
     run = chain.run / f"stage2-{letter}"
     student = _train_stage(chain, model, stage, pseudo_source, run, reporter)
     return _evaluate_task(
-        replace(chain, source=labelled_source), letter, student, label_dir, run, reporter
+        replace(chain, source=labelled_source), letter, datasets, student, label_dir, run, reporter
     )
 
 
@@ -232,7 +236,7 @@ def _subsample_frames(source: Source, datasets: list[str], strides: Mapping[str,
 
     def thin_videos(split: Split) -> dict[str, tuple[Video, ...]]:
         """Return the fields of `split` to replace."""
-        stride = strides.get(a2s_tasks.name_pseudo_dataset(split.dataset), 1)
+        stride = strides.get(a2s_tasks.name_pseudo_dataset(split.dataset, datasets), 1)
         if stride == 1 or split.dataset not in datasets:
             return {}
         videos = [
@@ -277,7 +281,13 @@ def _pack_pseudo_dataset(
 
 
 def _evaluate_task(
-    chain: Chain, letter: str, student: Checkpoint, labels: Path, run: Path, reporter: Reporter
+    chain: Chain,
+    letter: str,
+    training_sets: list[str],
+    student: Checkpoint,
+    labels: Path,
+    run: Path,
+    reporter: Reporter,
 ) -> TaskScores:
     """Run stage 2 on the task's test sets, and score its maps and the pseudo labels.
 
@@ -293,7 +303,7 @@ def _evaluate_task(
             reporter.say(f"{scores_file} is finished.")
             return dict(saved_result["scores"])
     folders = {"pseudo labels": labels / pseudo_labels.LABELS}
-    tests = [name for name in a2s_tasks.TASKS[letter].test if name in source.names()]
+    tests = task_data.list_test_sets(source, letter, training_sets)
     if tests:
         folders["stage 2"] = run / "maps"
         options = predict_job.TestOptions(

@@ -15,51 +15,49 @@ from vsodpipe.models.choose import (
 )
 from vsodpipe.models.networks import _a2s_tasks as a2s_tasks
 from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.train.a2s import task_data
 from vsodpipe.train.a2s.chain_options import (
     Chain,
     ChainOptions,
 )
 
+DATASETS_KEY = "data.datasets"
+"""Recipe key that chooses the data of stage 1, and so the data that gets pseudo labels."""
 RELABEL_KEY = "relabel_from"
 """Recipe key that only applies to stage 2, since stage 1 has no labels."""
 
 
-def select_tasks(chain: Chain) -> list[str]:
-    """Return the letters of the requested tasks that have training data in the manifest.
+def select_tasks(chain: Chain, reporter: Reporter) -> task_data.TaskDatasets:
+    """Return the requested tasks that have training data in the manifest, with their datasets.
 
     Raises DataError if there is none.
     """
-    tasks = a2s_tasks.parse_tasks(chain.options.task)
-    requested_letters = [letter for letter, task in a2s_tasks.TASKS.items() if task in tasks]
-    names = set(chain.source.names())
-    letters = [
-        task_letter
-        for task_letter in requested_letters
-        if names.intersection(list_training_sets(chain.options, task_letter))
-    ]
-    if not letters:
-        sets = ", ".join(
-            name
-            for task_letter in requested_letters
-            for name in list_training_sets(chain.options, task_letter)
-        )
-        raise DataError(
-            f"{chain.source.file}: task {chain.options.task} trains on {sets}; the manifest "
-            f"has {', '.join(chain.source.names())}. Import a dataset of the task, and add it to "
-            "the manifest (for vsodpipe run: --with NAME)."
-        )
-    return letters
+    published = task_data.list_published_sets(chain.options.task)
+    stages = models.stages("a2s")
+    if chain.options.stage == "msra":
+        published = dict.fromkeys(published, stages["msra"].data.datasets)
+    choices = [a for a in chain.options.assignments if a.partition("=")[0].strip() == DATASETS_KEY]
+    chosen = recipe.override(stages["c"], choices).data.datasets if choices else None
+    tasks = task_data.choose_training_sets(chain.source, published, chosen)
+    for letter, names in tasks.items():
+        if chosen is None and names != published[letter]:
+            reporter.say(
+                f"note: the manifest has none of the recipe's datasets "
+                f"({', '.join(published[letter])}), so task {letter} trains on {', '.join(names)}"
+            )
+    return tasks
 
 
-def choose_stage1(options: ChainOptions, letters: list[str]) -> recipe.Stage:
+def choose_stage1(options: ChainOptions, tasks: task_data.TaskDatasets) -> recipe.Stage:
     """Return the recipe of stage 1, which trains without labels on the data of all tasks.
 
     The second input of each task (depth, flow or thermal) only goes to the loss.
     """
     default_name = "cdot" if len(options.task) > 1 else options.task
     (stage,) = choose_stages("a2s", [options.stage or default_name], [], options.backbone_weights)
-    sets = tuple(name for letter in letters for name in list_training_sets(options, letter))
-    second_inputs = {a2s_tasks.TASKS[letter].second for letter in letters}
+    sets = tuple(name for names in tasks.values() for name in names)
+    second_inputs = {a2s_tasks.TASKS[letter].second for letter in tasks}
     all_aux_inputs = models.stages("a2s")["cdot"].data.aux_inputs
     aux_inputs = tuple(key for key in all_aux_inputs if key in second_inputs)
     stage = replace(
@@ -78,14 +76,7 @@ def choose_stage2(options: ChainOptions, letter: str) -> recipe.Stage:
     return recipe.override(stage, list(options.assignments))
 
 
-def list_training_sets(options: ChainOptions, letter: str) -> tuple[str, ...]:
-    """Return the datasets that the task `letter` trains on; the stage `msra` has its own."""
-    if options.stage == "msra":
-        return models.stages("a2s")["msra"].data.datasets
-    return a2s_tasks.TASKS[letter].train
-
-
-def check_second_input(chain: Chain, letter: str) -> None:
+def check_second_input(chain: Chain, letter: str, training: tuple[str, ...]) -> None:
     """Raise DataError if a frame lacks the task's depth, flow or thermal image.
 
     Otherwise stage 2 would fail hours later.
@@ -94,7 +85,7 @@ def check_second_input(chain: Chain, letter: str) -> None:
     source = chain.source
     if task.second is None:
         return
-    names = (*list_training_sets(chain.options, letter), *task.test)
+    names = (*training, *task_data.list_test_sets(source, letter, training))
     for split in (source.split(name) for name in names if name in source.names()):
         if task.second == "flow":
             Dataset(source, split).require_flow()

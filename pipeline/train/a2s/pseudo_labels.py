@@ -15,6 +15,7 @@ from pathlib import Path
 from vsodpipe import __version__, record_files
 from vsodpipe.arrays import FILE_KINDS, USUAL_MAPS
 from vsodpipe.datasets.lookup_errors import make_store_error
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.errors import UsageError, shell
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
@@ -30,6 +31,7 @@ from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.train.a2s import task_data
 
 LABELS = "labels"
 NAME = "pseudo"
@@ -68,7 +70,7 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
     teacher = checkpoint.read(options.checkpoint, "a2s")
     if not isinstance(source, Source):
         source = open_source(source, reporter)
-    _check_local_files(source)
+    check_local_files(source)
     names = _choose_datasets(options, source)
     manifest_file = options.out / f"{NAME}.json"
     with derived.build_result(
@@ -95,7 +97,7 @@ def run(options: LabelOptions, reporter: Reporter) -> Outcome:
     )
 
 
-def _check_local_files(source: Source) -> None:
+def check_local_files(source: Source) -> None:
     """Raise unless all datasets are local files, to which the new dataset can link."""
     for dataset in list_datasets(source):
         if dataset.is_stored:
@@ -108,11 +110,8 @@ def _choose_datasets(options: LabelOptions, source: Source) -> list[str]:
     """Return the names from --dataset, or the training sets of --task that the manifest has."""
     if options.task is None:
         return [source.split(name).dataset for name in options.dataset]
-    task_datasets = [name for task in a2s_tasks.parse_tasks(options.task) for name in task.train]
-    names = [name for name in task_datasets if name in source.names()]
-    if not names:
-        raise UsageError(f"{source.file}: has none of {', '.join(task_datasets)}. Use --dataset.")
-    return names
+    tasks = task_data.choose_training_sets(source, task_data.list_published_sets(options.task))
+    return [name for names in tasks.values() for name in names if name in source.names()]
 
 
 def _write_labels(
@@ -135,7 +134,9 @@ def _write_labels(
         owns_out=True,
     )
     predict_job.test(test_options, reporter)
-    splits = tuple(_write_dataset(dataset, draft) for dataset in list_datasets(source, names))
+    splits = tuple(
+        _write_dataset(dataset, names, draft) for dataset in list_datasets(source, names)
+    )
     inputs = ("--checkpoint", teacher.file, "--manifest", source.file)
     command = shell("vsodpipe", "pseudo-labels", *inputs, "--out", options.out)
     manifest = Manifest(name=NAME, root=".", made_by=command, datasets=splits)
@@ -153,7 +154,7 @@ def describe_provenance(
         "size": list(teacher.stage.data.size),
         "resize": teacher.stage.data.resize,
         "crf": {"name": crf_name, **asdict(crf.find(crf_name))},
-        "datasets": {name: a2s_tasks.name_pseudo_dataset(name) for name in datasets},
+        "datasets": {name: a2s_tasks.name_pseudo_dataset(name, datasets) for name in datasets},
     }
     origin = {
         "checkpoint": str(teacher.file),
@@ -174,17 +175,17 @@ def _hash_inputs(source: Source, datasets: list[str]) -> dict[str, str]:
     return hashes
 
 
-def _write_dataset(dataset: Dataset, draft: Path) -> Split:
-    """Write a labelled copy of one training set: links to images, and copies of labels."""
+def _write_dataset(dataset: Dataset, names: list[str], draft: Path) -> Split:
+    """Write a labelled copy of one of the datasets `names`: links to images, copies of labels."""
     labels = draft / LABELS / dataset.name
-    target = draft / a2s_tasks.name_pseudo_dataset(dataset.name)
+    target = draft / a2s_tasks.name_pseudo_dataset(dataset.name, names)
     with replace_atomically(target) as temporary_dir:
         videos = [
             _write_video(dataset, v, labels, temporary_dir, target.name) for v in dataset.videos
         ]
-    return dataset.split.model_copy(
-        update={"dataset": target.name, "split": "train", "files": None, "videos": tuple(videos)}
-    )
+    changes = {"dataset": target.name, "split": "train", "files": None, "videos": tuple(videos)}
+    # The ground truth may have another encoding, or none, which would then be guessed.
+    return dataset.split.model_copy(update={**changes, "masks": str(WHITE_ON_BLACK)})
 
 
 def _write_video(
