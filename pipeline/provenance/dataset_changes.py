@@ -17,6 +17,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Split, Video
 from vsodpipe.provenance import remedies
+from vsodpipe.provenance.records.mask_choices import read_choices
 from vsodpipe.provenance.records.store_record import is_copy
 from vsodpipe.resolve import source_files
 from vsodpipe.resolve.differences import Difference, InputHashes, Kind, compare_inputs, is_decoded
@@ -118,6 +119,9 @@ def _fingerprint_folder(
     packed_keys = [key for key in packed if key in current or key.endswith("/gt")]
     # A video without a recorded `VIDEO/img` did not come from this folder.
     current_keys = [key for key in current if f"{key.rpartition('/')[0]}/img" in packed]
+    if any(choice.ignores_nearby for choice in read_choices(store.url, store.attributes)):
+        left_out = ("/gt", "/object_ids", "/ignore")  # by --masks none
+        current_keys = [key for key in current_keys if key in packed or not key.endswith(left_out)]
     return InputHashes(
         {key: packed[key] for key in packed_keys}, {key: current[key] for key in current_keys}
     )

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from vsodpipe.datasets.discovery import advice
+from vsodpipe.datasets.discovery.matching import try_label_pattern
 from vsodpipe.datasets.naming import frame_pairing
 from vsodpipe.errors import DataError
 from vsodpipe.io.text import make_name_key
@@ -102,11 +103,15 @@ def pair_with_frames(folder: Path, candidates: Candidates) -> Iterator[tuple[str
         first, second = ("1", "0") if best.shift > 0 else ("0", "1")
         files = [str(folder / name) for names in maps.values() for name in names]
         template = advice.build_template(files, {titles[frame][0]}, str(folder))
-        pattern = template.format(template.guess_frame_column(), f"{{frame{best.shift:+}}}")
+        pattern = template.format(template.guess_frame_column(), best.shift)
+        video = titles[frame][0]
+        frames = [name for _, name in titles.values()]
+        works = try_label_pattern(pattern, {video: [video]}, lambda _: frames)
+        alternative = f", or name them as {advice.quote_pattern(pattern)}" if works else "."
         raise DataError(
             f"{folder}: the maps are numbered from {first}, but the frames from {second}: "
             f"{maps[stem][0]} is the last map, {'/'.join(titles[frame])} the last frame. "
-            f"Rename the maps, or name them as {pattern}"
+            f"Rename the maps{alternative}"
         )
     for stem, frame in best.frames.items():
         yield from ((name, titles[frame]) for name in maps[stem])

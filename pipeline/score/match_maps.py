@@ -16,6 +16,7 @@ import tempfile
 import weakref
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path, PurePosixPath
@@ -26,9 +27,10 @@ from vsodpipe.datasets.discovery import advice, matching, patterns
 from vsodpipe.datasets.discovery.mask_folders import is_object_folder
 from vsodpipe.datasets.naming import file_tree, folders
 from vsodpipe.datasets.naming.file_tree import Tree
-from vsodpipe.errors import DataError, few, shell
+from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.provenance.object_names import read_object_names
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import archives, map_names, object_maps
@@ -63,7 +65,9 @@ class Folder:
     def matched(self) -> "Matched":
         """The maps, matched to frames."""
         if patterns.is_pattern(self.path):
-            return _match_pattern(patterns.PathPattern(self.path), self.dataset.split)
+            pattern = patterns.PathPattern(self.path)
+            object_names = read_object_names(self.dataset) if pattern.has("object") else {}
+            return _match_pattern(pattern, self.dataset.split, object_names)
         return match_frames(self.path, self.dataset.split, card.load_cards(self.cards))
 
 
@@ -130,9 +134,20 @@ def find_folders(
 def propose_pattern(folder: Path, splits: Sequence[Split]) -> str:
     """Return a sentence with a pattern for the maps in `folder`; nothing if there is none."""
     videos = {video.name for split in splits for video in split.videos}
-    pattern = advice.propose_label_pattern(folder, videos, images.IMAGE_SUFFIXES)
-    is_usable = pattern and ("{video}" in pattern or len(videos) == 1)
-    return f" A pattern can name other files: {pattern}" if is_usable else ""
+
+    def works(text: str) -> bool:
+        """Return whether the pattern has maps of one dataset, and none beyond its frames."""
+        with suppress(DataError, UsageError):
+            pattern = patterns.PathPattern(text)
+            possible = [s for s in splits if pattern.has("video") or _needs_no_video(s)]
+            fitting = [split for split in possible if _assign_maps(pattern, split).files]
+            if len(fitting) == 1:
+                extra = _match_pattern(pattern, fitting[0]).extra
+                return len(extra) == len(_assign_maps(pattern, fitting[0]).unused)
+        return False
+
+    pattern = advice.propose_label_pattern(folder, videos, images.IMAGE_SUFFIXES, works)
+    return f" A pattern can name other files: {pattern}" if pattern else ""
 
 
 def _choose_dataset(path: Path, datasets: Sequence[Dataset]) -> Folder:
@@ -164,11 +179,21 @@ def _assign_maps(pattern: patterns.PathPattern, split: Split) -> patterns.Assign
     return pattern.assign_to_videos({name: [name] for name in frames}, frames.__getitem__)
 
 
-def _match_pattern(pattern: patterns.PathPattern, split: Split) -> Matched:
-    """Match maps to frames as a pattern says. Raises DataError if it cannot tell frames apart."""
+def _match_pattern(
+    pattern: patterns.PathPattern, split: Split, object_names: Mapping[str, Mapping[str, int]] = {}
+) -> Matched:
+    """Match maps to frames as a pattern says. Raises DataError if it cannot tell frames apart.
+
+    `object_names` has the IDs of the ground truth, by video and text of {object}.
+    """
     files_of, unused = _assign_maps(pattern, split)
     files: dict[Title, list[Path]] = {}
     ids: dict[Path, int] = {}
+    assumed: dict[str, int] = {}
+    texts = {entry.object for entries in files_of.values() for entry in entries}
+    known_texts = {text for names in object_names.values() for text in names}
+    # Predictions 1 and 2 for the masks 0 and 1 are numbered by ID, not like the files.
+    are_ids = all(map(str.isdecimal, texts)) and "0" not in texts and not texts <= known_texts
     for video in (video for video in split.videos if video.name in files_of):
         names = video.list_names()
         if len(names) > 1 and not pattern.has("frame"):
@@ -177,11 +202,18 @@ def _match_pattern(pattern: patterns.PathPattern, split: Split) -> Matched:
         match, frameless = matching.assign_pattern_files(entries, names)
         unused += (entry.file for entry in frameless)
         files |= {(video.name, name): list(map(Path, match.files[name])) for name in match.files}
-        ids |= {Path(file): number for file, number in match.object_ids.items()}
+        id_of = match.object_names
+        if video.name in object_names and not are_ids:
+            known = object_names[video.name]
+            unknown = enumerate(sorted(id_of.keys() - known.keys()), max(known.values()) + 1)
+            id_of = {**known, **{text: number for number, text in unknown}}
+        else:
+            assumed |= {text: number for text, number in id_of.items() if text != str(number)}
+        ids |= {Path(entry.file): id_of[entry.object] for entry in entries if entry.object}
     extra = tuple(pattern.files[file] for file in unused)
-    if ids and files:
-        return _merge_objects(files, ids, extra)
-    return Matched({title: paths[0] for title, paths in files.items()}, extra)
+    if not (ids and files):
+        return Matched({title: paths[0] for title, paths in files.items()}, extra)
+    return _merge_objects(files, ids, extra, assumed)
 
 
 def _check_no_frames(folder: Folder) -> None:
@@ -244,11 +276,23 @@ def match_frames(folder: Path, split: Split, cards: Mapping[str, Card] | None = 
 
 
 def _merge_objects(
-    files: Mapping[Title, Sequence[Path]], ids: Mapping[Path, int], extra: tuple[str, ...]
+    files: Mapping[Title, Sequence[Path]],
+    ids: Mapping[Path, int],
+    extra: tuple[str, ...],
+    assumed: Mapping[str, int] = {},
 ) -> Matched:
-    """Return one map for each frame, given the `files` of its objects and their `ids`."""
+    """Return one map for each frame, given the `files` of its objects and their `ids`.
+
+    `assumed` has the IDs of names that the ground truth does not confirm.
+    """
     temporary = Path(tempfile.mkdtemp(prefix="vsodpipe-objects-"))
     note = f"the masks of up to {max(map(len, files.values()))} objects per frame are merged"
+    if assumed:
+        pairs = few([f"{text} is the ID {number}" for text, number in assumed.items()], 3)
+        note += (
+            f"; in every video, {pairs}. If an earlier version read the masks by {{object}}, "
+            "import or pack them again"
+        )
     merged = Matched({}, extra, note)
     weakref.finalize(merged, shutil.rmtree, temporary, ignore_errors=True)
     merged.files.update(object_maps.merge_maps(files, ids, temporary))

@@ -1,29 +1,42 @@
 """Infer path patterns from a user's files, to propose them in error messages and warnings.
 
 From `gt/cat_001.png` and `gt/dog_002.png`, `build_template` infers `gt/{video}_{frame}.png`. The
-`propose_` functions help where discovery found nothing, and `list_grouping_warnings` where frames
-could be grouped into videos in another way. `patterns.py` explains the syntax.
+`propose_` functions help where discovery found nothing. A pattern is only printed after a trial on
+the files. `patterns.py` explains the syntax.
 """
 
 import os
 import re
-from collections import Counter
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Callable, Container, Sequence
+from contextlib import suppress
 from itertools import combinations, islice
 from pathlib import Path
 
 from vsodpipe import record_files
-from vsodpipe.datasets.discovery import locations, roboflow
-from vsodpipe.datasets.discovery.found import FoundVideo
-from vsodpipe.datasets.naming import flat, folders, frame_names
-from vsodpipe.errors import few, shell, use_slashes
+from vsodpipe.datasets.discovery import locations, roboflow, video_patterns
+from vsodpipe.datasets.discovery.patterns import PathPattern, PatternFile
+from vsodpipe.datasets.naming import flat, folders
+from vsodpipe.errors import DataError, UsageError, shell, use_slashes
 from vsodpipe.io import images
 from vsodpipe.io.files import shorten_location
+from vsodpipe.runtime.progress import Reporter
 
 MAX_EXAMINED_FILES = 5000
 """Maximum number of files from which a pattern is inferred."""
+MAX_TRIED_FORMS = 8
+MAX_PROPOSED = 3
+"""Of the most common forms of names, so many are tried, and so many are printed."""
 _NUMBER = re.compile(r"([0-9]+)")
-_SPLITS = ("train", "val", "valid", "test")
+
+
+class TrialReporter(Reporter):
+    """Prints nothing, since the user has not typed the pattern that is tried."""
+
+    def __init__(self) -> None:
+        super().__init__(quiet=True)
+
+    def warn(self, text: str) -> None:
+        pass
 
 
 class NameTemplate:
@@ -34,19 +47,24 @@ class NameTemplate:
 
     def __init__(self, base: str, paths: Sequence[str]) -> None:
         self._base = base
-        numbers_by_texts: dict[tuple[str, ...], list[list[str]]] = {}
+        rows_by_form: dict[tuple[str, ...], list[list[str]]] = {}
         for path in paths:
-            stem, extension = os.path.splitext(path)
-            pieces = _NUMBER.split(stem)
-            texts = (*pieces[::2], extension)  # texts and numbers alternate
-            numbers_by_texts.setdefault(texts, []).append(pieces[1::2])
-        self._texts = max(numbers_by_texts, key=lambda texts: len(numbers_by_texts[texts]))
-        rows = numbers_by_texts[self._texts]
+            numbers = _NUMBER.findall(os.path.splitext(path)[0])
+            rows_by_form.setdefault(_split_texts(path), []).append(numbers)
+        self._texts, rows = max(rows_by_form.items(), key=lambda item: len(item[1]))
+        self._other_paths = [path for path in paths if _split_texts(path) != self._texts]
         self._example = rows[0]
         self.columns = [list(map(int, column)) for column in zip(*rows, strict=True)]
         """For each number in the paths, its value in each path."""
         self.is_complete = len(rows) == len(paths)
         """Whether all paths have this form."""
+
+    def list_forms(self) -> list["NameTemplate"]:
+        """Return this form and the next most common ones, as for `rgb_7.png` and `seg_7.png`."""
+        forms = [self]
+        while forms[-1]._other_paths and len(forms) < MAX_TRIED_FORMS:
+            forms.append(NameTemplate(self._base, forms[-1]._other_paths))
+        return forms
 
     def guess_frame_column(self) -> int | None:
         """Return the position of the number with the widest range; None without numbers."""
@@ -55,26 +73,46 @@ class NameTemplate:
         return max(positions, key=lambda position: ranges[position], default=None)
 
     def format(
-        self, frame_column: int | None, frame: str = "{frame}", second_number: str = "{object}"
+        self, frame_column: int | None, offset: int = 0, second_number: str = "{object}"
     ) -> str:
-        """Return the pattern, quoted for a shell.
+        """Return the pattern.
 
         Args:
             frame_column: The position of the frame number among the columns.
-            frame: The placeholder for the frame number.
+            offset: How much higher that number is than the frame's.
             second_number: The placeholder for the next varying number. Further numbers become `*`.
         """
         pieces = [self._texts[0]]
         for position, column in enumerate(self.columns):
             if position == frame_column:
-                pieces.append(frame)
+                pieces.append(f"{{frame{offset:+}}}" if offset else "{frame}")
             elif len(set(column)) > 1:
                 pieces.append("*" if second_number in pieces else second_number)
             else:
                 pieces.append(self._example[position])
             pieces.append(self._texts[position + 1])
-        pattern = f"{self._base}/{''.join(pieces)}{self._texts[-1]}"
-        return shell(use_slashes(shorten_location(pattern)))
+        return f"{self._base}/{''.join(pieces)}{self._texts[-1]}"
+
+
+def _split_texts(path: str) -> tuple[str, ...]:
+    stem, extension = os.path.splitext(path)
+    return (*_NUMBER.split(stem)[::2], extension)  # texts and numbers alternate
+
+
+def quote_pattern(pattern: str) -> str:
+    return shell(use_slashes(shorten_location(pattern)))
+
+
+def try_frame_pattern(text: str) -> dict[str, list[PatternFile]]:
+    """Return the frames of each video that a pattern names; nothing if it would be refused."""
+    if "{frame}" not in text:
+        return {}
+    with suppress(DataError, UsageError):
+        videos = video_patterns.group_files(PathPattern(text), TrialReporter())
+        samples = (images.sample_evenly(files, 5) for files in islice(videos.values(), 20))
+        if all(len({images.image_size(entry.file) for entry in files}) == 1 for files in samples):
+            return videos
+    return {}
 
 
 def build_template(files: Sequence[str], videos: Container[str], source: str = "") -> NameTemplate:
@@ -119,17 +157,24 @@ def _insert_video(path: str, videos: Container[str]) -> str:
     return new_stem + extension
 
 
-def propose_label_pattern(source: Path, videos: Container[str], suffixes: Container[str]) -> str:
-    """Return a pattern for the masks or maps of `videos` in the folder `source`, or nothing."""
+def propose_label_pattern(
+    source: Path, videos: Container[str], suffixes: Container[str], works: Callable[[str], object]
+) -> str:
+    """Return the patterns for the masks or maps of `videos` in the folder `source`, or nothing.
+
+    `works` tries a pattern as the command would use it.
+    """
     files = _sample_files(source, suffixes)
-    if not files:
-        return ""
-    template = build_template(files, videos, str(source))
-    column = template.guess_frame_column()
-    pattern = template.format(column)
-    if column is not None and min(template.columns[column]) > 0:
-        return f"{pattern}, with {{frame+1}} if their numbers are one higher than the frames'"
-    return pattern if "{" in pattern else ""
+    proposals = []
+    remark = ""
+    for template in build_template(files, videos, str(source)).list_forms() if files else ():
+        column = template.guess_frame_column()
+        candidates = dict.fromkeys(template.format(column, offset) for offset in (0, 1))
+        working = [text for text in candidates if "{" in text and works(text)]
+        proposals += working[:1]
+        if len(working) > 1:
+            remark = ", with {frame+1} if their numbers are one higher than the frames'"
+    return " or ".join(map(quote_pattern, proposals[:MAX_PROPOSED])) + remark
 
 
 def propose_video_pattern(folder: Path) -> str:
@@ -143,19 +188,23 @@ def propose_video_pattern(folder: Path) -> str:
     videos = list(filter(locations.is_video_file, files))
     if videos:
         depth = len(Path(videos[0]).relative_to(folder).parents) - 1
-        pattern = shell(shorten_location(f"{folder}/{'*/' * depth}*{Path(videos[0]).suffix}"))
+        wildcards = f"{'*/' * depth}*{Path(videos[0]).suffix}"
+        matches = [*folder.glob(wildcards)]
+        names = {path.parent.name if folders.is_inner_name(path) else path.stem for path in matches}
+        pattern = quote_pattern(f"{folder}/{wildcards}") if len(names) == len(matches) else ""
     elif files:
-        pattern = _infer_frame_pattern(jpegs or files, folder)  # masks are rarely JPEG
+        working = _infer_frame_patterns(jpegs or files, folder)  # masks are rarely JPEG
+        pattern = " or ".join(map(quote_pattern, working[:MAX_PROPOSED]))
     else:
         return ""
     return f" To say which files to read, name them as in {pattern}" if pattern else ""
 
 
-def _infer_frame_pattern(files: Sequence[str], folder: Path) -> str:
-    """Return a pattern for the image `files` below `folder`; empty if they have no numbers.
+def _infer_frame_patterns(files: Sequence[str], folder: Path) -> list[str]:
+    """Return the patterns that read all videos among the image `files` below `folder`.
 
-    {video} is the start of the file names if that varies, as in `cat_001.jpg`. Otherwise it is the
-    folder level with the most names. Other folder levels that vary become `*`.
+    {video} is the start of the file names, as in `cat_001.jpg`, or else the folder level with the
+    most names. Other folder levels that vary become `*`.
     """
     paths = [Path(file).relative_to(folder) for file in files]
     # Ignore mask folders, and files at another depth than the first file.
@@ -164,17 +213,23 @@ def _infer_frame_pattern(files: Sequence[str], folder: Path) -> str:
     names_by_depth = [
         set(names) for names in zip(*(path.parent.parts for path in paths), strict=True)
     ]
-    videos = {flat.strip_number(path.stem) for path in paths} - {""}
-    if len(videos) < 2:
-        videos = max(reversed(names_by_depth), key=len, default=set())
-    wildcard_paths = []
-    for path in paths:
-        pairs = zip(path.parent.parts, names_by_depth, strict=True)
-        parents = [name if name in videos or len(level) == 1 else "*" for name, level in pairs]
-        wildcard_paths.append(str(Path(folder, *parents, path.name)))
-    template = build_template(wildcard_paths, videos, str(folder))
-    column = template.guess_frame_column()
-    return "" if column is None else template.format(column, second_number="*")
+    prefixes = {flat.strip_number(path.stem) for path in paths} - {""}
+    kinds = {prefix: folders.KIND_OF.get(prefix.lower()) for prefix in prefixes}
+    paths = [p for p in paths if kinds.get(flat.strip_number(p.stem)) in (None, "img")] or paths
+    readings: list[set[str]] = [max(reversed(names_by_depth), key=len, default=set())]
+    if len(prefixes) > 1 and not any(kinds.values()):  # `depth_7.png` names no video
+        readings.insert(0, prefixes)
+    for videos in readings:
+        wildcard_paths = []
+        for path in paths:
+            pairs = zip(path.parent.parts, names_by_depth, strict=True)
+            parents = [name if name in videos or len(level) == 1 else "*" for name, level in pairs]
+            wildcard_paths.append(str(Path(folder, *parents, path.name)))
+        forms = build_template(wildcard_paths, videos, str(folder)).list_forms()
+        candidates = (form.format(form.guess_frame_column(), second_number="*") for form in forms)
+        if working := [c for c in candidates if len(try_frame_pattern(c)) >= max(1, len(videos))]:
+            return sorted(working, key=lambda text: "rgb" not in os.path.basename(text).lower())
+    return []
 
 
 def _sample_files(folder: Path, suffixes: Container[str]) -> list[str]:
@@ -190,55 +245,3 @@ def _sample_files(folder: Path, suffixes: Container[str]) -> list[str]:
         if len(files) >= MAX_EXAMINED_FILES:
             break
     return images.sample_evenly(files, MAX_EXAMINED_FILES)
-
-
-def list_grouping_warnings(videos: Sequence[FoundVideo]) -> Iterator[str]:
-    """Yield warnings if the frames may have been grouped into the wrong videos.
-
-    One folder may hold two series of frames, or the folders train and test may be parts of one
-    video. Videos that the user named with a pattern are not checked.
-    """
-    guessed_videos = [video for video in videos if video.frames and not video.pattern]
-    for video in guessed_videos:
-        if boundary := frame_names.find_series_boundary([frame.name for frame in video.frames]):
-            template = build_template([str(frame.img) for frame in video.frames], ())
-            varying_columns = [
-                n for n, column in enumerate(template.columns) if len(set(column)) > 1
-            ]
-            alternatives = [
-                template.format(column, second_number="{video}")
-                for column in reversed(varying_columns)
-            ]
-            yield (
-                f"{video.path}: frame {boundary[0]} is followed by {boundary[1]}. If these are two "
-                f"videos, name them as {' or as '.join(alternatives)}"
-            )
-    splits = [video for video in guessed_videos if video.name.lower() in _SPLITS]
-    frame_counts = Counter(frame.name for video in splits for frame in video.frames)
-    if len(splits) > 1 and max(frame_counts.values()) == 1:
-        yield _describe_splits(splits)
-
-
-def _describe_splits(splits: Sequence[FoundVideo]) -> str:
-    """Return the warning that folders such as train and test may hold parts of one video."""
-    names = [video.name for video in splits]
-    frames = [str(frame.img) for video in splits for frame in video.frames]
-    masks = [
-        video.masks.origins.get(file, file)
-        for video in splits
-        if video.masks is not None
-        for file in video.masks.list_files()
-    ]
-    arguments = []
-    for option, files in (("", frames), ("--masks ", masks)):
-        if files and len(set(files)) == len(files):  # else an export has several frames
-            template = build_template(files, names)
-            arguments.append(
-                option + template.format(template.guess_frame_column(), second_number="*")
-            )
-    separating_args = " ".join(arguments)
-    return (
-        f"{few(names)} are read as separate videos, as by {separating_args}. If the frames of one "
-        "clip are dealt out to these splits, join them with "
-        f"{separating_args.replace('{video}', '*')}"
-    )

@@ -11,7 +11,7 @@ from pathlib import Path, PurePosixPath
 
 from vsodpipe.arrays import Array
 from vsodpipe.datasets import array_files
-from vsodpipe.datasets.discovery import advice, patterns
+from vsodpipe.datasets.discovery import advice, matching, patterns
 from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.naming import file_tree, frame_names
 from vsodpipe.datasets.user_maps import MapName, make_key
@@ -49,6 +49,7 @@ class MapFolder:
         self.name = name
         self.root = Path(patterns.locate_base(str(source)))
         self._aliases = aliases
+        self._list_frames = list_frames
         self._pattern = patterns.PathPattern(source) if patterns.is_pattern(source) else None
         self._unused: list[str] = []
         """Files that match the pattern, but belong to no video."""
@@ -134,7 +135,12 @@ class MapFolder:
 
     def _propose_pattern(self) -> str:
         """Return a sentence for error messages that suggests a pattern; empty if none fits."""
-        pattern = advice.propose_label_pattern(self.root, self._aliases, SUFFIXES)
+
+        def works(text: str) -> int:
+            is_valid = "{object}" not in text
+            return is_valid and matching.try_label_pattern(text, self._aliases, self._list_frames)
+
+        pattern = advice.propose_label_pattern(self.root, self._aliases, SUFFIXES, works)
         if not pattern:
             return ""
         return f" A pattern can name other files: --map {self.name.key}={pattern}"

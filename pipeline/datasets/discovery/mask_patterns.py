@@ -49,6 +49,11 @@ def find_masks(
             continue
         mask_files = [entry for entry in files if locations.is_image_file(entry.file)]
         labels = {entry.file: entry for entry in files if not locations.is_image_file(entry.file)}
+        if mask_files and labels and not pattern.has("object"):
+            reporter.warn(
+                f"{pattern}: {video.name} has both mask images and label files, which may give an "
+                "object different IDs. To read one kind, write its extension into the pattern."
+            )
         origins = {}
         if labels:
             origins = _convert_labels(labels, footage.read_size(video), request, review)

@@ -7,18 +7,18 @@ pattern for each reading. A column is one of the numbers in a file name: `f7_obj
 
 import os
 import re
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
-from functools import cached_property
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import cached_property, partial
 from pathlib import Path
 
 from vsodpipe.datasets.discovery import advice, locations, patterns
 from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.discovery.name_rules import match_by_position, match_to_frames
 from vsodpipe.datasets.discovery.patterns import PatternFile
-from vsodpipe.datasets.masks import objects
 from vsodpipe.datasets.naming import folders, frame_names, frame_pairing
-from vsodpipe.errors import DataError, counted, shell
+from vsodpipe.errors import DataError, UsageError, counted, shell
 from vsodpipe.io import images
 from vsodpipe.io.files import shorten_location
 from vsodpipe.redaction import redact
@@ -32,6 +32,8 @@ class FrameMatch:
     files: dict[str, tuple[str, ...]]
     object_ids: dict[str, int] = field(default_factory=dict)
     """The ID of the object in each file, if a pattern has {object}."""
+    object_names: dict[str, int] = field(default_factory=dict)
+    """The ID for each text of {object}."""
     notes: list[str] = field(default_factory=list)
     """Messages that tell the user what was assumed."""
     doubt: str = ""
@@ -52,6 +54,8 @@ class Matcher:
     file_set: FileSet
     option: str = "--masks "
     """What precedes a pattern for these files on the command line."""
+    frame_pattern: str = ""
+    """The pattern that has named the video, if any."""
 
     def match(self, frames: Sequence[str] | int, *, assume_zero: bool = False) -> FrameMatch:
         """Assign each file to a frame. Raises DataError for files without a frame.
@@ -66,6 +70,12 @@ class Matcher:
             return self._match_pattern_files(names)
         if isinstance(frames, int):
             return self._match_video_file(frames, assume_zero)
+        if offset := patterns.read_offset(self.frame_pattern):
+            # The pattern has renumbered the frames, but files of the same number stay together.
+            frame_of = undo_offset(frames, self.frame_pattern)
+            with suppress(DataError):  # then the files may count like the renumbered frames
+                match = self._match_names([*frame_of], offset)
+                return replace(match, files={frame_of[n]: match.files[n] for n in match.files})
         match = self._match_names(frames)
         match.doubt = match.doubt or self._find_yolo_doubt(frames, match)
         return match
@@ -93,23 +103,36 @@ class Matcher:
         template = advice.build_template(files, aliases, source)
         return template if template.columns else None
 
-    def _format_option(self, column: int | None = None, frame: str = "{frame}") -> str:
-        """Return an option to suggest, such as `--masks 'gt/{frame}.png'`.
+    def _format_option(
+        self, names: Sequence[str], column: int | None = None, offset: int = 0
+    ) -> str:
+        """Return an option such as `--masks 'gt/{frame}.png'`; empty unless it matches all files.
 
         Args:
+            names: The frames that the pattern is tried with.
             column: Which number in the file names is the frame. None guesses it.
-            frame: The placeholder to write for that number.
+            offset: How much higher that number is than the frame's.
         """
-        assert self._template is not None
+        if self._template is None:
+            return ""
         column = self._template.guess_frame_column() if column is None else column
-        return self.option + self._template.format(column, frame)
+        pattern = self._template.format(column, offset)
+        if "{object}" in pattern and self.option.startswith("--map"):
+            pattern = pattern.replace("{object}", "*")
+        files = [*{self.file_set.origins.get(url, url) for url in self._urls.values()}]
+        aliases = {self.name: [self.name, locations.to_path(self.location).stem]}
+        if try_label_pattern(pattern, aliases, lambda _: names, files) < len(files):
+            return ""
+        return self.option + advice.quote_pattern(pattern)
 
-    def _suggest_both_numberings(self) -> str:
-        """Return the options for files that count from 0 and from 1."""
-        return (
-            f"If the files count from 0, use {self._format_option()}; if from 1, "
-            f"{self._format_option(frame='{frame+1}')}"
-        )
+    def _suggest_numberings(self, names: Sequence[str]) -> str:
+        """Return the options for files that count from 0 and from 1, as far as these work."""
+        from_zero, from_one = (self._format_option(names, offset=offset) for offset in (0, 1))
+        if from_zero and from_one:
+            return f"If the files count from 0, use {from_zero}; if from 1, {from_one}"
+        if from_zero or from_one:
+            return f"If the files count from {0 if from_zero else 1}, use {from_zero or from_one}"
+        return ""
 
     def _match_pattern_files(self, names: Sequence[str]) -> FrameMatch:
         """Match files whose frames a pattern gives. Raises DataError for an unknown frame."""
@@ -123,25 +146,31 @@ class Matcher:
             )
         return match
 
-    def _match_names(self, names: Sequence[str]) -> FrameMatch:
-        """Match the files by `name_rules`. If that fails, add suggested patterns to the error."""
+    def _match_names(self, names: Sequence[str], offset: int = 0) -> FrameMatch:
+        """Match the files by `name_rules`. If that fails, add suggested patterns to the error.
+
+        With an `offset`, the `names` are numbers that are so much higher than those of the frames.
+        """
+        frames = [f"{int(name) - offset:05d}" for name in names] if offset else names
+        format_option = partial(self._format_option, frames, offset=offset)
         try:
             paths_by_frame, notes = match_to_frames(self.location, names, list(self._urls))
         except DataError as error:
             if self._template is None:
                 raise
             columns = self._list_frame_columns(names)
-            options = " or ".join(map(self._format_option, columns))
+            options = " or ".join(filter(None, map(format_option, columns)))
             remedy = (
                 f"Or say what the names mean: {options}"
                 if options
-                else self._suggest_both_numberings()
+                else self._suggest_numberings(frames)
             )
-            raise DataError(f"{error} {remedy}") from error
+            raise DataError(f"{error} {remedy}".rstrip()) from error
         files = {
             name: tuple(self._urls[p] for p in paths) for name, paths in paths_by_frame.items()
         }
-        return FrameMatch(files, notes=notes, doubt=self._find_column_doubt(names, paths_by_frame))
+        doubt = self._find_column_doubt(names, paths_by_frame, format_option)
+        return FrameMatch(files, notes=notes, doubt=doubt)
 
     def _match_video_file(self, length: int, assume_zero: bool) -> FrameMatch:
         """Match the files to a video file's frames, deciding whether they count from 0 or 1."""
@@ -152,7 +181,7 @@ class Matcher:
         first_number = min(numbers.values(), default=0)
         # Only a file whose number equals the length proves that the count starts at 1.
         start = 1 if first_number > 0 and max(numbers.values()) == length else 0
-        match = self._match_names(_name_frames(length, start))
+        match = self._match_names(_name_frames(length, start), start)
         match.files = {f"{int(name) - start:05d}": files for name, files in match.files.items()}
         if not first_number or f"{first_number - start:05d}" not in match.files:
             return match
@@ -161,14 +190,14 @@ class Matcher:
         stems = list(numbers)
         example = paths[stems[-1] if start == 1 else stems[0]]
         if first_number == 1 and not start and not assume_zero:
-            raise self._make_start_error(example)
+            raise self._make_start_error(example, length)
         frame = "the last frame" if start else f"frame {first_number}"
         match.notes = [f"masks are numbered from {start}; {example.name} is {frame}"]
         if not start and not match.doubt and self._template is not None:
             match.doubt = (
                 f"{self._format_origin(example)} is taken as frame {first_number} of {self.name}, "
-                f"numbered from 0. {self._suggest_both_numberings()}"
-            )
+                f"numbered from 0. {self._suggest_numberings(_name_frames(length))}"
+            ).rstrip()
         return match
 
     def _format_origin(self, path: Path) -> str:
@@ -176,11 +205,9 @@ class Matcher:
         url = self._urls[path]
         return redact(shorten_location(self.file_set.origins.get(url, url)))
 
-    def _make_start_error(self, path: Path) -> DataError:
+    def _make_start_error(self, path: Path, length: int) -> DataError:
         """Return the error for a file with the number 1, which may be the first or second frame."""
-        if self._template is not None:
-            remedy = self._suggest_both_numberings()
-        else:
+        if not (remedy := self._suggest_numberings(_name_frames(length))):
             command = shell("ffmpeg", "-i", self.location, "-start_number", 1, "FRAMES/%05d.png")
             remedy = (
                 "Extract the frames with the numbers of their masks, starting at 1 or 0, and "
@@ -198,7 +225,10 @@ class Matcher:
         return [position for position, column in enumerate(columns) if numbers.issuperset(column)]
 
     def _find_column_doubt(
-        self, names: Sequence[str], paths_by_frame: Mapping[str, Sequence[Path]]
+        self,
+        names: Sequence[str],
+        paths_by_frame: Mapping[str, Sequence[Path]],
+        format_option: Callable[[int], str],
     ) -> str:
         """Return a warning if frame and object may have been swapped, as in `1_2.png`; else ""."""
         frame_of = {path: name for name, paths in paths_by_frame.items() for path in paths}
@@ -220,12 +250,13 @@ class Matcher:
             if columns[position] != matched_numbers
             and (may_count_objects or len(set(columns[position])) > 1)
         ]
-        if not alternative_columns:
+        current = alternative_columns and format_option(columns.index(matched_numbers))
+        alternative = next(filter(None, map(format_option, alternative_columns)), "")
+        if not (current and alternative):
             return ""
         return (
             f"{self._format_origin(next(iter(self._urls)))} has two numbers, and is read as by "
-            f"{self._format_option(columns.index(matched_numbers))}. If the other number is the "
-            f"frame, use {self._format_option(alternative_columns[0])}"
+            f"{current}. If the other number is the frame, use {alternative}"
         )
 
     def _find_yolo_doubt(self, names: Sequence[str], match: FrameMatch) -> str:
@@ -246,8 +277,14 @@ class Matcher:
             return ""
         return (
             f"the labels of {self.name} are matched to frames of the same number, but Ultralytics "
-            f"counts from 1. {self._suggest_both_numberings()}"
-        )
+            f"counts from 1. {self._suggest_numberings(names)}"
+        ).rstrip()
+
+
+def undo_offset(frames: Sequence[str], pattern: str) -> dict[str, str]:
+    """Return each frame by the number that its file has, if a `pattern` has renumbered them."""
+    offset = patterns.read_offset(pattern)
+    return {f"{int(name) + offset:05d}" if offset else name: name for name in frames}
 
 
 def _name_frames(length: int, start: int = 0) -> list[str]:
@@ -279,16 +316,48 @@ def assign_pattern_files(
             raise DataError(f"{first_file} and {entry.file} are both frame {name}. Remove one.")
         match.files[name] = (*match.files.get(name, ()), entry.file)
     if files and files[0].object:
-        id_of = objects.number_names(entry.object for entry in files)
-        match.object_ids = {entry.file: id_of[entry.object] for entry in files}
+        match.object_names = {entry.object: entry.object_id or int(entry.object) for entry in files}
+        match.object_ids = {entry.file: match.object_names[entry.object] for entry in files}
     return match, unmatched_files
 
 
-def describe_pair(video: str, files_of: Mapping[str, Sequence[str]], file_set: FileSet) -> str:
-    """Return an example of the matching for the user: `frame 7 of cat <- gt/0007.png`."""
+def try_label_pattern(
+    text: str,
+    aliases: Mapping[str, Sequence[str]],
+    list_frames: Callable[[str], Iterable[str]],
+    among: Sequence[str] | None = None,
+) -> int:
+    """Return how many files a pattern with {frame} gives to frames; 0 if it would be refused.
+
+    `PathPattern` explains the arguments. A video without listed frames may have any length.
+    """
+    with suppress(DataError, UsageError):
+        pattern = patterns.PathPattern(text, among)
+        files_by_video = pattern.assign_to_videos(aliases, list_frames).files
+        for video, files in files_by_video.items():
+            names = [*list_frames(video)] or [e.frame for e in files if e.frame.isdecimal()]
+            if assign_pattern_files(files, names)[1]:
+                return 0
+        return sum(map(len, files_by_video.values()))
+    return 0
+
+
+def describe_pair(
+    video: str,
+    files_of: Mapping[str, Sequence[str]],
+    file_set: FileSet,
+    frame_files: Mapping[str, str | Path] = {},
+) -> str:
+    """Return an example of the matching: `frame 7 of cat <- gt/0008.png, for rgb/0008.jpg`.
+
+    `frame_files` has the image of each frame, unless the video is a video file.
+    """
     (frame,) = images.sample_evenly(sorted(files_of, key=images.natural_key), 1)
     file = file_set.origins.get(files_of[frame][0], files_of[frame][0])
-    return f"frame {patterns.strip_zeros(frame)} of {video} <- {redact(shorten_location(file))}"
+    pair = f"frame {patterns.strip_zeros(frame)} of {video} <- {redact(shorten_location(file))}"
+    return (
+        f"{pair}, for {shorten_location(str(frame_files[frame]))}" if frame in frame_files else pair
+    )
 
 
 def describe_unlabelled(count: int) -> str:

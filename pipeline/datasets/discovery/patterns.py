@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from vsodpipe.datasets.discovery import locations
+from vsodpipe.datasets.masks import objects
 from vsodpipe.datasets.naming import file_tree, folders
 from vsodpipe.errors import DataError, UsageError, counted, few, use_slashes
 from vsodpipe.io import images
@@ -30,9 +31,9 @@ _PLACEHOLDER = re.compile(r"\{(?:video|frame|object)[^{}/]*\}")
 """Anything that is meant as a placeholder, even if misspelt, such as {frames}."""
 _VALID_PLACEHOLDER = re.compile(r"\{(?:video|object|frame([+-][0-9]{1,9})?)\}")
 _FRAME = re.compile(r"\{frame([+-][0-9]+)?\}")
-_RESULT_NAME = re.compile(r"_FLOW(_[A-Z_]+)?$|\.vsod\.")
-"""Names of the flow folders and overlays that vsodpipe writes beside videos."""
-_MEDIA_EXTENSIONS = "|".join(sorted(s[1:] for s in images.IMAGE_SUFFIXES | images.VIDEO_SUFFIXES))
+_FLOW_FOLDER = re.compile(r"_FLOW(_[A-Z_]+)?$")
+_OVERLAY_MARK = ".vsod."
+"""These two are in the names of what vsodpipe writes beside videos."""
 
 
 class PatternFile(NamedTuple):
@@ -43,6 +44,8 @@ class PatternFile(NamedTuple):
     frame: str = ""
     """The name of the frame, or its number without the offset of the pattern."""
     object: str = ""
+    object_id: int = 0
+    """The ID of `object`, which is the same in all videos of the pattern."""
 
 
 class Assignment(NamedTuple):
@@ -57,6 +60,11 @@ def is_pattern(text: str | Path) -> bool:
     """Return whether a path or URL has placeholders. A path that exists is never a pattern."""
     text = str(text)
     return bool(_PLACEHOLDER.search(text) and _PLACEHOLDER.search(_split_base(text)[1]))
+
+
+def read_offset(text: str) -> int:
+    """Return the N of {frame+N} in a pattern; 0 for any other text."""
+    return min((int(offset or 0) for offset in _FRAME.findall(text)), default=0)
 
 
 def locate_base(text: str) -> str:
@@ -78,9 +86,11 @@ class PathPattern:
     """A pattern and its matching files. Raises UsageError for an unknown placeholder.
 
     `parse_path` parses one match. `assign_to_videos` parses all, given the names of the videos.
+    With `among`, only these files can match, and nothing is listed.
     """
 
-    def __init__(self, text: str | Path) -> None:
+    def __init__(self, text: str | Path, among: Sequence[str] | None = None) -> None:
+        self._among = among
         self.base, rest = _split_base(str(text))
         self.text = f"{self.base.removesuffix('/')}/{rest}"
         """The pattern as an absolute path or a URL."""
@@ -95,7 +105,7 @@ class PathPattern:
         offsets = {int(offset or 0) for offset in _FRAME.findall(rest)}
         if len(offsets) > 1:
             raise UsageError(f"{self}: has two numbers for a frame. Replace one with *.")
-        self.offset = min(offsets, default=0)
+        self.offset = read_offset(rest)
         """How much higher the number of a file is than that of its frame."""
         self._template = _FRAME.sub("{frame}", rest)
 
@@ -111,15 +121,16 @@ class PathPattern:
         """Each matching file -> its path below `base`, in natural order.
 
         A pattern without {frame} also matches folders. Hidden files, and the flow and overlays
-        that vsodpipe writes beside videos, never match.
+        that vsodpipe writes beside videos, never match. Nor does `7.json` match `.*` if it only
+        accompanies an image or video, such as `7.png`.
         """
         stem, extension = file_tree.split_extension(self._template)
         # List candidates with a glob that has * for each placeholder; then filter them by regex.
         literals = re.split(r"(?:\{\w+\}|\*)+", stem)
         wildcards = "*".join(map(glob.escape, literals)) + (".*" if extension else "")
-        if "://" in self.base:
+        if self._among is not None or "://" in self.base:
             start = len(locations.to_path(self.base).parts)
-            urls = url_listing.match_files(f"{self.base}/{wildcards}")
+            urls = self._among or url_listing.match_files(f"{self.base}/{wildcards}")
             paths = {url: "/".join(locations.to_path(url).parts[start:]) for url in urls}
         else:
             names = glob.glob(wildcards, root_dir=self.base)
@@ -128,9 +139,24 @@ class PathPattern:
         matches = [
             file
             for file, path in paths.items()
-            if regex.fullmatch(path) and not any(map(_is_ignored, path.split("/")))
+            if regex.fullmatch(path) and not self._is_ignored(path)
         ]
+        if extension == "*":
+            stems = {os.path.splitext(paths[file])[0] for file in matches if is_media(file)}
+            matches = [
+                f for f in matches if is_media(f) or os.path.splitext(paths[f])[0] not in stems
+            ]
         return {file: paths[file] for file in sorted(matches, key=images.natural_key)}
+
+    def _is_ignored(self, path: str) -> bool:
+        names = path.split("/")
+        for depth, name in enumerate(names, 1):
+            if folders.is_hidden(name) or _OVERLAY_MARK in name:
+                return True
+            # A video may be called TRAFFIC_FLOW, but only our flow has a record.
+            if _FLOW_FOLDER.search(name) and folders.has_record(Path(self.base, *names[:depth])):
+                return True
+        return False
 
     def make_no_video_error(self, videos: Sequence[str]) -> DataError:
         """Return the error for a pattern that has no file of the `videos` with these names."""
@@ -210,11 +236,16 @@ class PathPattern:
             return name in keys_by_name or name in neighbours
 
         assignment = Assignment({}, [])
+        object_names: set[str] = set()
         for file in self.files:
             entry = self._parse_for_known_video(file, is_video_name, has_frame)
             if entry is None:
                 assignment.unused.append(file)
+                # Videos of other splits count too, so that all splits get the same IDs.
+                texts = {parse.object for parse in self._list_parses(file, numeric=("frame",))}
+                object_names |= texts if len(texts) == 1 else set()
                 continue
+            object_names.add(entry.object)
             keys = keys_by_name.get(entry.video, [])  # empty for a neighbour
             if len(keys) > 1:
                 raise DataError(
@@ -225,6 +256,13 @@ class PathPattern:
                 assignment.files.setdefault(keys[0], []).append(entry)
         for files in assignment.files.values():
             self.check_distinct(files)
+        if self.has("object") and assignment.files:
+            entries = (entry for files in assignment.files.values() for entry in files)
+            if all(entry.object.isdecimal() for entry in entries):  # a stray file renumbers none
+                object_names = set(filter(str.isdecimal, object_names))
+            id_of = objects.number_names(object_names)
+            for files in assignment.files.values():
+                files[:] = [entry._replace(object_id=id_of[entry.object]) for entry in files]
         return assignment
 
     def _parse_for_known_video(
@@ -318,7 +356,7 @@ def _compile_template(
     fixed_values = {"video": video} if video else {}
     return re.compile(
         file_tree.pattern_to_regex(
-            template, fixed_values, numeric, is_lazy=is_lazy, any_extension=_MEDIA_EXTENSIONS
+            template, fixed_values, numeric, is_lazy=is_lazy, any_extension="[^/.]*"
         )
     )
 
@@ -337,8 +375,8 @@ def index_aliases(aliases: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
     return by_alias | by_name
 
 
-def _is_ignored(name: str) -> bool:
-    return folders.is_hidden(name) or _RESULT_NAME.search(name) is not None
+def is_media(file: str) -> bool:
+    return locations.is_image_file(file) or locations.is_video_file(file)
 
 
 def strip_zeros(text: str) -> str:

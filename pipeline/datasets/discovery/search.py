@@ -11,6 +11,7 @@ import glob
 import hashlib
 import os
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
@@ -19,8 +20,10 @@ from vsodpipe import record_files
 from vsodpipe.datasets.discovery import (
     advice,
     found,
+    grouping,
     local_videos,
     mask_patterns,
+    matching,
     patterns,
     video_lists,
     video_patterns,
@@ -33,10 +36,12 @@ from vsodpipe.datasets.discovery.mask_finder import MaskFinder
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
 from vsodpipe.datasets.file_model import Dataset
 from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, label_files, yolo
+from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io import archive, images
+from vsodpipe.io import video as video_files
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.remote import url_listing
 from vsodpipe.redaction import redact
@@ -113,9 +118,9 @@ class Discovery:
             finder = MaskFinder(self._footage, request, self.reporter, may_be_part=self.may_be_part)
             masks = finder.find_masks()
         if request.source is not None and request.is_required and not masks:
-            raise self._make_no_masks_error(request.source)
+            raise self._make_no_masks_error(request.source, request)
         videos = [replace(v, masks=masks[v.url]) if v.url in masks else v for v in self.videos]
-        for doubt in advice.list_grouping_warnings(videos):
+        for doubt in grouping.list_warnings(videos):
             self.reporter.warn(doubt)
         return videos
 
@@ -127,7 +132,25 @@ class Discovery:
         folder.require_files(self.reporter)
         return folder
 
-    def _make_no_masks_error(self, source: str) -> DataError:
+    def _try_mask_pattern(self, request: MaskRequest, text: str) -> bool:
+        """Return whether a pattern gives readable masks to frames of the videos."""
+        with suppress(DataError, UsageError):
+            request = replace(request, source=text)
+            pattern = patterns.PathPattern(text)
+            masks = mask_patterns.find_masks(
+                pattern, self._footage, request, advice.TrialReporter()
+            )
+            labelled = [video for video in self.videos if video.url in masks]
+            for video in (video for video in labelled if "://" not in video.url):
+                frames = [frame.name for frame in video.frames] or video_files.length(video.path)
+                matching.Matcher(video.name, video.url, masks[video.url]).match(frames)
+            for video in labelled[:1]:
+                files = masks[video.url].list_files()
+                mask_survey.survey_masks(files, official=True, sample_size=3)  # refuses photos
+                return images.image_size(files[0]) == self._footage.read_size(video)
+        return False
+
+    def _make_no_masks_error(self, source: str, request: MaskRequest) -> DataError:
         if patterns.is_pattern(source):
             return DataError(
                 f"{shorten_location(source)}: no masks found in its files; "
@@ -138,7 +161,8 @@ class Discovery:
         else:
             remedy = folders.suggest_conversion(Path(source))
             names = {*self._footage.by_alias, *self._footage.neighbours}
-            if pattern := advice.propose_label_pattern(Path(source), names, _MASK_SUFFIXES):
+            works = partial(self._try_mask_pattern, request)
+            if pattern := advice.propose_label_pattern(Path(source), names, _MASK_SUFFIXES, works):
                 remedy += f" A pattern can name other files: --masks {pattern}"
         return DataError(
             f"{shorten_location(source)}: no masks found. Expected a folder of images for each "

@@ -12,7 +12,7 @@ from pathlib import Path
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
-from vsodpipe.datasets.discovery.patterns import PathPattern, PatternFile
+from vsodpipe.datasets.discovery.patterns import PathPattern, PatternFile, is_media
 from vsodpipe.datasets.file_model import Dataset, FrameFiles, VideoFiles
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, few
@@ -31,7 +31,7 @@ def find_local_videos(pattern: PathPattern, reporter: Reporter) -> Dataset:
     dataset_name = dataset_folder.name.lstrip(".") or "video"
     videos = []
     # Without {video}, there is one group with an empty name.
-    for name, files in _group_files(pattern, reporter).items():
+    for name, files in group_files(pattern, reporter).items():
         if pattern.has("frame"):
             video = _build_video_from_frames(pattern, name or dataset_name, files)
         else:
@@ -44,11 +44,11 @@ def find_remote_videos(pattern: PathPattern, reporter: Reporter) -> list[FoundVi
     """Return the video files of a pattern that is a URL. Raises UsageError for one of frames."""
     if pattern.has("frame"):
         raise UsageError(f"{pattern}: frames are read from a disk only. Download them first.")
-    groups = _group_files(pattern, reporter)
+    groups = group_files(pattern, reporter)
     return [FoundVideo(files[0].file, name) for name, files in groups.items()]
 
 
-def _group_files(pattern: PathPattern, reporter: Reporter) -> dict[str, list[PatternFile]]:
+def group_files(pattern: PathPattern, reporter: Reporter) -> dict[str, list[PatternFile]]:
     """Return video name -> matching files, without the results of earlier vsodpipe commands."""
     if pattern.has("object"):
         raise UsageError(f"{pattern}: {{object}} is for masks. For any other text, write *.")
@@ -58,6 +58,8 @@ def _group_files(pattern: PathPattern, reporter: Reporter) -> dict[str, list[Pat
     for file in pattern.files:
         folder = locations.get_folder(file) if pattern.has("frame") else file
         if "://" not in file and is_result(folder):
+            continue
+        if pattern.text.endswith(".*") and not is_media(file):  # such as a README
             continue
         if (entry := pattern.parse_path(file)) is None:
             unnumbered.append(shorten_location(file))

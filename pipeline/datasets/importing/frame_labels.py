@@ -9,11 +9,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets import user_maps
 from vsodpipe.datasets.discovery import matching
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.importing.import_types import ImportFrame
+from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.datasets.naming import frame_names
 from vsodpipe.runtime.progress import Reporter
 
@@ -35,6 +37,9 @@ class FrameLabeller:
         self._omitted_count = 0
         """Frames that the labels omit, so that they may be either empty or unlabelled."""
         self._map_counts: Counter[str] = Counter()
+        self.counts: list[ArrayCount] = []
+        self.object_names: dict[str, dict[str, int]] = {}
+        """For each video that got masks: the ID for each text of {object}."""
 
     def label_images(self, video: FoundVideo, step: int) -> list[ImportFrame]:
         """Return the frames of an image sequence with their masks and maps.
@@ -72,8 +77,11 @@ class FrameLabeller:
         `frames` may be subsampled, so files are matched against `all_frames`: the names of all
         frames, or the length of a video file.
         """
+        given = Counter(kind for frame in video.frames for kind in frame.files() if kind != "img")
         if video.masks is not None:
             match = self._match(video, video.masks, all_frames, "--masks ", video.name)
+            given["gt"] = len(match.files)
+            self.object_names[video.name] = match.object_names
             frames = [_attach_masks(frame, match) for frame in frames]
             if video.masks.omits_empty and self._unlabelled is None:
                 self._omitted_count += sum(not frame.masks for frame in frames)
@@ -86,10 +94,14 @@ class FrameLabeller:
             title = f"{option}, {video.name}"
             match = self._match(video, folder.files[video.name], all_frames, f"{option}=", title)
             file_of = match.require_one_per_frame()
+            given[folder.array.kind] = len(file_of)
             for position, frame in enumerate(frames):
                 if frame.stem in file_of:
                     maps = {**frame.maps, folder.array.kind: file_of[frame.stem]}
                     frames[position] = replace(frame, maps=maps)
+        for kind, count in given.items():
+            stored = sum(bool(f.masks) if kind == "gt" else kind in f.maps for f in frames)
+            self.counts.append(ArrayCount(video.name, get_file_array(kind).key, count, stored))
         self._frame_count += len(frames)
         self._map_counts.update(kind for frame in frames for kind in frame.maps)
         return frames
@@ -111,12 +123,16 @@ class FrameLabeller:
             option: The text before a suggested pattern, such as `--masks ` or `--map depth=`.
             title: The prefix of the notes.
         """
-        match = matching.Matcher(video.name, str(video.path), files, option).match(all_frames)
+        matcher = matching.Matcher(video.name, str(video.path), files, option, video.pattern)
+        match = matcher.match(all_frames)
         if match.notes:
             self._notes.append(f"{title}: {'; '.join(match.notes)}")
         self._warnings_by_option.setdefault(option, []).append(match.doubt)
         if option not in self._example_pairs and match.files:
-            self._example_pairs[option] = matching.describe_pair(video.name, match.files, files)
+            images = {frame.name: frame.img for frame in video.frames}
+            self._example_pairs[option] = matching.describe_pair(
+                video.name, match.files, files, images
+            )
         return match
 
     def report(self, reporter: Reporter) -> None:

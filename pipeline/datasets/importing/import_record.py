@@ -139,8 +139,21 @@ def read_calls(folder: Path) -> list[ImportCall]:
     return [ImportCall()]
 
 
+def read_object_names(folder: Path) -> dict[str, dict[str, int]]:
+    """Return video -> text of {object} -> ID; empty if no pattern has named objects."""
+    with suppress(DataError, OSError, KeyError, TypeError, ValueError):
+        names = read_json(folder / record_files.IMPORT, "")["object_names"]
+        return TypeAdapter(dict[str, dict[str, int]]).validate_python(names)
+    return {}
+
+
 def write_record(
-    folder: Path, card: str | None, call: ImportCall, stride: int, files: Iterable[Path] = ()
+    folder: Path,
+    card: str | None,
+    call: ImportCall,
+    stride: int,
+    files: Iterable[Path] = (),
+    object_names: Mapping[str, dict[str, int]] = {},
 ) -> None:
     """Record an import and the state of its sources in the dataset's folder.
 
@@ -151,6 +164,7 @@ def write_record(
         stride: The distance between the numbers of the imported frames.
         files: What was read besides the paths of `call`: the masks of a download, or the mask
             sources that were found near the user's videos.
+        object_names: For each video that got masks, the ID for each text of {object}.
     """
     calls = []
     videos = call.videos or ()
@@ -166,7 +180,14 @@ def write_record(
         source_record.forget_patterns(folder, (p for c in (*calls, call) for p in c.list_paths()))
     else:
         source_record.record_source_files(folder, files, {})
-    record = {"card": card, "source": str(Path(call.sources[0]).resolve()), "stride": stride}
+    record: dict[str, object] = {
+        "card": card,
+        "source": str(Path(call.sources[0]).resolve()),
+        "stride": stride,
+    }
+    all_names = {**read_object_names(folder), **object_names}
+    if any(all_names.values()):
+        record["object_names"] = {video: ids for video, ids in all_names.items() if ids}
     _write_calls(folder, record, [*calls, replace(call, videos=videos or None)])
 
 

@@ -148,6 +148,7 @@ def _write_dataset(
                 call=call,
                 stride=stride,
                 files=_list_nearby_mask_paths(videos),
+                object_names=labeller.object_names,
             )
     importer.report(dataset_dir.name)
 

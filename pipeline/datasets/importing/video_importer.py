@@ -13,12 +13,14 @@ from itertools import chain, islice
 from pathlib import Path
 
 from vsodpipe import arrays, record_files
+from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.importing import data_folder, import_record, mask_writer
 from vsodpipe.datasets.importing.frame_labels import FrameLabeller
 from vsodpipe.datasets.importing.import_types import ImportFrame, ImportSettings
+from vsodpipe.datasets.left_out import ArrayCount, report_losses
 from vsodpipe.datasets.masks import mask_survey, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.datasets.naming import folders
@@ -45,22 +47,29 @@ class VideoImporter:
     """How the masks of each video are read."""
     overlapping: list[str] = field(default_factory=list)
     """The videos in which the files of different objects overlap."""
+    deletions: list[ArrayCount] = field(default_factory=list)
 
     def import_video(self, video: FoundVideo, frames: Sequence[ImportFrame], target: Path) -> None:
         """Write a video to the folder `target`. For a video file, `frames` is empty.
 
         Masks in `target` are kept if the video has no new masks.
         """
+        before = _list_labelled_frames(target)
         with data_folder.drop_leftovers(target, self.reporter.say):
             if frames:
                 self._import_frame_folder(video, frames, target)
             else:
                 self._import_video_file(video, target)
+        after = _list_labelled_frames(target) if before else {}
+        for key in sorted(before.keys() - {"img"}):
+            lost = (before[key] & after["img"]) - after.get(key, set())
+            self.deletions.append(ArrayCount(video.name, key, deleted=len(lost)))
 
     def report(self, dataset: str) -> None:
         """Tell the user how the masks of all imported videos were read and paired."""
         mask_survey.report_surveys(dataset, self.surveys, self.reporter)
         self.labeller.report(self.reporter)
+        report_losses([*self.labeller.counts, *self.deletions], self.reporter)
         if self.overlapping:
             self.reporter.warn(f"{dataset}: {objects.describe_overlap(self.overlapping)}")
 
@@ -160,6 +169,22 @@ class VideoImporter:
         if has_overlap:
             self.overlapping.append(video.name)
         data_folder.import_maps(target, frames, force)
+
+
+def _list_labelled_frames(target: Path) -> dict[str, set[str]]:
+    """Return the frames of an imported video that have `img`, `gt` and each map.
+
+    A linked frame is identified by its source, since a corrected pattern may rename it.
+    """
+    frames = {file.stem: os.path.realpath(file) for file in folders.list_images(target / "RGB")}
+    if not frames:
+        return {}
+    by_key = {"img": set(frames.values())}
+    for kind, folder in (("gt", target / "GT"), *folders.list_map_folders(target)):
+        if (array := get_file_array(kind)).origin in ("masks", "files"):
+            stems = (file.stem for file in folders.list_images(folder))
+            by_key[array.key] = {frames[stem] for stem in stems if stem in frames}
+    return by_key
 
 
 def _raise_for_damage(damage: str) -> None:

@@ -120,8 +120,9 @@ def pattern_to_regex(
     """
     stem, extension = split_extension(pattern)
     laziness = "?" if is_lazy else ""
-    parts = []
+    parts: list[str] = []
     group_names = set()
+    last_star = None  # its place in `parts`, if no group has begun since
     # The split alternates between literal text, which may be empty, and a `{name}` or `*`.
     for position, part in enumerate(re.split(r"(\{\w+\}|\*)", stem)):
         is_literal = position % 2 == 0
@@ -132,6 +133,11 @@ def pattern_to_regex(
             elif numeric:  # adjacent placeholders must not split a number between them
                 parts.append(_OUTSIDE_NUMBER)
         elif part == "*":
+            if last_star is not None:
+                # The earliest match of the text between two stars is as good as any. Trying the
+                # others would take exponential time.
+                parts[last_star:] = [f"(?>[^/]*?{''.join(parts[last_star + 1 :])})"]
+            last_star = len(parts)
             parts.append(f"[^/]*{laziness}")
         elif name in fixed_values:
             parts.append(re.escape(fixed_values[name]))
@@ -141,6 +147,7 @@ def pattern_to_regex(
             characters = "[0-9]" if name in numeric else "[^/]"
             parts.append(f"(?P<{name}>{characters}+{laziness})")
             group_names.add(name)
+            last_star = None
     if extension:
         parts.append(rf"\.(?i:{any_extension if extension == '*' else extension})")
     return "".join(parts)

@@ -149,7 +149,11 @@ def measure_fit(contour: Contour, frame: Image) -> Fit:
 def count_levels(frame: Image) -> int | None:
     """Return 1 for a black frame, 2 for black and one other colour, and None for any other."""
     pixels = frame[::2, ::2].reshape(-1, 3).astype(np.int16)
-    non_black = pixels[pixels.max(axis=1) > LEVEL_NOISE]
+    levels = pixels.max(axis=1)
+    dark_counts = np.bincount(levels[levels <= LEVEL_NOISE], minlength=1)
+    if 2 * dark_counts.max() < dark_counts.sum():  # a camera's dark ground is noisy, a mask's flat
+        return None
+    non_black = pixels[levels > LEVEL_NOISE]
     if not len(non_black):
         return 1
     # In a mask, nearly all pixels that are not black have the same colour.

@@ -18,6 +18,7 @@ from vsodpipe.datasets.discovery import locations, matching, patterns
 from vsodpipe.datasets.discovery.found import FileSet, list_aliases
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.importing import source_record
+from vsodpipe.datasets.left_out import ArrayCount, report_losses
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.datasets.naming import frame_names, frame_pairing
 from vsodpipe.datasets.user_maps import MapName
@@ -35,7 +36,7 @@ from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.sources.mapped_video import MappedVideo, VideoMap
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
 from vsodpipe.provenance.records.relocation import Relocator
-from vsodpipe.provenance.records.scanned import ScannedVideo
+from vsodpipe.provenance.records.scanned import ScannedVideo, decompress
 from vsodpipe.provenance.records.stored_maps import (
     RECORD_KEY,
     StoredMap,
@@ -94,6 +95,7 @@ class MappedSource:
         """For the key of each map: a line that shows one frame with its file."""
         self._doubts: list[str] = []
         """Warnings that files may be paired with the wrong frames."""
+        self._counts: list[ArrayCount] = []
 
     @property
     def dataset(self) -> str:
@@ -240,21 +242,31 @@ class MappedSource:
         """Match the files of the map `key` to the frames of a video; None if no frame gets one."""
         message_prefix = f"--map {key}, {video.name}"
         all_frames = self._source.list_whole_video(video)
+        pattern, images = "", {}
+        if isinstance(video, ScannedVideo) and video.frames.files:
+            pattern, images = video.pattern, dict(decompress(video.frames.files))
         if isinstance(all_frames, int) or (all_frames is not None and not _has_gaps(all_frames)):
             # The whole video is known, by its length or its frame names: match as for masks.
-            matcher = matching.Matcher(video.name, message_prefix, files, f"--map {key}=")
+            matcher = matching.Matcher(video.name, message_prefix, files, f"--map {key}=", pattern)
             match = matcher.match(all_frames)
+            stored_count = len(match.files.keys() & set(video.list_names()))
+            self._counts.append(ArrayCount(video.name, key, len(match.files), stored_count))
         elif files.placed:
             # A pattern tells the frame of each file. Files of frames that are not stored stay over.
             match, _ = matching.assign_pattern_files(files.placed, video.list_names())
         else:  # a folder of files for a video with gaps: compare the names
-            by_name = frame_pairing.match_files(video.list_names(), map(Path, files.files))
+            frame_of = matching.undo_offset(video.list_names(), pattern)
+            by_name = frame_pairing.match_files([*frame_of], map(Path, files.files))
             by_name.check_numbers("map")
-            match = matching.FrameMatch({n: tuple(map(str, f)) for n, f in by_name.files.items()})
+            match = matching.FrameMatch(
+                {frame_of[n]: tuple(map(str, f)) for n, f in by_name.files.items()}
+            )
         for note in match.notes:
             self._reporter.say(f"note: {message_prefix}: {note}")
         if match.files and key not in self._example_pairs:
-            self._example_pairs[key] = matching.describe_pair(video.name, match.files, files)
+            self._example_pairs[key] = matching.describe_pair(
+                video.name, match.files, files, images
+            )
         self._doubts.append(match.doubt)
         paired = match.require_one_per_frame()
         paths = [str(paired[name]) if name in paired else None for name in video.list_names()]
@@ -309,6 +321,7 @@ class MappedSource:
         for name in (name for name in self._given_maps if name.key in self._example_pairs):
             reporter.say(self._example_pairs[name.key])
         matching.report_doubts(dict.fromkeys(self._doubts), reporter)
+        report_losses(self._counts, reporter)
 
     def take_sample(self, frames: int) -> SourceSample:
         return self._source.take_sample(frames)

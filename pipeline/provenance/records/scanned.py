@@ -115,6 +115,8 @@ class Labels:
     """The value of `--masks` if it is a pattern, without passwords; else empty."""
     object_ids: str = ""
     """If the pattern has {object}: the ID for each mask of each stored frame, compressed."""
+    object_names: tuple[tuple[str, int], ...] = ()
+    """Each text of {object} with its ID, by which `eval` numbers predictions alike."""
     is_filled: bool = False
     """Whether the frames without a file have an empty mask, by `--unlabelled empty`."""
     has_overlap: bool = False

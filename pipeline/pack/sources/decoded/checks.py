@@ -9,14 +9,18 @@ its frames and masks, which stay the same when files are moved.
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 
+from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets.discovery import locations, matching
 from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.datasets.masks import mask_survey, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo
+from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
 
 MAX_NOTES = 10
@@ -188,13 +192,33 @@ def _warn_of_splits(videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
         )
 
 
-def report_left_out(videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
-    """Warn of masks whose frames `--stride` or `--fps` does not select."""
-    names = [video.name for video in videos if video.labels.left_out]
-    if names:
-        count = counted(sum(video.labels.left_out for video in videos), "mask")
-        reporter.warn(
-            f"{count} left out, as --stride or --fps skips their frames (in {few(names)})."
+def count_arrays(
+    videos: Sequence[ScannedVideo], discovered_by_url: Mapping[str, FoundVideo]
+) -> Iterator[ArrayCount]:
+    """Yield the counts of masks, and of the maps beside the frames, where frames are skipped."""
+    for video in (video for video in videos if video.count < video.frames.total):
+        stored = Counter({k: sum(map(bool, f)) for k, f in video.labels.list_files().items()})
+        yield ArrayCount(video.name, "gt", stored["gt"] + video.labels.left_out, stored["gt"])
+        frames = discovered_by_url[video.url].frames if video.url in discovered_by_url else ()
+        for kind, count in Counter(kind for frame in frames for kind in frame.maps).items():
+            if (array := get_file_array(kind)).origin == "files":
+                yield ArrayCount(video.name, array.key, count, stored[kind])
+
+
+def report_kept_masks(
+    videos: Sequence[ScannedVideo],
+    discovered_by_url: Mapping[str, FoundVideo],
+    masks: str,
+    reporter: Reporter,
+) -> None:
+    """Name the videos of this command that have masks, although `--masks` gave them none."""
+    without_new = {
+        url for url, v in discovered_by_url.items() if not (v.masks and v.masks.is_named)
+    }
+    if names := [v.name for v in videos if v.url in without_new and "gt" in v.labels.arrays]:
+        reporter.say(
+            f"note: {shell('--masks', redact(masks))} gives {few(names)} no masks, so the store "
+            "keeps the earlier ones. For a store without them, pack a new one with --masks none."
         )
 
 
@@ -247,7 +271,8 @@ def report_pairing(
         files_by_frame = {
             name: [file] if isinstance(file, str) else file for name, file in pairs if file
         }
-        reporter.say(matching.describe_pair(video.name, files_by_frame, masks))
+        images = {frame.name: frame.img for frame in discovered_by_url[video.url].frames}
+        reporter.say(matching.describe_pair(video.name, files_by_frame, masks, images))
     matching.report_doubts((video.labels.doubt for video, _ in labelled), reporter)
     if overlapping := [video.name for video, _ in labelled if video.labels.has_overlap]:
         reporter.warn(objects.describe_overlap(overlapping))

@@ -17,6 +17,7 @@ from vsodpipe import record_files
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.left_out import report_losses
 from vsodpipe.datasets.masks import cut_outs
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError
@@ -123,7 +124,7 @@ class DecodedSource:
             and [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
         )
 
-        checks.report_left_out(videos, context.reporter)
+        report_losses(checks.count_arrays(videos, self._by_url), context.reporter)
         if videos and not is_stored:
             checks.check_masks(videos, context.stored)
             checks.check_moved_masks(videos, context.stored)
@@ -308,6 +309,8 @@ class DecodedSource:
         """Tell the user how the masks were read, and how they were paired with the frames."""
         checks.report_masks(self.dataset, videos, reporter)
         checks.report_pairing(videos, self._by_url, self.masks.unlabelled, reporter)
+        if self.masks.masks is not None:
+            checks.report_kept_masks(videos, self._by_url, self.masks.masks, reporter)
 
     def take_sample(self, frames: int) -> SourceSample:
         """Return frame counts and readers of the first frames, for the estimate of a dry run.

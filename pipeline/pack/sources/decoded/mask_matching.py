@@ -84,8 +84,10 @@ def scan_labels(
         )
         if has_same_frames and stored_labels.stamp and is_read_alike:
             return stored_labels
+    object_names = tuple(sorted({(f.object, f.object_id) for f in new_masks.placed if f.object}))
     if stored_video and stored_labels.pattern and earlier_masks and not new_stamps:
         new_masks = _restore_pattern_masks(stored_video, frames)
+        object_names = stored_labels.object_names
         new_stamps = new_masks.read_stamps()
     pattern = redact(new_masks.source) if patterns.is_pattern(new_masks.source) else ""
     if pattern or stored_labels.pattern:  # the masks of a pattern are never merged with others
@@ -96,7 +98,10 @@ def scan_labels(
     mask_stamps: dict[str, str] = {}
     for listing in (*earlier_listings, new_stamps):
         mask_stamps |= listing
-    inputs = _LabelInputs(layout_stamps, mask_stamps, frames, pattern, is_filled)
+    offset = patterns.read_offset(source.pattern)
+    inputs = _LabelInputs(
+        layout_stamps, mask_stamps, frames, pattern, is_filled, offset, object_names
+    )
     is_unchanged, settings = _compare_with_stored(inputs, stored_labels, settings)
     if is_unchanged:
         return stored_labels
@@ -108,16 +113,20 @@ def scan_labels(
     if not new_masks.placed:  # a plain folder: pass its files, so that it is not listed again
         new_masks = replace(new_masks, folder=None, files=tuple(new_stamps))
     match = _merge_new_and_earlier_masks(source, frames, new_masks, earlier_masks, earlier_listings)
-    dropped = _index_earlier_masks(stored_video).keys() - match.files.keys()
-    if dropped and pattern != stored_labels.pattern:
-        match.notes.append(f"{counted(len(dropped), 'frame')} lost the mask of earlier --masks")
     files["gt"] |= {name: list(urls) for name, urls in match.files.items()}
     video = ScannedVideo(source.url, source.name, source.stamp or "", frames)
     labels = read_labels(files, video, settings, has_layout_masks=not mask_stamps)
     if "gt" in labels.arrays:
         labels = add_mask_details(labels, frames, match.object_ids, is_filled)
     note = "; ".join(match.notes)
-    return replace(labels, stamp=stamp, note=note, doubt=match.doubt, pattern=pattern)
+    return replace(
+        labels,
+        stamp=stamp,
+        note=note,
+        doubt=match.doubt,
+        pattern=pattern,
+        object_names=object_names,
+    )
 
 
 def _choose_values(source: FoundVideo, settings: MaskSettings, stored: Labels) -> tuple[str, ...]:
@@ -164,6 +173,9 @@ class _LabelInputs:
     frames: Frames
     pattern: str
     is_filled: bool
+    offset: int
+    """That of the pattern of the frames."""
+    object_names: tuple[tuple[str, int], ...]
 
     def compute_stamp(self, settings: MaskSettings, *, is_legacy: bool = False) -> str:
         """Return a hash of these inputs; with `is_legacy`, as earlier versions computed it."""
@@ -171,6 +183,8 @@ class _LabelInputs:
         values += [self.frames.numbers, self.frames.size]
         if not is_legacy:
             values += [self.pattern, self.is_filled]
+            if self.offset or self.object_names:  # other stamps stay as they are stored
+                values += [self.offset, self.object_names]
         return hash_json(values)
 
 
@@ -278,7 +292,8 @@ def _choose_new_masks(
 def _match_masks(source: FoundVideo, frames: Frames, masks: FileSet) -> FrameMatch:
     """Match `masks` to all frames of a video, also to those that are not stored."""
     names = [frame.name for frame in source.frames]
-    match = Matcher(source.name, source.url, masks).match(names or frames.total, assume_zero=True)
+    matcher = Matcher(source.name, source.url, masks, frame_pattern=source.pattern)
+    match = matcher.match(names or frames.total, assume_zero=True)
     if names:
         positions = [position for position, name in enumerate(names) if name in match.files]
     else:

@@ -102,9 +102,23 @@ class Scanner:
         if stored and stored.stamp != stamp and stored.frames.content != frames.content:
             stored = None  # the path holds another video now, which must not inherit masks
         cached = last_scan.labels if last_scan else Labels()
+        if last_scan and _is_renamed(last_scan.frames, frames):
+            cached = Labels()
+        if stored and _is_renamed(stored.frames, frames):
+            # Masks are matched again, and the stored ones belong to their images, not to the names.
+            stored = replace(stored, frames=frames, labels=replace(stored.labels, stamp=""))
         source = replace(source, stamp=stamp)
         scanned_labels = mask_matching.scan_labels(source, frames, self.masks, stored, cached)
         return ScannedVideo(source.url, source.name, stamp, frames, scanned_labels, source.pattern)
+
+
+def _is_renamed(old: Frames, new: Frames) -> bool:
+    """Return whether the same image files have other frame names, as from a corrected pattern."""
+    if old.files == new.files or not (old.files and new.files):
+        return False
+    return [file for _, file in decompress(old.files)] == [
+        file for _, file in decompress(new.files)
+    ]
 
 
 def _has_same_files(last_scan: ScannedVideo, source: FoundVideo) -> bool:
