@@ -195,11 +195,29 @@ def format_options(metadata: Mapping[str, Any]) -> str:
 
 def describe_metadata(metadata: Mapping[str, Any]) -> str:
     """Return a short description, such as `dis preset=medium tail=backward [3f2a...]`."""
+    settings = _list_settings(metadata)
+    name = settings.pop("engine")
+    words = " ".join(f"{k}={v}" for k, v in settings.items())
+    return f"{name} {words} [{metadata['fingerprint']}]"
+
+
+def describe_distinctly(metadata: Mapping[str, Any], others: Collection[Mapping[str, Any]]) -> str:
+    """Return the engine of a flow, and only those settings that tell it from the `others`."""
+    settings = _list_settings(metadata)
+    rivals = [_list_settings(o) for o in others if o["fingerprint"] != metadata["fingerprint"]]
+    rivals = [rival for rival in rivals if rival["engine"] == settings["engine"]]
+    words = [f"{k}={v}" for k, v in settings.items() if any(r.get(k) != v for r in rivals)]
+    if settings in rivals:
+        words.append(f"[{metadata['fingerprint']}]")
+    return " ".join([settings["engine"], *words])
+
+
+def _list_settings(metadata: Mapping[str, Any]) -> dict[str, str]:
+    """Return the engine and all settings as text, with hashes cut short."""
     engine = dict(metadata.get("engine", {}))
     name = engine.pop("engine", "unknown engine")
     settings = {**engine, **{k: v for k, v in metadata.items() if k not in _NOT_SETTINGS}}
-    words = " ".join(f"{k}={str(v)[:16]}" for k, v in settings.items())
-    return f"{name} {words} [{metadata['fingerprint']}]"
+    return {"engine": str(name), **{k: str(v)[:16] for k, v in settings.items()}}
 
 
 @dataclass(frozen=True)

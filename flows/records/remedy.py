@@ -1,12 +1,13 @@
 """The advice in error messages about missing flow; see `format_flow_remedy`."""
 
 from collections.abc import Collection
+from contextlib import suppress
 from pathlib import Path
 
 from vsodpipe.datasets.catalogue import data_option, data_root
-from vsodpipe.datasets.hints import flow_hints, manifest_commands
+from vsodpipe.datasets.hints import flow_hints, manifest_commands, next_step
 from vsodpipe.datasets.lists.videos import is_list
-from vsodpipe.errors import shell
+from vsodpipe.errors import DataError, shell
 from vsodpipe.io.remote import STORE_SCHEME
 from vsodpipe.runtime import hints
 
@@ -58,6 +59,19 @@ def format_flow_remedy(
     return (
         f"{engine_advice} Run: {flow_command}{extra_options}, then {manifest_command}{end}".lstrip()
     )
+
+
+def explain_unlisted_flow(dataset: str, root: str | Path, manifest: Path | None) -> str | None:
+    """Return advice if a dataset has flow images that its JSON `manifest` lacks; else None."""
+    if manifest is None or manifest.suffix != ".json" or not Path(root, dataset).is_dir():
+        return None
+    if "converted_by" in manifest_commands.read_head(manifest):  # its txt lists name the flow
+        return None
+    with suppress(DataError):  # `flow` will name the faulty file
+        if next_step.inspect_folder(dataset, Path(root)).flow == "images":
+            command = manifest_commands.format_update(manifest, Path(root))
+            return f"Its flow is newer than the manifest. Run: {command}"
+    return None
 
 
 def _propose_settings(dataset: str, root: Path, overridden_options: Collection[str]) -> list[str]:

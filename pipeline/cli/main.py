@@ -1,6 +1,7 @@
 """Run the command line and turn errors into one line on stderr."""
 
 import io
+import logging
 import signal
 import sys
 import traceback
@@ -15,6 +16,7 @@ from vsodpipe.errors import VsodpipeError, format_notes, unwritable
 from vsodpipe.runtime import allocator, own_code
 from vsodpipe.runtime.progress import escape_unprintable
 from vsodpipe.runtime.signals import InterruptHandler
+from vsodpipe.runtime.wrapping import TerminalFormatter, fit_to_terminal
 
 ParserError: type[Exception] = typer.BadParameter.__base__ or Exception
 """Base class of the parser's errors, such as unknown options and invalid values."""
@@ -26,6 +28,15 @@ TORCHVISION_MISMATCH = (
     "both with one command; https://pytorch.org/get-started/locally shows it."
 )
 """The message when torchvision cannot register its operators with the installed torch."""
+RECIPE_OPTIONS = {
+    "--epochs": "epochs=N",
+    "--batch-size": "batch=N",
+    "--lr": "optim.lr=NUMBER",
+    "--learning-rate": "optim.lr=NUMBER",
+    "--weight-decay": "optim.weight_decay=NUMBER",
+    "--seed": "seed=N",
+}
+"""Options of most training scripts -> what --set takes in their place."""
 INTERRUPTED = (130, "interrupted. Run the same command again to continue.")
 """Exit code and message after Ctrl-C."""
 
@@ -33,6 +44,8 @@ INTERRUPTED = (130, "interrupted. Run the same command again to continue.")
 def program() -> NoReturn:
     """Like `main`, as the entry point of a process: repeated Ctrl-C still gives one error line."""
     _configure_output()
+    if logging.lastResort is not None:
+        logging.lastResort.setFormatter(TerminalFormatter())
     ctrl_c = InterruptHandler()
     if signal.getsignal(signal.SIGINT) is signal.default_int_handler:  # not a background job
         signal.signal(signal.SIGINT, ctrl_c)
@@ -89,6 +102,10 @@ def _describe_usage_error(error: Any) -> tuple[int, str]:
         return error.exit_code, ""
     reason = message.replace("Value error, ", "").rstrip(".").replace("?.", "?")
     reason += "" if reason.endswith("?") else "."
+    option = getattr(error, "option_name", "")
+    if error.ctx and any("--set" in parameter.opts for parameter in error.ctx.command.params):
+        if setting := RECIPE_OPTIONS.get(option.replace("_", "-")):
+            reason = f"No such option: {option}. It is a key of the recipe: --set {setting}."
     command = error.ctx.command_path if error.ctx else "vsodpipe"
     return error.exit_code, f"{reason} See: {command} --help"
 
@@ -104,11 +121,11 @@ def _describe_unexpected_error(error: Exception) -> str:
 
 
 def _exit(code: int, message: str) -> NoReturn:
-    """Print `message`, if there is one, as a single line on stderr, and exit with `code`."""
+    """Print `message`, if there is one, on stderr, and exit with `code`."""
     line = escape_unprintable(" ".join(message.split()))
     if len(line) > MAX_MESSAGE_LENGTH:  # it may quote a corrupt file
         half = MAX_MESSAGE_LENGTH // 2
         line = f"{line[:half]} ... {line[-half:]}"
     if line:
-        print(f"error: {line}", file=sys.stderr)
+        print(fit_to_terminal(f"error: {line}", sys.stderr), file=sys.stderr)
     sys.exit(code)

@@ -1,5 +1,6 @@
 """The commands `test`, `inspect`, `eval`, `report` and `trace`."""
 
+import sys
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -11,9 +12,15 @@ from vsodpipe.cli import app, choices, completion
 from vsodpipe.errors import shell
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.runtime.wrapping import fit_to_terminal
 
 if TYPE_CHECKING:
     from vsodpipe.models.identify import WeightsReport
+
+QuotedOption = Annotated[
+    Path | None,
+    Option(help="CSV file of published results to show beside yours; see docs/evaluation.md."),
+]
 
 
 @app.command(
@@ -21,7 +28,14 @@ if TYPE_CHECKING:
     epilog="Example: vsodpipe test dbsnet --checkpoint runs/RUN --manifest manifests/davis.json",
 )
 def test(
-    model: app.ModelArgument,
+    model: Annotated[
+        str | None,
+        Argument(
+            help="Network, such as dbsnet, or your own: FILE.py (default: that of the checkpoint).",
+            autocompletion=completion.suggest_models,
+        ),
+    ] = None,
+    *,
     checkpoint: Annotated[Path, Option(help="Run folder or checkpoint file.")],
     manifest: app.ManifestOption,
     dataset: app.DatasetOption = None,
@@ -53,7 +67,8 @@ def inspect(
 
     own_networks = own_file.register_files(network or [])
     report = identify.identify_weights(file, count_flops=True, own_networks=own_networks)
-    outcome = Outcome(report.as_dict(), shown=_describe_weights(report))
+    lines = tuple(fit_to_terminal(line, sys.stdout) for line in _describe_weights(report))
+    outcome = Outcome(report.as_dict(), shown=lines)
     app.print_outcome(outcome, Reporter(), as_json=as_json)
     if not report.loads:
         raise typer.Exit(2)
@@ -139,6 +154,10 @@ def eval_(
         bool,
         Option("--wide", help="One table with the datasets side by side, and means over seeds."),
     ] = False,
+    quoted: QuotedOption = None,
+    percent: Annotated[
+        bool, Option("--percent", help="Print 86.8 for 0.868 in tables; MAE stays a fraction.")
+    ] = False,
 ) -> None:
     """Evaluate saliency maps or optical flow of one or more methods, per video and in total."""
 
@@ -165,10 +184,7 @@ def report(
     resize: app.ResizeOption = False,
     partial: app.PartialOption = False,
     workers: app.EvalWorkersOption = None,
-    quoted: Annotated[
-        Path | None,
-        Option(help="CSV file of published results to show beside yours; see docs/evaluation.md."),
-    ] = None,
+    quoted: QuotedOption = None,
 ) -> None:
     """Write an HTML report that compares runs: metrics, curves, example frames, training."""
 

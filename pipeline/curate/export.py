@@ -6,6 +6,7 @@ files that the published data loader could not read are changed, with a note tha
 """
 
 import filecmp
+import io
 import os
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -13,10 +14,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import numpy as np
+from PIL import Image
 
 from vsodpipe.curate.export_plan import (
     ExportedFiles,
     ExportPlan,
+    PlannedFile,
     plan_export,
 )
 from vsodpipe.datasets.masks import mask_decoding
@@ -34,7 +37,7 @@ class ExportSummary:
     sets: dict[str, ExportedFiles]
     linked: int
     converted: int
-    """Masks converted to 0/255 PNG."""
+    """Masks converted to the form that the loader reads."""
     lists: int
     kept: int
     """Files that already existed; not counted elsewhere."""
@@ -46,8 +49,8 @@ def run(
 ) -> ExportSummary:
     """Link datasets into a folder in a published layout. Files of an equal export are kept.
 
-    Masks that the published loader would misread (palette, 0 and 1, not PNG) are converted to 0/255
-    PNG.
+    Masks that the published loader would misread are converted: to PNG with the grey levels 0 and
+    255, or with the palette indices 0 and 1.
 
     Args:
         names: Manifests, or datasets or groups of the data root.
@@ -73,10 +76,15 @@ def run(
     counts = _write_files(out, plan, existing, reporter)
     if counts["converted"]:
         plan.notes.append(f"{counts['converted']} masks are converted to 0/255 PNG")
+    if counts["indexed"]:
+        plan.notes.append(
+            f"{counts['indexed']} masks are converted to the palette indices 0 and 1, because the "
+            "loader takes 255 for void"
+        )
     return ExportSummary(
         sets=plan.datasets,
         linked=counts["linked"],
-        converted=counts["converted"],
+        converted=counts["converted"] + counts["indexed"],
         lists=counts["lists"],
         kept=len(existing),
         notes=tuple(plan.notes),
@@ -84,13 +92,18 @@ def run(
 
 
 def _list_reusable_files(out: Path, plan: ExportPlan) -> set[str]:
-    """Return the files in `out`. Raises DataError for one that `plan` would not write."""
+    """Return the files in `out` that can stay. Raises DataError for one of another export."""
     if out.exists() and not out.is_dir():
         raise DataError(f"{out}: is a file. Choose another folder with --out.")
     tree = file_tree.scan_folder(out) if out.exists() else {}
     existing = {folder + file for folder, files in tree.items() for file in files}
     for path in sorted(existing):
-        if path not in plan.files or not _matches_planned_file(out / path, *plan.files[path]):
+        planned = plan.files.get(path)
+        if planned and _matches_planned_file(out / path, planned):
+            continue
+        if planned and _is_misread_mask(out / path, planned):
+            existing.remove(path)
+        else:
             raise DataError(
                 f"{out} has other files: {path}. Choose a new folder with --out, and export "
                 "all its datasets in one command."
@@ -101,18 +114,20 @@ def _list_reusable_files(out: Path, plan: ExportPlan) -> set[str]:
 def _write_files(
     out: Path, plan: ExportPlan, existing: set[str], reporter: Reporter
 ) -> Counter[str]:
-    """Write the files that do not exist yet; return how many are `linked`, `converted`, `lists`."""
+    """Write the files that do not exist yet; return their number by kind."""
     todo = [path for path in plan.files if path not in existing]
     counts = Counter[str]()
     with reporter.task(f"export to {out}", len(todo), "file") as counter:
         for path in todo:
-            source, encoding = plan.files[path]
+            source, _, reading = plan.files[path]
             if isinstance(source, Path) and not source.is_file():
                 raise DataError(f"{source}: no such file. Rewrite the manifest: vsodpipe manifest")
-            data = _render_content(source, encoding)
+            data = _render_content(plan.files[path])
             if data is not None:
+                (out / path).unlink(missing_ok=True)  # it may be a link to the user's own mask
                 write_bytes(out / path, data)
-                counts["lists" if isinstance(source, str) else "converted"] += 1
+                mask_kind = "indexed" if reading == "indices" else "converted"
+                counts["lists" if isinstance(source, str) else mask_kind] += 1
             else:
                 with replace_atomically(out / path) as partial:
                     link_or_copy(Path(source), partial)
@@ -134,26 +149,36 @@ def format_summary(summary: ExportSummary, out: Path) -> Iterator[str]:
     )
 
 
-def _matches_planned_file(
-    target: Path, source: Path | str, encoding: mask_decoding.MaskEncoding | None
-) -> bool:
+def _is_misread_mask(target: Path, planned: PlannedFile) -> bool:
+    """Return whether `target` is the planned mask, but unconverted or with grey levels."""
+    forms = (planned._replace(encoding=None), planned._replace(reading="grey"))
+    return any(_matches_planned_file(target, form) for form in forms)
+
+
+def _matches_planned_file(target: Path, planned: PlannedFile) -> bool:
     """Return whether a file of an earlier export is what this one would write."""
+    source = planned.source
     if isinstance(source, Path) and not (target.exists() and source.exists()):
         return False
-    data = None if target.is_symlink() else _render_content(source, encoding)
+    data = _render_content(planned)
     if data is not None:
         return read_bytes(target) == data
     return os.path.samefile(target, source) or filecmp.cmp(target, source, shallow=False)
 
 
-def _render_content(
-    source: Path | str, encoding: mask_decoding.MaskEncoding | None
-) -> bytes | None:
-    """Return the content of a list, or a mask as 0/255 PNG; None for files to link."""
+def _render_content(planned: PlannedFile) -> bytes | None:
+    """Return the content of a list, or of a mask that needs converting; None for files to link."""
+    source, encoding, reading = planned
     if isinstance(source, str):
         return source.encode()
-    if encoding is None or (
-        encoding == mask_decoding.WHITE_ON_BLACK and mask_decoding.is_grey_png(source)
-    ):
+    expects_same_levels = reading == "grey" and encoding == mask_decoding.WHITE_ON_BLACK
+    if encoding is None or (expects_same_levels and mask_decoding.is_grey_png(source)):
         return None
-    return images.encode_png(mask_decoding.read_mask(source, encoding).astype(np.uint8) * 255)
+    mask = mask_decoding.read_mask(source, encoding).astype(np.uint8)
+    if reading == "grey":
+        return images.encode_png(mask * 255)
+    image = Image.fromarray(mask)
+    image.putpalette([0, 0, 0, 255, 255, 255])  # so that a reader of grey levels sees it too
+    content = io.BytesIO()
+    image.save(content, "PNG", bits=8)
+    return content.getvalue()

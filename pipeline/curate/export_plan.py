@@ -19,7 +19,7 @@ from vsodpipe.datasets.naming import frame_names
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
 from vsodpipe.manifest import freshness, inheritance
-from vsodpipe.manifest.layouts.table import LAYOUTS, Layout, PathScheme
+from vsodpipe.manifest.layouts.table import LAYOUTS, Layout, MaskReading, PathScheme
 from vsodpipe.manifest.schema import Frame, Split, Video
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.names import open_source
@@ -35,24 +35,28 @@ class ExportedFiles:
     frames: int
 
 
-class _PlannedFile(NamedTuple):
+class PlannedFile(NamedTuple):
     """The origin of one exported file."""
 
     source: Path | str
     """The file to link, or the text of a list."""
     encoding: mask_decoding.MaskEncoding | None = None
     """How a mask is read, as it may need converting."""
+    reading: MaskReading = "grey"
+    """How the loader reads that mask."""
 
 
 @dataclass
 class ExportPlan:
     """Files to write, by path relative to the output folder."""
 
-    files: dict[str, _PlannedFile] = field(default_factory=dict)
+    files: dict[str, PlannedFile] = field(default_factory=dict)
     list_rows: dict[str, list[str]] = field(default_factory=dict)
     """The rows of each txt list, by its path."""
     notes: list[str] = field(default_factory=list)
     """Messages on how the export differs from the datasets."""
+    changes: dict[str, dict[str, list[str]]] = field(default_factory=dict)
+    """Reason -> dataset -> the names that are changed or left out; each reason becomes a note."""
     datasets: dict[str, ExportedFiles] = field(default_factory=dict)
     """The folder and the counts of each exported dataset, by its name."""
     folder_records: dict[str, str] = field(default_factory=dict)
@@ -82,7 +86,10 @@ def plan_export(names: Sequence[str], layout: str, root: Path, reporter: Reporte
                 folder = _name_folder(scheme, split.dataset, LAYOUTS[layout], cards)
                 _DatasetPlanner(LAYOUTS[layout], scheme, folder, dataset, plan).add_all()
     for path, rows in plan.list_rows.items():
-        plan.files[path] = _PlannedFile("".join(f"{row}\n" for row in rows))
+        plan.files[path] = PlannedFile("".join(f"{row}\n" for row in rows))
+    for reason, by_dataset in plan.changes.items():
+        changed = [name for of_dataset in by_dataset.values() for name in of_dataset]
+        plan.notes.append(f"{', '.join(by_dataset)}: {len(changed)} {reason} (first: {changed[0]})")
     return plan
 
 
@@ -132,8 +139,6 @@ class _DatasetPlanner:
     folder: str
     dataset: Dataset
     plan: ExportPlan
-    changes: dict[str, list[str]] = field(default_factory=dict)
-    """The names that are changed or left out, by reason."""
     stems: dict[str, list[tuple[Video, dict[str, str]]]] = field(default_factory=dict)
     """For each folder of frames, its videos with the new name of each frame."""
 
@@ -164,8 +169,6 @@ class _DatasetPlanner:
         self._add_records()
         if scheme.note:
             self.plan.notes.append(f"{split.dataset}: {scheme.note}")
-        for reason, names in self.changes.items():
-            self.plan.notes.append(f"{split.dataset}: {len(names)} {reason} (first: {names[0]})")
 
     def _select_frames(self, video: Video) -> list[Frame]:
         """Return the frames to export: all, or the annotated frames if the loader needs masks."""
@@ -180,8 +183,12 @@ class _DatasetPlanner:
         if self.scheme.stills:
             return video.name
         name = _replace_characters(video.name, self.layout.forbidden_in_videos)
+        cause = self.layout.why_forbidden
+        if "{class}" in self.scheme.img:
+            name = _replace_characters(name, "_").replace("-", "_", 1)
+            cause = "the loader splits CLASS_VIDEO at every underscore"
         if name != video.name:
-            reason = f"videos are renamed, because {self.layout.why_forbidden}"
+            reason = f"videos are renamed, because {cause}"
             self._note_change(reason, f"{video.name} is {name}")
         return name
 
@@ -198,7 +205,7 @@ class _DatasetPlanner:
             self._note_change("videos have cuts or gaps, which the loader ignores", *with_cuts)
 
     def _note_change(self, reason: str, *names: str) -> None:
-        self.changes.setdefault(reason, []).extend(names)
+        self.plan.changes.setdefault(reason, {}).setdefault(self.dataset.name, []).extend(names)
 
     def _name_frames(self, name: str, frames: Sequence[Frame]) -> list[str]:
         """Return file names for the frames of a video that sort correctly as text."""
@@ -216,7 +223,7 @@ class _DatasetPlanner:
         padded_numbers = [f"{numbers[stem]:0{width}d}" for stem in stems]
         if self.scheme.is_flat or self.scheme.numbered:
             return [f"{name}_{number}" for number in padded_numbers]
-        return stems if sorted(stems) == stems else padded_numbers
+        return stems if sorted(stems) == stems and not self.scheme.bare_numbers else padded_numbers
 
     def _add_video(self, video: Video, name: str, frames: Sequence[Frame]) -> None:
         """Plan the files and txt rows of the `frames` of a video, under its exported `name`."""
@@ -267,7 +274,8 @@ class _DatasetPlanner:
         elif kind != "gt" and not path.endswith(suffix):
             reason = "images have another extension; loaders detect the actual format"
             self._note_change(reason, f"{source.name} is {path.rpartition('/')[2]}")
-        planned = _PlannedFile(source, self.dataset.mask_encoding if kind == "gt" else None)
+        encoding = self.dataset.mask_encoding if kind == "gt" else None
+        planned = PlannedFile(source, encoding, self.scheme.masks)
         first = self.plan.files.setdefault(path, planned).source
         if first != source:
             raise DataError(

@@ -10,6 +10,7 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
+from vsodpipe import environment
 from vsodpipe.curate import check, review
 from vsodpipe.curate.inputs import convert_lists, open_complete_manifests
 from vsodpipe.curate.mixture import build_mixture
@@ -24,6 +25,7 @@ from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.resolve import compact
 from vsodpipe.resolve.names import (
     abbreviate,
+    is_in_data_root,
     locate_datasets,
 )
 from vsodpipe.runtime.outcome import Outcome
@@ -42,6 +44,10 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
         options = replace(options, name=f"{abbreviate(options.names[0])}-split")
     if options.check:
         return check.run_check(options, root, reporter)
+    if _are_datasets_here(options, root):
+        reporter.say(f"note: {root} has no dataset, so those of the current folder are used")
+        root = Path()
+        options = replace(options, data=root)
 
     files: dict[str, list[str]] = {}
     next_step = ""
@@ -70,6 +76,18 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
             reporter.warn(str(failure))
         raise failures[0]
     return Outcome(files, next=next_step)
+
+
+def _are_datasets_here(options: ManifestOptions, root: Path) -> bool:
+    """Return whether the current folder stands in for a default data root without datasets."""
+    is_named = options.data is not None or environment.DATA.read()
+    if is_named or options.layout is not None or locate_datasets(root):
+        return False
+    if not options.names:
+        return bool(locate_datasets(Path()))
+    # A named folder is found without a data root, but a group such as davis is not.
+    groups = (name for name in options.names if not os.path.exists(name))
+    return any(is_in_data_root(name, Path()) for name in groups)
 
 
 def save_source(source: Source, out: Path, root: Path, reporter: Reporter) -> list[Path]:

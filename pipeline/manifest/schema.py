@@ -43,7 +43,7 @@ from vsodpipe import arrays
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
 from vsodpipe.errors import DataError, unknown, use_slashes
 from vsodpipe.flows.records import record as flow_record
-from vsodpipe.flows.records.remedy import format_flow_remedy
+from vsodpipe.flows.records.remedy import explain_unlisted_flow, format_flow_remedy
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.remote import STORE_SCHEME
@@ -448,7 +448,8 @@ def require_flow(split: Split, root: str | Path, manifest: Path | None = None) -
     """
     if split.flow is None:
         flow_options = " --tail zero" if split.is_still else ""  # a still image has no second frame
-        command = format_flow_remedy(split.original_name, root, flow_options, manifest)
+        command = explain_unlisted_flow(split.original_name, root, manifest)
+        command = command or format_flow_remedy(split.original_name, root, flow_options, manifest)
         raise DataError(f"{split.dataset} has no flow in its manifest. {command}")
     for video in split.videos:
         if video.list_present("flow").all():

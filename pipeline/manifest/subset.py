@@ -246,11 +246,10 @@ def _prefix_split(split: Split, prefix: str) -> Split:
 def describe_mixed_flow(manifest: Manifest) -> str | None:
     """Return a warning if the datasets have flow with different settings, else None."""
     datasets_by_settings: dict[str, list[str]] = {}
-    for split in manifest.datasets:
-        if split.flow is not None:
-            datasets_by_settings.setdefault(flow_record.describe_metadata(split.flow), []).append(
-                split.dataset
-            )
+    flows = {split.dataset: split.flow for split in manifest.datasets if split.flow is not None}
+    for dataset, flow in flows.items():
+        settings = flow_record.describe_distinctly(flow, flows.values())
+        datasets_by_settings.setdefault(settings, []).append(dataset)
     if len(datasets_by_settings) < 2:
         return None
     details = "; ".join(

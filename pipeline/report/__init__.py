@@ -2,6 +2,6 @@
 
 Start with `job.py`, which collects the sections of the HTML report from `scores.py`, `strips.py`,
 `statistics.py`, `runs.py` and `reproduce.py`; `page.py` renders the page.
-`published_scores.py` reads scores from papers. `trace.py` follows one result back to its inputs,
-and `status.py` lists what is outdated in a whole project; both use `training_data.py`.
+`trace.py` follows one result back to its inputs, and `status.py` lists what is outdated in a whole
+project; both use `training_data.py`.
 """

@@ -15,7 +15,7 @@ from vsodpipe.errors import DataError, UsageError, check_suffix, few
 from vsodpipe.io.files import shorten_path, write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.provenance import changes
-from vsodpipe.report import page, published_scores, reproduce, training_data
+from vsodpipe.report import page, reproduce, training_data
 from vsodpipe.report import runs as report_runs
 from vsodpipe.report import scores as report_scores
 from vsodpipe.report import statistics as report_statistics
@@ -23,7 +23,7 @@ from vsodpipe.report import strips as report_strips
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
-from vsodpipe.score import experiments, match_maps, run_differences, significance
+from vsodpipe.score import experiments, match_maps, published_scores, run_differences, significance
 from vsodpipe.score.evaluate import EvalOptions
 from vsodpipe.score.match_maps import Folder
 from vsodpipe.score.protocols import METRICS
@@ -41,7 +41,7 @@ class ReportOptions(EvalOptions):
     out: Path = Path("report.html")
     workers: int | None = None
     quoted: Path | None = None
-    """CSV file with published scores, as `report.published_scores` describes it."""
+    """CSV file with published scores, as `score.published_scores` describes it."""
     names: Mapping[Path, str] = field(default_factory=dict)
     """Resolved folder of a dataset's maps -> name of the method; by default the run's name."""
     scores: Mapping[Path, DatasetResult] = field(default_factory=dict)
@@ -63,6 +63,8 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         replace(folder, method=options.names.get(folder.path.resolve(), folder.method))
         for folder in folders
     ]
+    names = dict.fromkeys(folder.dataset.name for folder in folders)
+    quoted = published_scores.read_published_scores(options.quoted, names) if options.quoted else {}
     evaluation: EvalResult = {"manifests": [], "methods": {}}
     if folders:
         evaluation = report_scores.load_or_evaluate(folders, options, reporter, options.scores)
@@ -71,9 +73,8 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
     notes += omissions
     evaluated_sources = [source for source in sources if _has_maps(source, folders)]
     datasets = {row["name"]: row for row in report_scores.build_score_tables(evaluation, folders)}
-    if options.quoted is not None:
-        for name, rows in published_scores.read_published_scores(options.quoted, datasets).items():
-            datasets[name]["quoted"] = rows
+    for name, rows in quoted.items():
+        datasets[escape_unprintable(name)]["quoted"] = rows
     warnings = _warn_of_older_data(runs, reporter)
     folder_by_dataset = {folder.dataset.name: folder for folder in folders}
     for dataset, folder in folder_by_dataset.items():

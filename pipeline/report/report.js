@@ -70,7 +70,7 @@
 
   const bestOf = (values, less) => {
     const known = values.filter((value) => value != null).map((value) => Number(number(value)));
-    if (values.length < 2 || !known.length) return null;
+    if (known.length < 2) return null;
     return number(less ? Math.min(...known) : Math.max(...known));
   };
 
@@ -165,7 +165,7 @@
       dataset.methods.filter(costNote).map((method) => h("p", { class: "note" }, name(method.name), `: ${costNote(method)}`)),
       dataset.methods.some((method) => method.flops) &&
         h("p", { class: "note" }, "A multiply-add counts as two FLOPs. Attention is counted, but not computing the flow."),
-      (dataset.quoted ?? []).map((method) => h("p", { class: "note" }, name(method.name), `: quoted from ${method.source}`)),
+      (dataset.quoted ?? []).map((method) => h("p", { class: "note" }, name(method.name), `: quoted from ${method.source}${method.remarks ? `; ${method.remarks}` : ""}`)),
       dataset.methods.filter((method) => method.notes.length).map((method) =>
         h("p", { class: "note" }, name(method.name), `: ${method.notes.join(", ")}`)),
       every.length > main.length && h("div", { class: "tools" }, h("label", {}, all, "show all scores")),

@@ -24,7 +24,7 @@ from vsodpipe.datasets.importing import repair
 from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.datasets.masks.mask_options import Foreground
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import DataError, UsageError, shell
+from vsodpipe.errors import DataError, UsageError, shell, similar
 from vsodpipe.io import images
 from vsodpipe.io.text import LIST_SUFFIXES, make_name_key
 from vsodpipe.manifest import build, inheritance, mask_encodings, saving, subset
@@ -175,7 +175,8 @@ def check_manifest_exists(location: str, data: Path | None = None) -> None:
     elif name in card.load_cards(root):
         remedy = f"The {lookup_errors.make_not_found_error(name, root, locate_datasets(root))}"
     else:
-        remedy = "Check the path, or write it with vsodpipe manifest."
+        hint = similar(name, sorted(other.stem for other in file.parent.glob("*.json")))
+        remedy = f"{hint} Check the path, or write it with vsodpipe manifest.".lstrip()
     raise DataError(f"{file}: no such file. {remedy}")
 
 

@@ -20,6 +20,7 @@ from rich.text import Text
 
 from vsodpipe import environment
 from vsodpipe.redaction import redact
+from vsodpipe.runtime.wrapping import fit_to_terminal
 
 FIRST_PLAIN_SECONDS = 2.0
 """Delay before the first plain line of a task."""
@@ -121,11 +122,16 @@ class Reporter:
     def say(self, text: str) -> None:
         """Print a line, unless quiet."""
         if not self.quiet:
-            self.console.print(escape(escape_unprintable(text)))
+            self.console.print(self._format_message(text))
 
     def warn(self, text: str) -> None:
         """Print a warning, even when quiet."""
-        self.console.print(f"[yellow]warning:[/] {escape(escape_unprintable(text))}")
+        message = self._format_message(f"warning: {text}")
+        message.stylize("yellow", 0, len("warning:"))
+        self.console.print(message)
+
+    def _format_message(self, text: str) -> Text:
+        return Text(fit_to_terminal(escape_unprintable(text), self.console.file))
 
     @contextmanager
     def task(self, title: str, total: int, unit: str, done: int = 0) -> Iterator[Counter]:

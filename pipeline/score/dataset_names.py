@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from vsodpipe.datasets import card, catalogue
+from vsodpipe.manifest.layouts import table as layouts
 from vsodpipe.resolve.dataset import Dataset
 
 ALIASES: Mapping[str, tuple[str, ...]] = {
@@ -28,6 +29,10 @@ def index_by_folder_name(datasets: Sequence[Dataset]) -> dict[str, Dataset]:
     for dataset in datasets:
         for name in _list_aliases(dataset.name, catalogue.cards_root(dataset.root)):
             short.setdefault(normalise_dataset_name(name), dataset)
+    for folder, names in layouts.ALIASES.items():  # as published code and `export` name them
+        for dataset in datasets:
+            if names == [dataset.name] and dataset.split.split not in NON_TEST_SPLITS:
+                short.setdefault(normalise_dataset_name(folder), dataset)
     return {**short, **full}
 
 

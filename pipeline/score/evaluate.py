@@ -16,7 +16,10 @@ from pathlib import Path
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks import mask_survey
+from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
+from vsodpipe.datasets.masks.mask_values import compute_stats
 from vsodpipe.errors import DataError, few, use_slashes
+from vsodpipe.io.images import sample_evenly
 from vsodpipe.manifest.schema import Frame, Video
 from vsodpipe.provenance import changes
 from vsodpipe.redaction import redact
@@ -191,11 +194,11 @@ def _list_frames(
     matched = folder.matched
     rules = Rules.from_protocol(protocol)
     dataset = folder.dataset.extract(())
+    are_ours = bool(saved.read_records(folder))
     if protocol.is_by_object:
-        rules = object_files.choose_rules(folder, rules, reporter)
+        rules = object_files.choose_rules(folder, rules, reporter, are_ours=are_ours)
     else:
-        maps = mask_survey.survey_masks(list(matched.files.values()), maps=True)
-        are_ours = bool(saved.read_records(folder))
+        maps = _survey_maps(list(matched.files.values()), are_ours)
         mask_survey.report_saliency_maps(str(folder.path), maps, reporter, are_ours=are_ours)
         rules = replace(rules, maps=maps.encoding)
     frames = [
@@ -204,6 +207,14 @@ def _list_frames(
     ]
     _refuse_ground_truth(folder, frames)
     return frames, _collect_details(folder, protocol, masks, reporter)
+
+
+def _survey_maps(files: Sequence[Path], are_ours: bool) -> mask_survey.Survey:
+    """Return the encoding and foreground of maps. Those of `test` are grey, however faint."""
+    if not are_ours:
+        return mask_survey.survey_masks(files, maps=True)
+    stats = [compute_stats(file) for file in sample_evenly(files, mask_survey.SAMPLE_SIZE)]
+    return mask_survey.measure_sample(stats, len(files), WHITE_ON_BLACK)
 
 
 def _collect_details(
@@ -314,7 +325,7 @@ def _warn_of_maps(folder: Folder, parts: Mapping[str, FrameTotals], reporter: Re
             f"({few(perfect)}). Are they copies of the ground truth?"
         )
     ones = [video for video, part in parts.items() if 0 < part.scored == part.ones]
-    if ones:
+    if ones and not saved.read_records(folder):
         reporter.warn(
             f"{folder.path}: the maps of {len(ones)} videos only have the levels 0 and 1 "
             f"({few(ones)}), which count as black in J and F. Write foreground as 255."

@@ -22,6 +22,7 @@ from vsodpipe.score import (
     flow_tables,
     match_maps,
     protocols,
+    published_scores,
     run_differences,
     saved,
     significance,
@@ -44,6 +45,8 @@ _ONLY_FOR_MAPS = (
     "attributes",
     "compare",
     "wide",
+    "quoted",
+    "percent",
 )
 """Options that do not apply to flow."""
 
@@ -70,6 +73,10 @@ class ScoreOptions(EvalOptions, MaskReading):
     """Test whether the first method differs from the others, and name what differs between runs."""
     wide: bool = False
     """Print one table, with the datasets side by side."""
+    quoted: Path | None = None
+    """CSV file with further rows for that table, as `published_scores` describes it."""
+    percent: bool = False
+    """Print percentages instead of fractions, except for MAE and in JSON."""
 
 
 def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
@@ -86,6 +93,10 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
         )
     if options.wide and options.attributes:
         raise UsageError("--wide has no rows for --attributes. Remove one of the two.")
+    if options.quoted and not options.wide:
+        raise UsageError("--quoted adds rows to the table of --wide. Add --wide.")
+    if options.percent and options.form == "json":
+        raise UsageError("--percent is for tables, and JSON has fractions. Remove it.")
     if options.curves is not None:
         curves.check_plot_file(options.curves)
     metrics = [protocols.metric(name) for name in options.metric]
@@ -106,6 +117,10 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
         if not any(protocol.defines(metric) for protocol in used):
             names = ", ".join(dict.fromkeys(protocol.name for protocol in used))
             raise UsageError(f"--metric {metric.key}: not defined by the protocol {names}.")
+    quoted = {}
+    if options.quoted:
+        datasets = dict.fromkeys(folder.dataset.name for folder in folders)
+        quoted = published_scores.read_published_scores(options.quoted, datasets)
     result = evaluate.evaluate(folders, options, reporter)
     if video_attributes is not None:
         attributes.add_attribute_means(result, video_attributes)
@@ -125,16 +140,17 @@ def run(options: ScoreOptions, reporter: Reporter) -> Outcome:
             summary += map(run_differences.summarise_pair, result["differences"])
     table = None
     if options.wide:
-        table = wide_table.build_table(result, runs, metrics, reporter)
+        table = wide_table.build_table(result, runs, metrics, reporter, quoted, options.percent)
         result["wide"] = asdict(table)
     manifests = [word for manifest in options.manifest for word in ("--manifest", manifest)]
     places = [find_run_folder(folder) or folder for folder in options.folders]
-    report = shell("vsodpipe", "report", *places, *manifests, *options.words)
+    quotes = ("--quoted", options.quoted) if options.quoted else ()
+    report = shell("vsodpipe", "report", *places, *manifests, *options.words, *quotes)
     return Outcome(
         result,
         tuple(summary),
         "" if options.foreground else report,  # which would read the masks in another way
-        shown=_format_result(result, options.form, metrics, table),
+        shown=_format_result(result, options.form, metrics, table, options.percent),
     )
 
 
@@ -160,7 +176,11 @@ def _run_on_flow(options: ScoreOptions, truth: Path, reporter: Reporter) -> Outc
 
 
 def _format_result(
-    result: EvalResult, form: str, metrics: Sequence[Metric], wide: wide_table.WideTable | None
+    result: EvalResult,
+    form: str,
+    metrics: Sequence[Metric],
+    wide: wide_table.WideTable | None,
+    percent: bool,
 ) -> tuple[Any, ...]:
     """Return the result as texts or tables; a `wide` table replaces those of the datasets."""
     if form == "json":
@@ -170,10 +190,10 @@ def _format_result(
     if wide is not None:
         parts += wide_formats.format_table(wide, form)
     elif form in formatters:
-        parts.append(formatters[form](result, metrics).rstrip("\n"))
+        parts.append(formatters[form](result, metrics, percent).rstrip("\n"))
     else:
-        parts += tables.make_terminal_tables(result, metrics)
+        parts += tables.make_terminal_tables(result, metrics, percent)
     if form == "table":
-        parts += significance.make_terminal_tables(result.get("comparison", {}))
+        parts += significance.make_terminal_tables(result.get("comparison", {}), percent)
         parts += map(run_differences.make_terminal_table, result.get("differences", ()))
     return tuple(parts)

@@ -15,23 +15,25 @@ from vsodpipe.score.metrics.boundary import CUT
 from vsodpipe.score.objects import list_ids
 
 
-def choose_rules(folder: Folder, rules: Rules, reporter: Reporter) -> Rules:
-    """Return `rules` for the predictions in `folder`; warn if either side has only a foreground."""
+def choose_rules(folder: Folder, rules: Rules, reporter: Reporter, *, are_ours: bool) -> Rules:
+    """Return `rules` for the predictions in `folder`; warn if either side has only a foreground.
+
+    `are_ours` says that vsodpipe wrote them, so that they are saliency maps with grey levels.
+    """
     if "object_ids" not in folder.dataset.maps:
         reporter.warn(
             f"{folder.dataset.name}: its masks do not tell objects apart, so each video has one, "
             "with the ID 1. If the original masks do, import or pack them again."
         )
     files = list(folder.matched.files.values())
-    if not _are_saliency_maps(files):
+    if not (are_ours or _are_saliency_maps(files)):
         return rules
     reporter.warn(
         f"{folder.path}: has saliency maps, not object IDs, so their foreground is the object 1. "
         "To compare it with all objects together, use --protocol davis16."
     )
-    return replace(
-        rules, maps=mask_survey.survey_masks(files, maps=True).encoding, has_binary_maps=True
-    )
+    encoding = rules.maps if are_ours else mask_survey.survey_masks(files, maps=True).encoding
+    return replace(rules, maps=encoding, has_binary_maps=True)
 
 
 def _are_saliency_maps(files: Sequence[Path]) -> bool:

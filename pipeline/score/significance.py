@@ -62,7 +62,9 @@ def compute_p_value(differences: NDArray[np.float64]) -> float:
     return hits / (RANDOM_PATTERNS + 1)
 
 
-def make_terminal_tables(comparison: Mapping[str, list[MethodComparison]]) -> list[Table]:
+def make_terminal_tables(
+    comparison: Mapping[str, list[MethodComparison]], percent: bool = False
+) -> list[Table]:
     """Return one table per pair of methods."""
     result = []
     for dataset, pairs in comparison.items():
@@ -71,7 +73,9 @@ def make_terminal_tables(comparison: Mapping[str, list[MethodComparison]]) -> li
             headings = ("first", "other", "difference", "better", "worse", "p")
             table = make_table(f"{name}: {first} vs {second}, per video", ["metric"], headings)
             for row in pair["rows"]:
-                numbers = map(tables.format_metric, (row["first"], row["other"], row["difference"]))
+                scale = tables.get_column(row["metric"], percent).scale
+                values = (row["first"], row["other"], row["difference"])
+                numbers = [tables.format_metric(value, scale) for value in values]
                 counts = (str(row["better"]), str(row["worse"]))
                 table.add_row(row["heading"], *numbers, *counts, f"{row['p']:.4f}")
             result.append(table)

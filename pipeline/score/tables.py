@@ -1,13 +1,15 @@
 """Results as tables: for the terminal, CSV, Markdown and LaTeX.
 
 There is one table per dataset, with methods as rows and metrics as columns. The best value of a
-column is bold; in LaTeX, the second best is underlined. The columns are the protocol's main metrics
-unless others are chosen; CSV has all metrics of all videos. Names are escaped for each format.
+column is bold, unless it is the only one; in LaTeX, the second best is underlined. The columns are
+the protocol's main metrics unless others are chosen; CSV has all metrics of all videos.
+Names are escaped for each format.
 """
 
 import csv
 import io
 import re
+import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -28,6 +30,21 @@ FRAME_RULES = {
 """The values of `Protocol.frames` in the words of a title."""
 DIGITS = 3
 """Decimal places in all tables but CSV."""
+_GREEK_LETTERS = (
+    "α alpha β beta γ gamma δ delta ε varepsilon ϵ epsilon ζ zeta η eta θ theta ι iota κ kappa "
+    "λ lambda μ mu ν nu ξ xi π pi ρ rho ς varsigma σ sigma τ tau υ upsilon φ varphi ϕ phi χ chi "
+    "ψ psi ω omega Γ Gamma Δ Delta Θ Theta Λ Lambda Ξ Xi Π Pi Σ Sigma Υ Upsilon Φ Phi Ψ Psi Ω Omega"
+)
+_MATH_SIGNS = "≤ leq ≥ geq ≠ neq ≈ approx ∞ infty ∗ ast ℓ ell"
+_LATEX_SYMBOLS = {
+    **{
+        c: rf"$\{name}$" for c, name in re.findall(r"(\S) (\w+)", f"{_GREEK_LETTERS} {_MATH_SIGNS}")
+    },
+    **dict(zip("ΑΒΕΖΗΙΚΜΝΟΡΤΧο", "ABEZHIKMNOPTXo", strict=True)),  # Greek, without a command
+    "\N{MINUS SIGN}": "$-$",
+    "†": r"$^\dagger$",
+}
+"""Characters of names that pdfLaTeX rejects, or that belong in math mode -> their LaTeX."""
 Row = Mapping[str, Any]
 """Key of a metric -> its value."""
 Rows = Sequence[tuple[str, Row]]
@@ -43,18 +60,27 @@ def group_by_dataset(result: EvalResult) -> dict[str, dict[str, DatasetResult]]:
     return by_dataset
 
 
-def choose_columns(scored: DatasetResult, chosen: Sequence[Metric] = ()) -> list[Metric]:
+def choose_columns(
+    scored: DatasetResult, chosen: Sequence[Metric] = (), percent: bool = False
+) -> list[Metric]:
     """Return the columns of a table: the chosen metrics, else those of the protocol."""
     keys = [metric.key for metric in chosen] or scored["protocol"]["headline"]
-    return [METRICS[key] for key in keys]
+    return [get_column(key, percent) for key in keys]
 
 
-def make_terminal_tables(result: EvalResult, chosen: Sequence[Metric] = ()) -> list[Table]:
+def get_column(key: str, percent: bool) -> Metric:
+    """Return the metric `key`, which is printed as a percentage if `percent`."""
+    return METRICS[key].as_percentage() if percent else METRICS[key]
+
+
+def make_terminal_tables(
+    result: EvalResult, chosen: Sequence[Metric] = (), percent: bool = False
+) -> list[Table]:
     """Return the tables for the terminal: per video and in total, with methods side by side."""
     tables = []
     for dataset, methods in group_by_dataset(result).items():
         first = next(iter(methods.values()))
-        metrics = choose_columns(first, chosen)
+        metrics = choose_columns(first, chosen, percent)
         title = make_title(dataset, methods)
         if len(methods) > 1:
             tables.append(
@@ -129,7 +155,7 @@ def list_notes(scored: DatasetResult) -> list[str]:
     return [*filter(None, remarks), *scored.get("notes", ())]
 
 
-def as_csv(result: EvalResult, chosen: Sequence[Metric] = ()) -> str:
+def as_csv(result: EvalResult, chosen: Sequence[Metric] = (), percent: bool = False) -> str:
     """Return a row per method, dataset and video, with all metrics unless some are `chosen`.
 
     By object, a row is that of VIDEO_ID. The last row of a dataset is its total. There are
@@ -143,6 +169,7 @@ def as_csv(result: EvalResult, chosen: Sequence[Metric] = ()) -> str:
     every = [row for _, _, scored in sets for row in (*scored["videos"].values(), scored["total"])]
     candidates = [metric.key for metric in chosen] or METRICS
     keys = [key for key in candidates if any(key in row for row in every)]
+    scales = {key: get_column(key, percent).scale for key in keys}
     remarks = {
         "coverage": describe_coverage,
         "notes": lambda s: "; ".join(s.get("notes", ())),
@@ -156,28 +183,32 @@ def as_csv(result: EvalResult, chosen: Sequence[Metric] = ()) -> str:
         start = [*map(escape_csv, (method, dataset)), scored["protocol"]["name"]]
         total = "total" if "total" not in scored["videos"] else "total of all videos"
         for video, row in [*_get_rows(scored).items(), (total, scored["total"])]:
-            numbers = ["" if row.get(key) is None else f"{row[key]:.6f}" for key in keys]
+            numbers = ["" if row.get(k) is None else f"{row[k] * scales[k]:.6f}" for k in keys]
             texts = [of(scored) if row is scored["total"] else "" for of in remarks.values()]
             writer.writerow([*start, escape_csv(video), row["frames"], *numbers, *texts])
     return out.getvalue()
 
 
-def as_markdown(result: EvalResult, chosen: Sequence[Metric] = ()) -> str:
+def as_markdown(result: EvalResult, chosen: Sequence[Metric] = (), percent: bool = False) -> str:
     """Return one Markdown table per dataset, with the best values in bold."""
-    return "\n".join(format_markdown_table(*content) for content in _list_totals(result, chosen))
+    return "\n".join(
+        format_markdown_table(*content) for content in _list_totals(result, chosen, percent)
+    )
 
 
-def as_latex(result: EvalResult, chosen: Sequence[Metric] = ()) -> str:
+def as_latex(result: EvalResult, chosen: Sequence[Metric] = (), percent: bool = False) -> str:
     """Return one `booktabs` table per dataset: best values bold, second best underlined."""
-    return "\n".join(format_latex_table(*content) for content in _list_totals(result, chosen))
+    return "\n".join(
+        format_latex_table(*content) for content in _list_totals(result, chosen, percent)
+    )
 
 
 def _list_totals(
-    result: EvalResult, chosen: Sequence[Metric]
+    result: EvalResult, chosen: Sequence[Metric], percent: bool
 ) -> Iterator[tuple[str, Rows, list[Metric]]]:
     """Yield the title, the totals of all methods, and the columns of each dataset."""
     for dataset, methods in group_by_dataset(result).items():
-        metrics = choose_columns(next(iter(methods.values())), chosen)
+        metrics = choose_columns(next(iter(methods.values())), chosen, percent)
         yield make_title(dataset, methods), _label_totals(methods), metrics
 
 
@@ -235,7 +266,7 @@ def format_latex_heading(metric: Metric) -> str:
 
 
 def _format_row(row: Row, metrics: Sequence[Metric]) -> list[str]:
-    return [format_metric(row.get(metric.key)) for metric in metrics]
+    return [format_metric(row.get(metric.key), metric.scale) for metric in metrics]
 
 
 def escape_name(name: str) -> str:
@@ -243,9 +274,10 @@ def escape_name(name: str) -> str:
     return " ".join(progress.escape_unprintable(name).split())
 
 
-def format_metric(value: float | None) -> str:
-    """Format a metric for a table; a dash for None."""
-    return "-" if value is None else f"{value:.{DIGITS}f}"
+def format_metric(value: float | None, scale: int = 1) -> str:
+    """Format a metric for a table, as 0.868, or as 86.8 with a `scale` of 100; a dash for None."""
+    digits = DIGITS - 2 if scale == 100 else DIGITS
+    return "-" if value is None else f"{value * scale:.{digits}f}"
 
 
 def make_title(dataset: str, methods: ResultsByMethod) -> str:
@@ -307,11 +339,12 @@ def _rank_cells(
     """
     ranks = []
     for metric in metrics:
-        values = {row[metric.key] for _, row in rows if row.get(metric.key) is not None}
-        order = dict.fromkeys(map(format_metric, sorted(values, reverse=not metric.less)))
-        ranks.append(dict(zip(order, (1, 2), strict=False)) if len(rows) > 1 else {})
+        values = [row[metric.key] for _, row in rows if row.get(metric.key) is not None]
+        values.sort(reverse=not metric.less)
+        order = dict.fromkeys(format_metric(value, metric.scale) for value in values)
+        ranks.append(dict(zip(order, (1, 2), strict=False)) if len(values) > 1 else {})
     for name, row in rows:
-        texts = [format_metric(row.get(metric.key)) for metric in metrics]
+        texts = _format_row(row, metrics)
         yield name, [(text, rank.get(text, 0)) for text, rank in zip(texts, ranks, strict=True)]
 
 
@@ -330,8 +363,10 @@ def escape_latex(name: str) -> str:
         "<": r"\textless{}",
         ">": r"\textgreater{}",
         "|": r"\textbar{}",
+        **_LATEX_SYMBOLS,
     }
-    text = "".join(names.get(c, f"\\{c}" if c in "&%$#_{}" else c) for c in escape_name(name))
+    name = unicodedata.normalize("NFC", escape_name(name))  # pdfLaTeX has no combining accents
+    text = "".join(names.get(c, f"\\{c}" if c in "&%$#_{}" else c) for c in name)
     text = text.replace("--", "-{}-")  # which would become a dash
     # a row that begins with [ or * would be an option of the row above
     return f"{{}}{text}" if text.startswith(("[", "*")) else text

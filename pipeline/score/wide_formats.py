@@ -12,6 +12,7 @@ from rich.table import Table
 
 from vsodpipe.io.text import escape_csv
 from vsodpipe.runtime.tables import make_table
+from vsodpipe.runtime.wrapping import fit_to_terminal
 from vsodpipe.score import tables
 from vsodpipe.score.protocols import Metric
 from vsodpipe.score.tables import escape_latex, escape_markdown, escape_name
@@ -28,7 +29,8 @@ def format_table(table: WideTable, form: str) -> tuple[Table | str, ...]:
     """Return what `eval --wide` prints for a `--format` other than json."""
     if form == "table":
         parts = [_make_terminal_table(table, columns) for columns in _fit_columns(table)]
-        return *parts, *_list_captions(table), *_list_footnotes(table)
+        notes = (*_list_captions(table), *_list_footnotes(table))
+        return *parts, *(fit_to_terminal(note, sys.stdout) for note in notes)
     formatters = {"csv": _format_csv, "markdown": _format_markdown, "latex": _format_latex}
     return (formatters[form](table),)
 
@@ -41,7 +43,7 @@ def _fit_columns(table: WideTable) -> list[Columns]:
     parts: list[list[tuple[str, Metric]]] = []
     free_width = 0.0
     for dataset, metric in table.list_columns():
-        texts = [_format_cell(row.cells[dataset][metric.key], "{}") for row in table.rows]
+        texts = [_format_cell(row.cells[dataset][metric.key], metric, "{}") for row in table.rows]
         needed = max(map(len, (dataset, metric.heading, *texts))) + _COLUMN_GAP
         if needed > free_width:
             parts.append([])
@@ -58,7 +60,7 @@ def _make_terminal_table(table: WideTable, columns: Columns) -> Table:
         headings.append(f"{_escape_terminal(dataset) if is_first else ''}\n{metric.heading}")
     result = make_table("", _list_label_headings(table), headings)
     for row in table.rows:
-        texts = [_format_cell(cell, "[bold]{}[/]") for cell in _list_cells(row, columns)]
+        texts = [_format_cell(*entry, "[bold]{}[/]") for entry in _list_cells(row, columns)]
         result.add_row(*_list_labels(table, row, _escape_terminal), *texts)
     return result
 
@@ -69,7 +71,7 @@ def _format_markdown(table: WideTable) -> str:
     headings += [f"{escape_markdown(dataset)} {metric.heading}" for dataset, metric in columns]
     rows = [headings, ["---", *["---:"] * (len(headings) - 1)]]
     for row in table.rows:
-        texts = [_format_cell(cell, "**{}**") for cell in _list_cells(row, columns)]
+        texts = [_format_cell(*entry, "**{}**") for entry in _list_cells(row, columns)]
         rows.append([*_list_labels(table, row, escape_markdown), *texts])
     notes = [f"- {escape_markdown(n)}" for n in (*_list_captions(table), *_list_footnotes(table))]
     return "\n".join([*(f"| {' | '.join(row)} |" for row in rows), "", *notes])
@@ -97,7 +99,9 @@ def _format_latex(table: WideTable) -> str:
     ]
     for row in table.rows:
         cells = _list_cells(row, columns)
-        texts = [_format_cell(cell, r"\textbf{{{}}}", r"{{\scriptsize$\pm${}}}") for cell in cells]
+        texts = [
+            _format_cell(*entry, r"\textbf{{{}}}", r"{{\scriptsize$\pm${}}}") for entry in cells
+        ]
         texts = ["--" if text == "-" else text.replace("-", "$-$") for text in texts]
         lines.append(_join_latex([*_list_labels(table, row, escape_latex), *texts]))
     lines.append(r"\bottomrule")
@@ -119,11 +123,11 @@ def _format_csv(table: WideTable) -> str:
     writer = csv.writer(out, lineterminator="\n")
     writer.writerow(["method", "runs", *map(escape_csv, names), "notes"])
     for row in table.rows:
-        values = []
-        for cell in _list_cells(row, columns):
-            values += [cell.mean, cell.std] if table.has_seeds else [cell.mean]
-        numbers = ["-" if value is None else f"{value:.6f}" for value in values]
-        notes = escape_csv("; ".join(row.notes))
+        numbers = []
+        for cell, metric in _list_cells(row, columns):
+            for value in (cell.mean, cell.std) if table.has_seeds else (cell.mean,):
+                numbers.append("-" if value is None else f"{value * metric.scale:.6f}")
+        notes = escape_csv("; ".join([*(f"quoted from {s}" for s in row.sources), *row.notes]))
         writer.writerow([escape_csv(row.name), len(row.methods), *numbers, notes])
     return out.getvalue().removesuffix("\n")
 
@@ -133,20 +137,20 @@ def _list_label_headings(table: WideTable) -> list[str]:
 
 
 def _list_labels(table: WideTable, row: WideRow, escape_text: Callable[[str], str]) -> list[str]:
-    """Return the name of a row, with a star if it has a footnote, and the number of its runs."""
-    name = escape_text(f"{row.name}*" if row.notes else row.name)
-    return [name, str(len(row.methods))] if table.has_seeds else [name]
+    """Return the name of a row, with the marks of its footnotes, and the number of its runs."""
+    name = escape_text(f"{row.name}{'†' if row.sources else ''}{'*' if row.notes else ''}")
+    return [name, str(len(row.methods) or "")] if table.has_seeds else [name]
 
 
-def _list_cells(row: WideRow, columns: Columns) -> list[MetricCell]:
-    return [row.cells[dataset][metric.key] for dataset, metric in columns]
+def _list_cells(row: WideRow, columns: Columns) -> list[tuple[MetricCell, Metric]]:
+    return [(row.cells[dataset][metric.key], metric) for dataset, metric in columns]
 
 
-def _format_cell(cell: MetricCell, bold: str, deviation: str = " ± {}") -> str:
+def _format_cell(cell: MetricCell, metric: Metric, bold: str, deviation: str = " ± {}") -> str:
     """Return a cell as text; `bold` and `deviation` are templates for a best mean and the std."""
-    mean = tables.format_metric(cell.mean)
+    mean, std = (tables.format_metric(value, metric.scale) for value in (cell.mean, cell.std))
     text = bold.format(mean) if cell.is_best else mean
-    return text if cell.std is None else text + deviation.format(tables.format_metric(cell.std))
+    return text if cell.std is None else text + deviation.format(std)
 
 
 def _list_captions(table: WideTable) -> list[str]:
@@ -154,7 +158,13 @@ def _list_captions(table: WideTable) -> list[str]:
 
 
 def _list_footnotes(table: WideTable) -> list[str]:
-    return [escape_name(f"* {row.name} on {note}") for row in table.rows for note in row.notes]
+    names_by_source: dict[str, list[str]] = {}
+    for row in table.rows:
+        for source in row.sources:
+            names_by_source.setdefault(source, []).append(row.name)
+    notes = [f"† {', '.join(names)}: quoted from {s}" for s, names in names_by_source.items()]
+    notes += [f"* {row.name} on {note}" for row in table.rows for note in row.notes]
+    return list(map(escape_name, notes))
 
 
 def _escape_terminal(name: str) -> str:

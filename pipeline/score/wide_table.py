@@ -6,12 +6,13 @@ Runs that differ only in their seed form one row. `wide_formats` writes the tabl
 import re
 import statistics
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import Any
 
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import run_differences, tables
 from vsodpipe.score.experiments import Experiment
-from vsodpipe.score.protocols import METRICS, Metric
+from vsodpipe.score.protocols import Metric
 from vsodpipe.score.results import EvalResult, MetricRow, ResultsByMethod
 
 
@@ -30,7 +31,7 @@ class MetricCell:
 
 @dataclass
 class WideRow:
-    """A method, or several runs that differ only in their seed."""
+    """A method, several runs that differ only in their seed, or results quoted from a paper."""
 
     name: str
     methods: list[str]
@@ -38,6 +39,8 @@ class WideRow:
     """By dataset, and by the key of the metric."""
     notes: list[str]
     """What a reader has to know about these results, such as that maps were missing."""
+    sources: list[str] = field(default_factory=list)
+    """Where the results are quoted from; empty if they were measured."""
 
 
 @dataclass
@@ -49,6 +52,8 @@ class WideTable:
     captions: list[str]
     """Size and protocol of each dataset."""
     rows: list[WideRow]
+    percent: bool = False
+    """Whether it is printed with percentages. The cells always hold fractions."""
 
     @property
     def has_seeds(self) -> bool:
@@ -57,7 +62,11 @@ class WideTable:
 
     def list_columns(self) -> list[tuple[str, Metric]]:
         """Return the dataset and the metric of each column of results."""
-        return [(dataset, METRICS[key]) for dataset, keys in self.metrics.items() for key in keys]
+        return [
+            (dataset, tables.get_column(key, self.percent))
+            for dataset, keys in self.metrics.items()
+            for key in keys
+        ]
 
 
 def build_table(
@@ -65,10 +74,15 @@ def build_table(
     experiments: Mapping[str, Experiment],
     chosen: Sequence[Metric],
     reporter: Reporter,
+    quoted: Mapping[str, Sequence[Mapping[str, Any]]],
+    percent: bool,
 ) -> WideTable:
-    """Return the table of a `result` of `evaluate`, with the `chosen` metrics or the protocols'."""
+    """Return the table of a `result` of `evaluate`, with the `chosen` metrics or the protocols'.
+
+    `quoted` is the result of `read_published_scores`.
+    """
     by_dataset = tables.group_by_dataset(result)
-    table = WideTable(metrics={}, captions=[], rows=[])
+    table = WideTable(metrics={}, captions=[], rows=[], percent=percent)
     for dataset, methods in by_dataset.items():
         columns = tables.choose_columns(next(iter(methods.values())), chosen)
         table.metrics[dataset] = list(dict.fromkeys(metric.key for metric in columns))
@@ -78,10 +92,35 @@ def build_table(
         name = _name_group(group, experiments, taken_names)
         taken_names.add(name)
         table.rows.append(_build_row(name, group, by_dataset, table.metrics))
-    if len(table.rows) > 1:
-        for dataset, metric in table.list_columns():
-            _mark_best([row.cells[dataset][metric.key] for row in table.rows], metric)
+    for dataset, entries in quoted.items():
+        for entry in entries:
+            _add_quoted(table, dataset, entry)
+        keys = dict.fromkeys(key for entry in entries for key in entry["total"])
+        if hidden := [key for key in keys if key not in table.metrics[dataset]]:
+            reporter.say(
+                f"note: {dataset} has no column for the quoted {', '.join(hidden)}. Choose the "
+                "columns with --metric."
+            )
+    for dataset, metric in table.list_columns():
+        _mark_best([row.cells[dataset][metric.key] for row in table.rows], metric)
     return table
+
+
+def _add_quoted(table: WideTable, dataset: str, entry: Mapping[str, Any]) -> None:
+    """Put quoted results into the row of their method, or a new one if its cells are taken."""
+    scores = {key: entry["total"][key] for key in table.metrics[dataset] if key in entry["total"]}
+    for row in table.rows:
+        is_free = all(row.cells[dataset][key].mean is None for key in scores)
+        if row.sources and row.name == entry["name"] and is_free:
+            break
+    else:
+        row = _build_row(entry["name"], [], dict.fromkeys(table.metrics, {}), table.metrics)
+        table.rows.append(row)
+    row.cells[dataset] |= {key: MetricCell(value, None, 0) for key, value in scores.items()}
+    if entry["source"] not in row.sources:
+        row.sources.append(entry["source"])
+    if "remarks" in entry:
+        row.notes.append(f"{dataset}: {entry['remarks']}")
 
 
 def _name_group(group: list[str], experiments: Mapping[str, Experiment], taken: set[str]) -> str:
@@ -124,9 +163,9 @@ def _average_runs(totals: Sequence[MetricRow], key: str) -> MetricCell:
 
 
 def _mark_best(cells: Sequence[MetricCell], metric: Metric) -> None:
-    """Mark the best cell of a column, and those that show the same digits."""
+    """Mark the best of several cells, and those that show the same digits."""
     means = [cell.mean for cell in cells if cell.mean is not None]
-    if means:
-        best = tables.format_metric(min(means) if metric.less else max(means))
+    if len(means) > 1:
+        best = tables.format_metric(min(means) if metric.less else max(means), metric.scale)
         for cell in cells:
-            cell.is_best = tables.format_metric(cell.mean) == best
+            cell.is_best = tables.format_metric(cell.mean, metric.scale) == best

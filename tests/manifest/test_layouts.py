@@ -149,7 +149,7 @@ def test_export_and_read_back(layout: str, awkward: Path, tmp_path: Path, quiet:
         assert any("2 frames without a mask are skipped" in note for note in done.notes)
     if layout == "dpa":
         assert "a.b_2 is a-b-2" in "".join(
-            note for note in done.notes if "2 videos are renamed" in note
+            note for note in done.notes if "3 videos are renamed" in note
         )
 
 

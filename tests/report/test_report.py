@@ -22,12 +22,11 @@ from vsodpipe.io.files import remove, write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.report import job as report_job
 from vsodpipe.report import page as report_page
-from vsodpipe.report import published_scores
 from vsodpipe.report import scores as report_scores
 from vsodpipe.report import strips as report_strips
 from vsodpipe.report.job import ReportOptions
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.score import match_maps
+from vsodpipe.score import match_maps, published_scores
 from vsodpipe.score.evaluate import EvalOptions
 
 Run = Callable[..., tuple[int, str, str]]
@@ -117,12 +116,12 @@ def test_numbers_equal_those_of_eval(vsodpipe: Run, made: Source, tmp_path: Path
     ("row", "words"),
     [
         (
-            "x,DAVIS_test,y,86.1,",
-            "line 2, jf: expected a score from 0 to 1",
+            "x,DAVIS_test,y,861,",
+            "line 2, jf: expected a score such as 0.861 or 86.1",
         ),
         ("x,DAVIS_test,y,0.5,27.3M", "line 2, parameters: expected their number"),
         ("x,DAVIS_test,,0.5,", "expected a value for each column, also for source"),
-        ("x,FBMS,y,0.5,", "FBMS is not on this page. Expected: DAVIS_test"),
+        ("x,FBMS,y,0.5,", "FBMS is not evaluated here. Expected: DAVIS_test"),
     ],
 )
 def test_quoted_scores_that_cannot_be_right(tmp_path: Path, row: str, words: str) -> None:

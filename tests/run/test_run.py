@@ -14,12 +14,12 @@ from vsodpipe import models
 from vsodpipe.flows import colour
 from vsodpipe.io import images
 from vsodpipe.manifest.schema import Source
-from vsodpipe.report.published_scores import read_published_scores
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.run import baselines, papers, training
 from vsodpipe.run.datasets import find_splits
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score.published_scores import read_published_scores
 
 Run = Callable[..., tuple[int, str, str]]
 

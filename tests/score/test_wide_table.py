@@ -9,7 +9,7 @@ import pytest
 
 from helpers.map_sets import make_source, write_maps
 from vsodpipe.models import recipe
-from vsodpipe.score import experiments, run_differences
+from vsodpipe.score import experiments, published_scores, run_differences
 
 STAGE = recipe.Stage(name="train", network={}, data=recipe.Data())
 RECORD = {
@@ -62,11 +62,38 @@ def test_seeds_form_one_row_and_datasets_stand_side_by_side(evaluate):
 def test_the_best_values_are_bold_and_names_stay_text(evaluate):
     options = "--wide --metric j_mean --metric mae --format"
     markdown = evaluate(f"{options} markdown")
-    assert r"| net\* | 2 | 0.600 ± 0.283 | 0.200 ± 0.141 | **0.200** | **0.400** |" in markdown
+    assert r"| net\* | 2 | 0.600 ± 0.283 | 0.200 ± 0.141 | 0.200 | 0.400 |" in markdown
     assert r"| =a_b\|\[red\]\& | 1 | **0.800** | **0.100** | - | - |" in markdown
     latex = evaluate(f"{options} latex")
     assert r"\cmidrule(lr){3-4} \cmidrule(lr){5-6}" in latex and r"FBMS\_test: 1 of 2 runs" in latex
     assert r"=a\_b\textbar{}[red]\& & 1 & \textbf{0.800} & \textbf{0.100} & -- & -- \\" in latex
+
+
+def test_quoted_rows_are_marked_and_percentages_leave_mae_alone(evaluate):
+    rows = "β-Net;A_test;A\xa0et al.;86,8;0,02;with CRF\nβ-Net;FBMS_test;A et al.;0.1;-;"
+    Path("q.csv").write_text(f"method;dataset;source;J;MAE;remarks\n{rows}", encoding="utf-8")
+    options = "--percent --metric j_mean --metric mae --format"
+    latex = evaluate(f"--wide --quoted q.csv {options} latex")
+    assert r"$\beta$-Net$^\dagger$* &  & \textbf{86.8} & \textbf{0.020} & 10.0 & -- \\" in latex
+    assert "quoted from A et al.}" in latex and "with CRF" in latex and latex.isascii()
+    assert r"60.0{\scriptsize$\pm$28.3}" in latex
+    assert "| net-seed0 | 40.0 | 0.300 |" in evaluate(f"{options} markdown")
+
+
+def test_a_quoted_decay_has_the_unit_of_j(tmp_path):
+    (tmp_path / "q.csv").write_text("method,dataset,source,J,J dec,S,MAE\nx,A,y,80,0.5,0.9,2 %")
+    (row,) = published_scores.read_published_scores(tmp_path / "q.csv", ["A"])["A"]
+    assert row["total"] == {"j_mean": 0.8, "j_decay": 0.005, "s_measure": 0.9, "mae": 0.02}
+
+
+@pytest.mark.parametrize("command", ["eval --wide", "report"])
+def test_a_quoted_file_is_checked_first(vsodpipe, tmp_path, monkeypatch, command):
+    source = make_source(tmp_path, {"A_test": {"a": [5] * 4}})
+    write_maps(Path("maps/A_test"), {"a": [4] * 4})
+    Path("q.csv").write_text("method,dataset,source,maxF\nx,A_test,y,0.5")
+    monkeypatch.delattr("vsodpipe.score.evaluate.by_folder")
+    _, _, err = vsodpipe(*command.split(), "maps", "--manifest", source.file, "--quoted", "q.csv")
+    assert "q.csv, line 2" in err and "Did you mean max_f?" in err
 
 
 def test_a_narrow_terminal_gets_whole_numbers(evaluate, monkeypatch):

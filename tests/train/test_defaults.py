@@ -6,6 +6,7 @@ import shutil
 from pathlib import Path
 
 import pytest
+from PIL import Image
 
 from vsodpipe import models
 from vsodpipe.models import choose, own_file, recipe
@@ -132,3 +133,20 @@ def test_a2s_trains_on_own_videos_without_masks(call, with_flow, choice):
 def test_pseudo_datasets_keep_distinct_names():
     names = ["cam_a", "cam_b", "cam"]
     assert len({name_pseudo_dataset(name, names) for name in names}) == 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("protocol", ["davis16", "davis17"])
+def test_faint_maps_of_test_are_not_taken_for_object_ids(call, saved, source, protocol):
+    call("test --checkpoint run --manifest tiny")
+    for frame in source.split("TINY_test").videos[0].frames:
+        with Image.open(source.path(frame.gt)) as mask:
+            faint = mask.rotate(5).point(lambda level: level // 255)
+        faint.save(f"run/maps/TINY_test/dice/{frame.name}.png")
+    said = call(f"eval run/maps --manifest tiny --metric j --protocol {protocol}")
+    assert "total 0.000" in " ".join(said.split())
+
+
+def test_usual_options_of_other_scripts_get_their_recipe_key(call):
+    assert "--set epochs=N" in call("train net.py --epochs 1", 2)
+    assert "Did you mean optim.lr?" in call("recipe net.py --set lr=0.1", 2)

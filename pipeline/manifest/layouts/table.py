@@ -9,10 +9,15 @@ published code. `vsodpipe manifest` reads these layouts, and `vsodpipe export` w
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Literal
 
 from pydantic import ConfigDict, TypeAdapter, with_config
 
 from vsodpipe.io.text import read_toml
+
+MaskReading = Literal["grey", "indices"]
+"""How a loader reads a mask. grey: as 8-bit grey levels, of which white is the foreground.
+indices: as palette indices, of which 0 is the background and 255 void."""
 
 
 @with_config(ConfigDict(extra="forbid"))
@@ -23,6 +28,7 @@ class PathScheme:
     img: str
     """The path pattern of the images. `gt` and `flow` are those of masks and flow images."""
     gt: str
+    masks: MaskReading
     flow: str | None = None
     maps: Mapping[str, str] = field(default_factory=dict)
     """The patterns of further files that every frame has, by kind."""
@@ -38,6 +44,8 @@ class PathScheme:
     """The scheme applies only to the datasets in `folders`."""
     numbered: bool = False
     """Files are named VIDEO_NUMBER even in a folder per video."""
+    bare_numbers: bool = False
+    """The loader opens each frame by its number alone, with five digits."""
     every_mask: bool = True
     """The loader needs a mask for every frame."""
     rows: str | None = None

@@ -5,7 +5,7 @@ Every protocol that evaluates the foreground then averages it, and `--metric` sh
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -36,6 +36,12 @@ class Metric:
     """Heading in LaTeX, if different."""
     of_frame: Callable[[ScoredFrame], float] | None = field(default=None, compare=False, repr=False)
     """Returns the value of one frame. None if `averages.py` derives it from curves, J or F."""
+    scale: int = 1
+    """The factor with which tables print it."""
+
+    def as_percentage(self) -> "Metric":
+        """Return the metric as `--percent` prints it. MAE stays a fraction, as in papers."""
+        return self if self.key == "mae" else replace(self, scale=100)
 
 
 def _round_weighted_f(frame: ScoredFrame) -> float:
