@@ -234,7 +234,7 @@ def train(
     """
 
 def test(
-    model: str | Path,
+    model: str | Path | None = None,
     *,
     checkpoint: str | Path,
     manifest: str | Path,
@@ -250,7 +250,7 @@ def test(
     """Run inference on a manifest: saliency maps for all its datasets but the training sets.
 
     Args:
-        model: Network, such as dbsnet, or your own: FILE.py.
+        model: Network, such as dbsnet, or your own: FILE.py (default: that of the checkpoint).
         checkpoint: Run folder or checkpoint file.
         manifest: Manifest (.json, .txt, .csv), dataset, folder or store; a name, path or URL.
         dataset: Use only this dataset of the manifest; or a list.
@@ -291,6 +291,8 @@ def eval(
     attributes: str | Path | None = None,
     compare: bool = False,
     wide: bool = False,
+    quoted: str | Path | None = None,
+    percent: bool = False,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Evaluate saliency maps or optical flow of one or more methods, per video and in total.
@@ -311,6 +313,8 @@ def eval(
         attributes: Metrics per attribute, from the db_info.yml of DAVIS.
         compare: Test the first method against the others, and name what differs between runs.
         wide: One table with the datasets side by side, and means over seeds.
+        quoted: CSV file of published results to show beside yours; see docs/evaluation.md.
+        percent: Print 86.8 for 0.868 in tables; MAE stays a fraction.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe eval --json` prints. Raises VsodpipeError.
