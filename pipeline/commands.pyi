@@ -293,6 +293,7 @@ def eval(
     wide: bool = False,
     quoted: str | Path | None = None,
     percent: bool = False,
+    class_: str | Path | Iterable[str | Path] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Evaluate saliency maps or optical flow of one or more methods, per video and in total.
@@ -315,6 +316,8 @@ def eval(
         wide: One table with the datasets side by side, and means over seeds.
         quoted: CSV file of published results to show beside yours; see docs/evaluation.md.
         percent: Print 86.8 for 0.868 in tables; MAE stays a fraction.
+        class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
+            a list.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe eval --json` prints. Raises VsodpipeError.

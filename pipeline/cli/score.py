@@ -158,6 +158,7 @@ def eval_(
     percent: Annotated[
         bool, Option("--percent", help="Print 86.8 for 0.868 in tables; MAE stays a fraction.")
     ] = False,
+    classes: app.ClassOption = None,
 ) -> None:
     """Evaluate saliency maps or optical flow of one or more methods, per video and in total."""
 

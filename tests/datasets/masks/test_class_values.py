@@ -146,9 +146,11 @@ def test_pack_takes_the_classes_of_an_export():
 def test_eval_and_stats_take_classes():
     add_video(f"{DATASET}/a/RGB", f"{DATASET}/a/GT")
     add_video("unused", "maps/a", np.uint8(LABELS == 26) * 255)
-    for value, share, error in (("26", 0.1, 0), ("24", 0.06, 0.16)):
+    for value, share, error in (("0", 0.2, 0.3), ("24", 0.06, 0.16)):
         scores = commands.eval("maps", manifest="city_train", class_=[value], protocol="pysod")
-        assert scores[0]["total"]["MAE"] == pytest.approx(error)
+        assert scores["methods"]["maps"]["datasets"]["city_train"]["total"]["MAE"] == pytest.approx(
+            error
+        )
         commands.stats("city_train", class_=[value], csv="frames.csv")
         assert f",{share}," in Path("frames.csv").read_text()
 
