@@ -19,7 +19,15 @@ PACKAGE = tempfile.TemporaryDirectory()
 MENU = {
     "Begin": ("installation", "tutorial"),
     "Data": ("datasets", "objects", "changing", "flow", "manifests", "stores"),
-    "Train and evaluate": ("python", "training", "models", "evaluation", "clusters", "examples"),
+    "Train and evaluate": (
+        "python",
+        "training",
+        "models",
+        "papers",
+        "evaluation",
+        "clusters",
+        "examples",
+    ),
     "Reference": (
         *("commands", "environment", "api/names", "formats"),
         *("benchmarks", "limits", "changelog"),
@@ -39,7 +47,7 @@ ELSEWHERE = {
 }
 """Markdown outside this folder -> its page."""
 MOVED = {
-    "a2s": "models",
+    "a2s": "papers",
     "api/modules": "api/names",
     "architecture": "developers/contributing",
     "concepts": "datasets",

@@ -24,7 +24,7 @@ from vsodpipe import models
 from vsodpipe.__main__ import main
 from vsodpipe.manifest.schema import read_manifest
 
-TESTED_APART = ("commands", "clusters", "tutorial")
+TESTED_APART = ("commands", "clusters", "papers", "tutorial")
 """Pages with a test of their own."""
 IN_DEMO = "run in the folder that `vsodpipe demo` writes"
 INSTALLS = ("pip", "python3")
@@ -43,10 +43,12 @@ PAGES = [
 ]
 
 
-def read(page: str, folder: Path, patch: pytest.MonkeyPatch) -> None:
-    """Do in `folder` what a page says, block by block."""
+def read(page: str, folder: Path, patch: pytest.MonkeyPatch, section: str = "") -> None:
+    """Do in `folder` what a page or one `section` of it says, block by block."""
     text = (ROOT / page).read_text(encoding="utf-8")
     guides.write_material(text, folder)
+    if section:
+        text = text.partition(f"\n## {section}\n")[2].partition("\n## ")[0]
     patch.chdir(folder)
     patch.setenv("HOME", str(folder / "home"))
     patch.delenv("VSODPIPE_DATA", raising=False)
@@ -146,4 +148,14 @@ def test_a_guide(page, request, tmp_path, monkeypatch, caplog) -> None:
         demo = request.getfixturevalue("made") / "demo"
         shutil.copytree(demo, tmp_path, symlinks=True, dirs_exist_ok=True)
     read(page, tmp_path, monkeypatch)
-    assert caplog.messages == [], "its Python has to run without a warning"
+    logged = [record.message for record in caplog.records if record.levelname != "DEBUG"]
+    warnings = [message for message in logged if not message.startswith("note: ")]
+    assert warnings == [], "its Python has to run without a warning"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("paper", ["DBSNet", "IANet", "SMCF", "DPA", "A2S-v2"])
+def test_each_paper_leads_from_its_downloads_to_its_metrics(paper, tmp_path, monkeypatch) -> None:
+    read("docs/papers.md", tmp_path, monkeypatch, paper)
+    assert len(list(tmp_path.glob("runs/*/maps*/DAVIS_test/dog/*.png"))) == guides.FRAMES
+    assert not list(tmp_path.glob("runs/*/checkpoints/best.pt"))

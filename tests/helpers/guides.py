@@ -103,6 +103,8 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
         clip = stage.data.clip if is_ours else min(stage.data.clip, 2)
         data = replace(stage.data, size=(32, 64), clip=clip)
         network = stage.network if is_ours or stage.data.features else tiny.network
+        if name == "dpa":  # its stages have two different networks
+            network = replace(network, images=stage.network.images)
         return replace(stage, network=network, data=data, **once)
 
     def small_job(
@@ -154,6 +156,12 @@ def write_duts(folder: Path) -> None:
     write_clip(5, folder, "DUTS-TR/DUTS-TR-Image", "DUTS-TR/DUTS-TR-Mask")
 
 
+def write_download(folder: Path, videos: tuple[str, ...], img: str, gt: str, seed: int) -> None:
+    """Write `videos`, whose frames and masks are in the folders `img` and `gt`; {} is the video."""
+    for number, video in enumerate(videos, seed):
+        write_clip(number, folder, img.format(video), gt.format(video))
+
+
 def write_davis17(folder: Path) -> None:
     """Write a small DAVIS-2017, whose masks have two objects and void pixels."""
     write_davis(folder)
@@ -165,6 +173,12 @@ def write_davis17(folder: Path) -> None:
         image = Image.fromarray(labels)
         image.putpalette(objects.PALETTE.tobytes())
         image.save(file)
+
+
+def write_youtubevos(folder: Path) -> None:
+    write_clip(14, folder, "train/JPEGImages/003234408d", "train/Annotations/003234408d")
+    for file in sorted(folder.glob("train/*/*/*"), reverse=True):  # it has every fifth frame
+        file.rename(file.with_stem(f"{5 * int(file.stem):05d}"))
 
 
 def write_dog(folder: Path, kind: str) -> None:
@@ -213,6 +227,21 @@ MATERIAL = {
     "~/Downloads/DAVIS": write_davis,
     "~/Downloads/DUTS": write_duts,
     "~/Downloads/DAVIS17": write_davis17,
+    "~/Downloads/DAVSOD": partial(
+        write_download,
+        videos=("Training Set/select_0043", "Easy-35/select_0606"),
+        img="{}/Imgs",
+        gt="{}/GT_object_level",
+        seed=10,
+    ),
+    "~/Downloads/FBMS": partial(
+        write_download,
+        videos=("Trainingset/bear01", "Testset/camel01"),
+        img="{}/Imgs",
+        gt="{}/ground-truth",
+        seed=12,
+    ),
+    "~/Downloads/YouTubeVOS": write_youtubevos,
     "frames/": partial(write_dog, kind="RGB"),
     "painted/": partial(write_dog, kind="GT"),
     "edges/": partial(write_dog, kind="GT"),
