@@ -40,7 +40,11 @@ def group_by_video(split: Split, keys: Mapping[str, str]) -> Iterator[Candidates
     are_stills = all(len(v.frames) == 1 and v.frames[0].name == v.name for v in split.videos)
     by_video: dict[str, dict[str, list[str]]] = {key: {} for key in videos}
     without_video: dict[str, list[str]] = {}
+    # An export replaces the dots of a name, which some loaders take for its end.
+    dotted = {normalise_name(key.replace(".", "-")): key for key in videos}
+    dotted = {exported: key for exported, key in dotted.items() if exported not in videos}
     for name, key in keys.items():
+        key = "/".join(_restore_dots(part, dotted) for part in key.split("/"))
         owners = _find_owners(key, stems, are_stills)
         for owner, rest in owners:
             by_video[owner].setdefault(rest, []).append(name)
@@ -49,9 +53,30 @@ def group_by_video(split: Split, keys: Mapping[str, str]) -> Iterator[Candidates
     for key, video in videos.items():
         if by_video[key]:
             frames = {(video.name, frame.name): frame for frame in video.frames}
-            yield Candidates(frames, by_video[key], is_one_video=True)
+            yield Candidates(
+                frames, _strip_video(key, by_video[key], stems[key]), is_one_video=True
+            )
     if without_video and (are_stills or not any(by_video.values())):  # else of other videos
         yield Candidates(_find_unique_frames(split), without_video, is_one_video=len(videos) == 1)
+
+
+def _restore_dots(name: str, dotted: Mapping[str, str]) -> str:
+    """Return `VIDEO` or `VIDEO_FRAME` with the original name that `dotted` has for the video."""
+    video, _, frame = name.rpartition("_")
+    return dotted.get(name) or (f"{dotted[video]}_{frame}" if video in dotted else name)
+
+
+def _strip_video(
+    video: str, maps: dict[str, list[str]], stems: Collection[str]
+) -> dict[str, list[str]]:
+    """Return `maps` by their numbers alone, if all are VIDEO_NUMBER and differ from the `stems`.
+
+    Otherwise the 10 of `cars10_00001` could be taken for the number of the frame `cars10_10`.
+    """
+    numbered = re.compile(rf"{re.escape(video)}_[0-9]+")
+    if all(stem in stems for stem in maps) or not all(map(numbered.fullmatch, maps)):
+        return maps
+    return {stem.rpartition("_")[2]: names for stem, names in maps.items()}
 
 
 def _find_owners(

@@ -31,6 +31,8 @@ def write_dataset(name):
         arrays = dict.fromkeys(("RGB", "FLOW"), render_frame(0, n))
         for kind, array in {**arrays, "GT": render_mask(0, n) * np.uint8(255)}.items():
             save_image(Path(f"datasets/{name}/{video}/{kind}/{video}_{n:02d}.png"), array)
+    for kind in ("RGB", "FLOW"):  # a frame without a mask
+        save_image(Path(f"datasets/{name}/{video}/{kind}/{video}_12.png"), render_frame(0, 12))
 
 
 def read_like_loader(file, layout):
@@ -50,6 +52,8 @@ def list_masks(folder):
 def test_each_loader_sees_the_masks_and_eval_finds_maps_of_their_names(vsodpipe, name):
     write_dataset(name)
     split = open_source(name).split(name)
+    other = split.videos[0].model_copy(update={"name": "other"})  # so maps must name their video
+    split = split.model_copy(update={"videos": (*split.videos, other)})
     for layout in LAYOUTS:
         code, _, err = vsodpipe("export", name, "--layout", layout, "--out", layout)
         assert code == 0, err
