@@ -137,6 +137,7 @@ def compute_dataset_flow(
     tasks = plan_tasks(dataset, engine, options, force=force, say=reporter.say)
     unfinished_tasks = [task for task in tasks if task.pending_outputs]
     review.warn_of_gaps([task.video for task in unfinished_tasks], reporter)
+    review.warn_of_given_flow([task.video for task in unfinished_tasks], reporter)
     total_entries = sum(task.entry_count for task in tasks)
     missing_entries = sum(task.entry_count for task in unfinished_tasks)
     process_video: Callable[..., WrittenFlow] = partial(

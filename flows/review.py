@@ -8,12 +8,13 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.datasets.hints import flow_hints, manifest_commands, next_step
 from vsodpipe.datasets.lists.videos import is_list
-from vsodpipe.datasets.naming import frame_names
+from vsodpipe.datasets.naming import folders, frame_names
 from vsodpipe.errors import counted, few, shell
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute.compute_video import WrittenFlow
 from vsodpipe.flows.compute.video_plan import FlowTask
 from vsodpipe.flows.flow_options import FLOW_FORMATS, FlowOptions
+from vsodpipe.flows.foreign import adoption
 from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.flows.timing import advice, estimate
 from vsodpipe.runtime import cluster as clusters
@@ -94,6 +95,21 @@ def format_summary(summary: FlowSummary) -> list[str]:
         + (f" and {counted(other_folders, 'more folder')}" if other_folders else "")
     )
     return text
+
+
+def warn_of_given_flow(videos: Sequence[VideoFiles], reporter: Reporter) -> None:
+    """Warn if flow is computed beside that of another program."""
+    unrecorded = [
+        video
+        for video in videos
+        if not video.flow_is_elsewhere
+        and not folders.locate_flow_record(video.flow_folder, video.name).is_file()
+    ]
+    if names := list(adoption.collect_files_by_video(unrecorded)):
+        reporter.warn(
+            f"the flow images of {few(names)} are of another program, so they do not show the flow "
+            "that is computed now. If that program's vectors are there, stores get those."
+        )
 
 
 def warn_of_gaps(videos: Sequence[VideoFiles], reporter: Reporter) -> None:

@@ -49,7 +49,8 @@ def import_(
         class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
             a list.
         map: Add maps of your own as the key NAME; or a list. NAME:ROLE sets the role: image, mask,
-            labels, scalar, float or float3 (default: detected). FOLDER may be a pattern.
+            labels, scalar, float or float3 (default: detected). FOLDER may be a pattern. The names
+            flow, flow_backward and occlusion take flow that you already have.
         stride: Import every Nth frame (default: as the card says).
         damaged: With own: accept video files with corrupt frames.
         masks_as: What counts as foreground in the masks (default: detected).
@@ -448,7 +449,8 @@ def pack(
             labelling tool, a pattern such as 'gt/{video}_{frame+1}.png', or none.
         masks_as: What counts as foreground in the masks (default: detected).
         map: Add maps of your own as the key NAME; or a list. NAME:ROLE sets the role: image, mask,
-            labels, scalar, float or float3 (default: detected). FOLDER may be a pattern.
+            labels, scalar, float or float3 (default: detected). FOLDER may be a pattern. The names
+            flow, flow_backward and occlusion take flow that you already have.
         stride: Store every Nth frame of a video.
         fps: Store at most this many frames per second.
         skip_bad: List videos that cannot be read, and continue without them.

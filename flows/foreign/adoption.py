@@ -5,6 +5,8 @@ used as they are, and foreign vectors are converted to flow images:
 
 datasets/Foo_train/bear/FLOW/00000.flo              the original file
 datasets/Foo_train/bear/FLOW_COLOUR/00000.jpg       its flow image, with a flow.json
+
+`given_vectors` finds the original files again, for everything that reads vectors.
 """
 
 import re
@@ -16,14 +18,17 @@ from typing import Any, TypeVar
 
 from vsodpipe import record_files
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.datasets.given_flow import detect_format
+from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.naming import flat, folders, frame_pairing
 from vsodpipe.errors import DataError, few
-from vsodpipe.flows.foreign import alignment, conversion
-from vsodpipe.flows.foreign.vector_files import detect_format, read_vectors
+from vsodpipe.flows.foreign import alignment, conversion, vector_check
+from vsodpipe.flows.foreign.vector_files import read_vectors
 from vsodpipe.flows.output import shared_folder
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowMetadata
 from vsodpipe.io import images
+from vsodpipe.io.text import make_name_key
 from vsodpipe.runtime.progress import Counter, Reporter
 
 T = TypeVar("T")
@@ -33,6 +38,8 @@ UNKNOWN_METADATA: FlowMetadata = {
     "fingerprint": "published-pictures",
 }
 """The record for flow images without a flow.json."""
+CONVERTED_SUFFIX = "_COLOUR"
+"""What the folder of converted flow images adds to the name FLOW."""
 _FORWARD_NAME = re.compile(r"(?i)(^|[_.-])(f|fw|fwd|forward)([_.-]|$)")
 _BACKWARD_NAME = re.compile(r"(?i)(^|[_.-])(b|bw|bwd|backward)([_.-]|$)")
 """These two match a direction as a separate word of a file name, as in 00001_bwd."""
@@ -63,7 +70,7 @@ def find_existing_flow(dataset: Dataset, reporter: Reporter) -> FoundFlow:
         video.name: flow_record.read_metadata(video.flow_folder, video.name)
         for video in dataset.videos
     }
-    foreign_files = _collect_files_by_video([v for v in dataset.videos if records[v.name] is None])
+    foreign_files = collect_files_by_video([v for v in dataset.videos if records[v.name] is None])
     alternative_folders = _find_alternative_folders(dataset)
     if len(alternative_folders) == 1 and not foreign_files and not any(records.values()):
         return _adopt_alternative_folder(dataset, alternative_folders[0], reporter)
@@ -85,7 +92,7 @@ def _find_alternative_folders(dataset: Dataset) -> list[str]:
             continue
         for folder in list_folders(video.flow_base.parent):
             if folder != video.flow_base and folder.name not in names:
-                if _collect_files_by_video([replace(video, flow_base=folder)]):
+                if collect_files_by_video([replace(video, flow_base=folder)]):
                     names.add(folder.name)
     return sorted(names)
 
@@ -95,7 +102,7 @@ def _adopt_alternative_folder(dataset: Dataset, name: str, reporter: Reporter) -
     videos = [replace(v, flow_base=v.flow_base.with_name(name)) for v in dataset.videos]
     records: dict[str, Mapping[str, Any] | None] = {video.name: None for video in videos}
     try:
-        flow = _attach_flow(dataset, dict(records), _collect_files_by_video(videos), reporter)
+        flow = _attach_flow(dataset, dict(records), collect_files_by_video(videos), reporter)
     except DataError as error:
         reporter.warn(f"{dataset.name}: the flow in {name} is not used: {error}")
         return FoundFlow(dataset, records, repeating_video_count=0)
@@ -103,12 +110,16 @@ def _adopt_alternative_folder(dataset: Dataset, name: str, reporter: Reporter) -
     return flow
 
 
-def _collect_files_by_video(videos: Sequence[VideoFiles]) -> dict[str, list[Path]]:
+def collect_files_by_video(videos: Sequence[VideoFiles]) -> dict[str, list[Path]]:
     """Return video name -> its flow files. Videos without such files are left out."""
 
     @cache
     def list_shared(folder: Path) -> dict[str, list[Path]]:
         return flat.group_by_video(_list_flow_files(folder))
+
+    @cache
+    def list_stills(folder: Path) -> dict[str, list[Path]]:
+        return flat.group_by_video(_list_flow_files(folder), name_video=str)
 
     foreign_files = {}
     for video in videos:
@@ -118,6 +129,8 @@ def _collect_files_by_video(videos: Sequence[VideoFiles]) -> dict[str, list[Path
             files = []  # vsodpipe's own flow, whose record is not yet written
         else:
             files = list_shared(video.flow_folder).get(video.name, [])
+        if video.is_still and not files:
+            files = list_stills(video.flow_base).get(make_name_key(video.name), [])
         if files:
             foreign_files[video.name] = files
     return foreign_files
@@ -157,7 +170,11 @@ def _attach_flow(
         for v in dataset.videos
         if v.name in forward_files
     }
-    aligned_files = alignment.align_flow_files(dataset.name, video_flows, reporter)
+    # With `--map flow`, the user has said to which frame a file belongs.
+    named_videos = import_record.list_videos_with_flow(dataset.root)
+    to_align = {name: flow for name, flow in video_flows.items() if name not in named_videos}
+    aligned_files = {name: dict(flow.flows) for name, flow in video_flows.items()}
+    aligned_files |= alignment.align_flow_files(dataset.name, to_align, reporter)
     size_changes = {conversion.choose_change(flow) for flow in video_flows.values()} - {None}
     needs_fitting = bool(size_changes)  # some flow must be cropped or resized
     conversion.report_changes(dataset.name, size_changes, reporter)
@@ -178,6 +195,8 @@ def _attach_flow(
                 frames = (replace(frame, flow=flows[frame.name]) for frame in video.frames)
                 video = replace(video, frames=tuple(frames))
             videos.append(video)
+    aligned_flows = [replace(flow, flows=aligned_files[name]) for name, flow in video_flows.items()]
+    vector_check.warn_of_misfit(dataset.name, alignment.sample_pairs(aligned_flows), reporter)
     return FoundFlow(replace(dataset, videos=tuple(videos)), records, repeated_count)
 
 
@@ -226,6 +245,8 @@ def _match_by_number(names: Sequence[str], files: Sequence[Path]) -> dict[str, P
 
     Raises DataError for surplus or missing files. Only the first or the last frame may lack one.
     """
+    if len(names) == len(files) == 1 and files[0].stem == names[0]:  # it needs no number
+        return {names[0]: files[0]}
     matches = frame_pairing.match_files(names, files)
     if matches.extra and len(files) == len(names) - 1:  # N - 1 flows may be numbered differently
         matches = frame_pairing.match_files(names[:-1], files)
@@ -260,6 +281,6 @@ def _convert_to_images(
         counter.advance(len(flows))
         # Our own flow can have a record elsewhere: behind an export's links, or after a rename.
         return flows, flow_record.read_metadata_of_image(first) or UNKNOWN_METADATA
-    record_file = video.flow_beside("_COLOUR") / record_files.FLOW
+    record_file = video.flow_beside(CONVERTED_SUFFIX) / record_files.FLOW
     size = images.image_size(video.frames[0].img)
     return conversion.convert_flow(flows, size, record_file, counter, say)

@@ -6,8 +6,9 @@ number forward flow from 1. So `align_flow_files` tests which direction fits the
 """
 
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 from typing import Literal
 
@@ -20,6 +21,7 @@ from vsodpipe.errors import counted, few
 from vsodpipe.flows import Flow, Image, warping
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.foreign import foreign_size
+from vsodpipe.flows.foreign.vector_check import SAMPLED_PAIRS, FramePair
 from vsodpipe.io import images
 from vsodpipe.runtime.progress import Reporter
 
@@ -164,6 +166,22 @@ def detect_direction(video: VideoFlow) -> Direction | None:
     return None
 
 
+def sample_pairs(videos: Sequence[VideoFlow]) -> Iterator[FramePair]:
+    """Yield a few frames that have vectors, each with the frame that these lead to."""
+    candidates = []
+    for video in images.sample_evenly(videos, SAMPLED_PAIRS):
+        names = list(video.frames)[:: -1 if video.named_direction == "backward" else 1]
+        candidates += [(video, *pair) for pair in pairwise(names)]
+    for video, name, target in images.sample_evenly(candidates, SAMPLED_PAIRS):
+        if video.read_vectors is None:
+            continue
+        first, second = (images.read_image(video.frames[frame]) for frame in (name, target))
+        if first.shape == second.shape:  # the caller's check of sizes reports others
+            file = video.flows[name]
+            flow = foreign_size.fit_flow(file, video.read_vectors(file), first.shape[:2])
+            yield FramePair(first, second, flow)
+
+
 def _detect_direction_by_warping(
     first: Image, second: Image, flow: NDArray[np.generic]
 ) -> Direction | None:
@@ -183,7 +201,12 @@ def _detect_direction_by_warping(
     backward_error = measure_error(second, first)
     if min(forward_error, backward_error) > ERROR_RATIO * max(forward_error, backward_error):
         return None
-    return "forward" if forward_error < backward_error else "backward"
+    # The better direction may still be wrong, as for swapped axes.
+    is_forward = forward_error < backward_error
+    pair = FramePair(first, second, vectors) if is_forward else FramePair(second, first, vectors)
+    if pair.shows_motion and pair.describe_misfit():
+        return None
+    return "forward" if is_forward else "backward"
 
 
 def _detect_direction_by_colours(

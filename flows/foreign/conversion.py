@@ -10,13 +10,14 @@ from contextlib import suppress
 from pathlib import Path
 
 from vsodpipe import record_files
+from vsodpipe.datasets.given_flow import detect_format
 from vsodpipe.errors import DataError
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.flow_options import FLOW_FORMATS, JPEG_QUALITY
 from vsodpipe.flows.foreign import foreign_size
 from vsodpipe.flows.foreign.alignment import VideoFlow
 from vsodpipe.flows.foreign.foreign_size import Change, Size
-from vsodpipe.flows.foreign.vector_files import detect_format, read_vectors
+from vsodpipe.flows.foreign.vector_files import read_vectors
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowMetadata, FlowSettings
 from vsodpipe.io import derived, images

@@ -14,22 +14,10 @@ from vsodpipe.flows.files import read_flo, read_kitti
 from vsodpipe.io import numpy_files
 from vsodpipe.io.files import summarise_error
 
-VECTOR_FORMATS = {".flo": "Middlebury flo", ".npy": "npy", ".npz": "npz", ".pfm": "pfm"}
-"""Extensions of vector files and their names in flow.json; KITTI uses PNG."""
-KITTI = "KITTI png"
 _MAX_NPZ_BYTES = 2**31
 """Maximum size of an unpacked npz file."""
 _UNKNOWN_FLOW = 1e9
 """Middlebury marks unknown flow with larger values."""
-
-
-def detect_format(file: Path) -> str:
-    """Return the format name of a vector file; empty for other files."""
-    if file.suffix.lower() != ".png":
-        return VECTOR_FORMATS.get(file.suffix.lower(), "")
-    with open(file, "rb") as stream:
-        header = stream.read(26)
-    return KITTI if header[24:] == b"\x10\x02" else ""  # bit depth 16, colour type RGB
 
 
 def read_vectors(file: Path) -> Flow:
@@ -46,7 +34,13 @@ def read_with_validity(file: Path) -> tuple[Flow, NDArray[np.bool_]]:
     """Return the flow as `read_vectors` does, and where it is known, bool (H, W)."""
     suffix = file.suffix.lower()
     if suffix == ".png":
-        return read_kitti(file)
+        flow, valid = read_kitti(file)
+        if not valid.any():
+            raise DataError(
+                f"{file}: has no valid pixel as KITTI flow, since its third channel is 0. If it "
+                "has another encoding, decode it, and pass the flow to vsodpipe.write_store."
+            )
+        return flow, valid
     if suffix == ".flo":
         flow = read_flo(file, allow_half=True)
     else:

@@ -84,6 +84,11 @@ def get_details(record: derived.Record) -> FlowDetails:
     return cast(FlowDetails, record.made)
 
 
+def is_given(metadata: Mapping[str, Any] | None) -> bool:
+    """Return whether there is flow, and it is the user's or another program's, not an engine's."""
+    return metadata is not None and metadata.get("engine") == {"engine": "unknown"}
+
+
 def hash_settings(settings: Mapping[str, Any]) -> str:
     """Return the fingerprint of `settings`, which does not depend on the order of their keys."""
     text = json.dumps(settings, sort_keys=True, separators=(",", ":"))
@@ -168,9 +173,7 @@ def get_common_metadata(
     first_video, first_metadata = next(iter(with_flow.items()))
     for video, metadata in with_flow.items():
         if metadata["fingerprint"] != first_metadata["fingerprint"]:
-            is_foreign = any(
-                flow.get("engine") == {"engine": "unknown"} for flow in (first_metadata, metadata)
-            )
+            is_foreign = is_given(first_metadata) or is_given(metadata)
             advice = (
                 "Remove one of them."
                 if is_foreign

@@ -187,7 +187,8 @@ MapOption = Annotated[
         "--map",
         metavar="NAME=FOLDER",
         help="Add maps of your own as the key NAME; repeatable. NAME:ROLE sets the role: image, "
-        "mask, labels, scalar, float or float3 (default: detected). FOLDER may be a pattern.",
+        "mask, labels, scalar, float or float3 (default: detected). FOLDER may be a pattern. "
+        "The names flow, flow_backward and occlusion take flow that you already have.",
     ),
 ]
 ResizeOption = Annotated[

@@ -46,6 +46,8 @@ def write_store(
             - `object_ids`: integers (H, W), with 0 as the background. If some videos have them,
               the foreground of a video with only `gt` gets the ID 1.
             - `flow`: (u, v) to the next frame in pixels, (H, W, 2), for every frame.
+            - `flow_backward`, to the previous frame, and `occlusion`, like `gt`: for every frame,
+              and only with `flow`.
             - `depth`: uint8 (H, W). `thermal`: uint8 (H, W, 3).
             - `KEY:ROLE`, such as `edge:mask`: a map of your own. The role `image` is like `img`,
               `mask` like `gt`, `labels` like `object_ids`, `scalar` like `depth`. `float`

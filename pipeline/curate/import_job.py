@@ -72,7 +72,7 @@ def _import_and_summarize(options: ImportOptions, root: Path, reporter: Reporter
         card = load_cards(root)[name]
     lines = []
     for split in imported:
-        read_back.verify_or_roll_back(split)
+        read_back.verify_or_roll_back(split, reporter)
         if split.videos:  # the number of videos, which is 0 for still images
             _warn_of_pixels(split.folder, reporter)
         count_text = counted(split.frames, "frame" if split.videos else "image")

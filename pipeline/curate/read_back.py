@@ -1,7 +1,7 @@
 """Verify an import: read the dataset as `vsodpipe manifest` will, and remove new videos that fail.
 
-So the importers need not repeat the rules of manifests. Flow is ignored, because it is computed
-later. The entry point is `verify_or_roll_back`.
+So the importers need not repeat the rules of manifests. Only given flow is read, because other flow
+is computed later. The entry point is `verify_or_roll_back`.
 """
 
 from collections.abc import Collection, Sequence
@@ -9,17 +9,18 @@ from dataclasses import replace
 
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import Dataset
-from vsodpipe.datasets.importing import update
+from vsodpipe.datasets.importing import import_record, update
 from vsodpipe.datasets.importing.import_types import ImportedDataset
 from vsodpipe.errors import DataError, few
+from vsodpipe.flows.foreign import adoption, given_vectors
 from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import dataset_entry, schema
 from vsodpipe.runtime.progress import Reporter
 
 
-def verify_or_roll_back(imported: ImportedDataset) -> None:
+def verify_or_roll_back(imported: ImportedDataset, reporter: Reporter) -> None:
     """Raise DataError if no manifest can list the dataset. Faulty new videos are removed first."""
-    faults = _collect_faults(imported)
+    faults = _collect_faults(imported, reporter)
     if not faults:
         return
     faulty_new_videos = [name for name in imported.added if name in faults]
@@ -33,7 +34,7 @@ def verify_or_roll_back(imported: ImportedDataset) -> None:
     )
 
 
-def _collect_faults(imported: ImportedDataset) -> dict[str, str]:
+def _collect_faults(imported: ImportedDataset, reporter: Reporter) -> dict[str, str]:
     """Return video name -> error message, for videos that are unreadable, not found or invalid."""
     folder = imported.folder
     faults: dict[str, str] = {}
@@ -44,10 +45,22 @@ def _collect_faults(imported: ImportedDataset) -> dict[str, str]:
         for name in imported.added:
             if make_name_key(name) not in normalised_names:
                 faults[name] = f"{folder / name} is not read as a video. Give it another name."
-        return faults | _isolate_invalid_videos(dataset, imported.written)
+        faults |= _isolate_invalid_videos(dataset, imported.written)
+        if not faults:
+            _read_given_flow(dataset, imported.written, reporter)
+        return faults
     except DataError as error:
         # The dataset fails as a whole: blame all new videos, or no video ("") if none is new.
         return dict.fromkeys(imported.added or ("",), str(error))
+
+
+def _read_given_flow(dataset: Dataset, written: Collection[str], reporter: Reporter) -> None:
+    """Check the files of `--map flow`, and render their flow images. Raises DataError."""
+    names = import_record.list_videos_with_flow(dataset.root).intersection(written)
+    videos = tuple(video for video in dataset.videos if video.name in names)
+    if videos:
+        adoption.find_existing_flow(replace(dataset, videos=videos), reporter)
+        given_vectors.check_backward_flow(dataset.name, videos, reporter)
 
 
 def _isolate_invalid_videos(dataset: Dataset, written: Collection[str]) -> dict[str, str]:

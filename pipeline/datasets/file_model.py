@@ -75,6 +75,11 @@ class VideoFiles:
         return self.flow_base if self.is_flat else self.flow_base / self.flow_inner
 
     @property
+    def is_still(self) -> bool:
+        """Whether it is a still image, whose given flow is a file of its name in `flow_base`."""
+        return len(self.frames) == 1 and self.frames[0].name == self.flow_inner
+
+    @property
     def has_flow_images(self) -> bool:
         """Whether the video has flow images, including those of other programs not yet paired."""
         if any(frame.flow for frame in self.frames):

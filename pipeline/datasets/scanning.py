@@ -10,6 +10,7 @@ Files are paired by video and frame number, never by their position in a sorted 
 """
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -27,6 +28,11 @@ from vsodpipe.datasets.video_layouts import (
 )
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io import images as io_images
+
+MIN_STILL_SIZES = 3
+"""Sizes among images that show them to be no video; two may be a video with a faulty frame."""
+MEASURED_STILLS = 16
+"""Images whose headers are read for that."""
 
 
 def scan_dataset(
@@ -130,12 +136,22 @@ def _scan_flat_videos(
 
 
 def has_still_images(folder: Path, name: str) -> bool:
-    """Return whether `folder` has still images, according to the card of the dataset `name`."""
+    """Return whether `folder` has still images, by the card of `name`, or else by their sizes."""
     card_and_split = find_card(name, folder.parent)
     if card_and_split is None:
-        return False
+        return _has_many_sizes(folder / "RGB")
     card, _ = card_and_split
     return card.kind == "image" and bool(list_images(folder / "RGB"))
+
+
+def _has_many_sizes(image_folder: Path) -> bool:
+    """Return whether images that by their names would be one video have many sizes."""
+    files = max(flat.group_by_video(list_images(image_folder)).values(), key=len, default=[])
+    sizes = set()
+    for file in io_images.sample_evenly(sorted(files), MEASURED_STILLS):
+        with suppress(DataError):  # whoever reads the image reports it
+            sizes.add(io_images.image_size(file))
+    return len(sizes) >= MIN_STILL_SIZES
 
 
 def scan_still_images(folder: Path) -> tuple[VideoFiles, ...]:

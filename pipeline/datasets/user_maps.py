@@ -4,6 +4,7 @@ The key, such as `edge`, names the array in a sample. The role says what the val
 `ROLE_WORDS`. Built-in maps, such as depth, have a fixed role. `parse_options` parses the option,
 and `MapName.choose_array` detects a missing role from the files. `describe_map` and
 `note_unused_folders` tell the user which maps are read. An *own* map is one that is not built in.
+The option also takes flow; see `given_flow`.
 """
 
 import os
@@ -14,7 +15,7 @@ from pathlib import Path
 
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
-from vsodpipe.datasets import array_files
+from vsodpipe.datasets import array_files, given_flow
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, shell
@@ -43,7 +44,7 @@ class MapName:
     def parse(cls, text: str) -> "MapName":
         """Parse `edge` or `edge:mask`. Raises UsageError if a map cannot have this name or role."""
         key, has_role, role = text.partition(":")
-        if key not in arrays.MAP_KINDS:
+        if key not in (*arrays.MAP_KINDS, *given_flow.KEYS):
             # Called only to raise for a bad key or role. "mask" stands in for an omitted role.
             arrays.name_own_map(key, role if has_role else "mask")
         elif has_role:
@@ -64,6 +65,12 @@ class MapName:
 
         Warns if a built-in map loses precision. Raises DataError for an unreadable file.
         """
+        if self.key in arrays.VECTOR_ARRAYS and files and not given_flow.detect_format(files[0]):
+            if self.key == "flow":
+                return arrays.get_array("flow_picture")
+            raise DataError(f"{files[0]}: is an image. For {self.key}, name files of vectors.")
+        if self.key in given_flow.KEYS:
+            return arrays.get_array(self.key)
         if self.key in arrays.MAP_KINDS:
             array = arrays.get_file_array(self.key)
             array_files.warn_of_lost_precision(array, files[:1])

@@ -16,6 +16,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks import encoding_detection, mask_decoding, mask_survey
 from vsodpipe.errors import DataError, shell
+from vsodpipe.flows.foreign import given_vectors
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io import images
@@ -117,7 +118,7 @@ def _find_encoding_change(source: Source, split: Split) -> str | None:
 def find_flow_fault(split: Split, root: Path | str, source: Source | None = None) -> str | None:
     """Return an error message if the flow of `split` below folder `root` is stale, else None.
 
-    Flow is stale if it has other settings than in the manifest, or was computed from other frames.
+    Flow is stale if it has other settings than in the manifest, or was made from other files.
     `source` is the manifest that `split` was read from, if any; the message says how to rewrite it.
     """
     if split.flow is None:
@@ -138,6 +139,11 @@ def find_flow_fault(split: Split, root: Path | str, source: Source | None = None
             remedy = format_remedy(source, split) if source else "Run vsodpipe manifest."
             return f"{video_label}: its flow is {actual}, the manifest says {expected}. {remedy}"
         if "made_from" in metadata:  # converted from other flow files, not computed from frames
+            converted = given_vectors.find_converted_flow(Path(root, str(first_flow)).parent)
+            if source and converted and converted.is_outdated():
+                return (
+                    f"the flow files of {video_label} have changed. {format_remedy(source, split)}"
+                )
             continue
         source_digests = metadata["source"]  # frame name -> image hash when the flow was computed
         if not source_digests:

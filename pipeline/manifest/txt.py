@@ -9,14 +9,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.datasets import card
+from vsodpipe.datasets import card, given_flow
 from vsodpipe.datasets.catalogue import VideoFiles, get_group_and_split
 from vsodpipe.datasets.lists.flow_locations import attach_computed_flow
 from vsodpipe.datasets.lists.videos import FrameList, VideoRows, read_list
 from vsodpipe.datasets.masks.mask_options import Foreground
 from vsodpipe.errors import DataError, use_slashes
 from vsodpipe.flows.compute.video_plan import hash_all_sources
-from vsodpipe.flows.foreign import adoption, vector_files
+from vsodpipe.flows.foreign import adoption
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import read_cuts
 from vsodpipe.flows.records.remedy import format_flow_remedy
@@ -153,7 +153,7 @@ def index_files(file: Path, video: VideoRows, base: str) -> Files:
     Raises DataError, which names the list `file`, if a row has flow vectors instead of an image.
     """
     for row in video.rows.values():
-        if row.flow.lower().endswith(tuple(vector_files.VECTOR_FORMATS)):
+        if row.flow.lower().endswith(tuple(given_flow.VECTOR_FORMATS)):
             raise DataError(
                 f"{file}: expected a flow image, got {row.flow}. Remove that column, and put the "
                 f"files into {video.location.flow_folder}, where vsodpipe manifest converts them."

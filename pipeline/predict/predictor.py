@@ -17,6 +17,7 @@ from vsodpipe.datasets import video_frames
 from vsodpipe.errors import UsageError, check_path, check_whole
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.function import Function
+from vsodpipe.flows.records.record import is_given
 from vsodpipe.models import checkpoint, contract, own_file, recipe, trained
 from vsodpipe.predict import crf as dense_crf
 from vsodpipe.predict import default
@@ -194,7 +195,10 @@ class Predictor(FramePredictor):
         if self.flow is not None and not self._has_compared_flow:
             self._has_compared_flow = True
             if changes := flow_settings.describe_difference(self.saved, self.flow.record):
-                self.say(f"{label}: the flow has other settings than in training: {changes}.")
+                problem = "the flow has other settings than in training"
+                if is_given(flow_settings.read_trained_flow(self.saved)):
+                    problem = "was trained on given flow, so other flow has to be computed"
+                self.say(f"{label}: {problem}: {changes}.")
 
     def __call__(self, video: video_frames.Video) -> Iterator[Saliency]:
         """Yield the saliency map of each frame: float32 (H, W) in 0..1, at the size of the frame.

@@ -22,6 +22,7 @@ from vsodpipe.provenance.records.store_record import ORIGIN
 from vsodpipe.resolve import names, source_files
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import Difference, Kind, StoreRequirements, find_store_differences
+from vsodpipe.resolve.store_inputs import has_mapped_flow
 from vsodpipe.store.reader import Store
 
 _EDIT_KINDS = {
@@ -131,7 +132,8 @@ def _list_differences(store: Store, dataset: Dataset) -> list[Difference]:
     kinds = set(_EDIT_KINDS)
     if not video_differences:  # then surplus frames were removed from within a video
         kinds.add(Kind.MORE_FRAMES)
-    if dataset.is_stored:  # the checksums of its frames cover the flow
+    # The checksums of a store's frames cover its flow, and `--map flow` replaces the origin's.
+    if dataset.is_stored or has_mapped_flow(store.attributes):
         kinds -= {Kind.OTHER_FLOW}
     content_differences = find_store_differences(
         store, renamed_split, is_part=False, inputs=inputs, need=StoreRequirements()

@@ -16,6 +16,7 @@ from vsodpipe.datasets.engine_options import RECORDED_OPTIONS
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.datasets.hints.pack_commands import format_pack_command
 from vsodpipe.errors import DataError, shell, use_slashes
+from vsodpipe.flows.records.record import is_given
 from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest import inheritance
 from vsodpipe.provenance.records.store_record import has_computed_flow, read_attributes
@@ -142,6 +143,13 @@ def propose_vectors(dataset: Dataset, record: Mapping[str, Any] | None = None) -
     split = dataset.split
     root = Path(dataset.root)
     name = split.original_name
+    if is_given(split.flow) and not dataset.is_stored:
+        if not has_vector_files(split, dataset.root):
+            return (
+                "For the vectors of its flow, pack it with --map flow=FOLDER, and name that store."
+            )
+        if not (root / name).is_dir():
+            return "For vectors, pack it with --flow both, and name that store."
     if "://" in dataset.root or not (root / name).is_dir():
         remedy = "For vectors, pack its videos with --engine, such as dis or raft_large."
         if dataset.is_stored:  # a store from `write_store` gets advice on that function's arguments
@@ -171,6 +179,11 @@ def explain_missing_backward_flow(dataset: Dataset) -> str:
     if dataset.is_stored and (store := dataset.store).is_from_arrays:
         remedy = store.choose_remedy(for_pack="", arguments=schema.WITH_BACKWARD_FLOW)
         return f"{dataset.name}: has no backward flow. {remedy}"
+    if is_given(split.flow):
+        return (
+            f"{dataset.name}: no store has its backward flow. Pack it with --flow both. Unless it "
+            "was imported with them, add --map flow=FOLDER and --map flow_backward=FOLDER."
+        )
     name = split.original_name
     url = dataset.location if dataset.is_stored else f"{dataset.root}/{name}.zarr"
     path = Path(f"{name}.zarr" if "://" in url else url)

@@ -7,6 +7,7 @@ their own, so `VectorFiles` reads them to get their checksum.
 """
 
 import hashlib
+import os
 from collections.abc import Mapping, Sequence
 
 import numpy as np
@@ -41,7 +42,7 @@ def compute_source_crc(array: str, file: FrameFile, name: str, vectors: VectorFi
     if not isinstance(file, str):
         crcs = [compute_source_crc(array, part, name, vectors) for part in file]
         return shards.crc32c(np.array(crcs, "<u4"))
-    if array == "flow":
+    if array == "flow" and os.path.isdir(file):
         _, crc = vectors.read_flow(file, name)
         return crc
     return shards.crc32c(read_bytes(file))

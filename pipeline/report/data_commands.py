@@ -8,18 +8,23 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from vsodpipe.datasets import card, catalogue
+from vsodpipe.arrays import get_array
+from vsodpipe.datasets import card, catalogue, given_flow
 from vsodpipe.datasets.engine_options import RECORDED_OPTIONS
 from vsodpipe.datasets.frame_selection import FRAME_OPTIONS
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.importing.import_record import read_calls
+from vsodpipe.datasets.masks.class_values import list_classes
 from vsodpipe.errors import few
+from vsodpipe.flows.records.record import is_given
 from vsodpipe.io.files import shorten_path
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.pack import plan
 from vsodpipe.provenance.records.store_record import DECODE_KEYS, parse_settings
+from vsodpipe.provenance.records.stored_maps import read_stored_maps
 from vsodpipe.report.runs import locate_manifest
 from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.resolve.store_inputs import read_chosen_encoding
 from vsodpipe.store.settings import FLOW_WORDS, format_size
 
 
@@ -38,7 +43,7 @@ def build_data_commands(source: Source) -> Iterator[ShellCommand]:
         yield from _build_import_commands(source, in_files)
     for name, dataset in datasets.items():
         split = dataset.split
-        has_engine = split.flow is not None and "engine" in split.flow
+        has_engine = split.flow is not None and "engine" in split.flow and not is_given(split.flow)
         if dataset.is_stored:
             location = dataset.location
             store = location if "://" in location else shorten_path(Path(location))
@@ -63,7 +68,10 @@ def build_manifest_commands(source: Source) -> Iterator[ShellCommand]:
     if not isinstance(file, Path) or file.suffix != ".json":
         return
     recorded_commands = manifest_commands.split_commands(source.manifest.made_by)
-    for words in recorded_commands or [["vsodpipe", "manifest", source.manifest.name]]:
+    classes = next(filter(None, (list_classes(s.masks) for s in source.manifest.datasets)), ())
+    plain_command = ["vsodpipe", "manifest", source.manifest.name]
+    plain_command += [word for value in classes for word in ("--class", value)]
+    for words in recorded_commands or [plain_command]:
         data_option = [] if "--data" in words else _build_data_option(source)
         yield ShellCommand(f"manifest {file}", [*words, "--out", str(file.parent), *data_option])
 
@@ -100,6 +108,11 @@ def _list_store_options(dataset: Dataset) -> list[str]:
     options = list(
         flow_hints.format_settings({key: value for key, value in values.items() if value})
     )
+    mapped_keys = {get_array(name).key for name in read_stored_maps(store.attributes)}
+    for key in sorted(mapped_keys.intersection(given_flow.KEYS)):
+        options += ["--map", f"{key}=FOLDER"]
+    for value in list_classes(read_chosen_encoding(store.attributes)):
+        options += ["--class", value]
     for array in store.maps.values():
         if array.is_own:
             options += ["--map", f"{array.key}:{array.role.name}=FOLDER"]

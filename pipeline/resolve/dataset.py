@@ -184,8 +184,7 @@ class Dataset:
         manifest = self.source.manifest.model_copy(update={"datasets": (split,)})
         part = type(self)(replace(self.source, manifest=manifest), split)
         if vectors := vars(self).get("vector_folders"):  # finding them scans the whole dataset
-            folders = {video.name: vectors.folders[video.name] for video in videos}
-            part.vector_folders = replace(vectors, folders=folders)
+            part.vector_folders = vectors.select_videos([video.name for video in videos])
         return part
 
     def switch_to_store(self, store: Store) -> Self:

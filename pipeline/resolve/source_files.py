@@ -14,11 +14,12 @@ from pathlib import Path
 
 import numpy as np
 
-from vsodpipe.arrays import SOFT_MASKS
-from vsodpipe.datasets import array_files, catalogue
+from vsodpipe.arrays import SOFT_MASKS, get_array
+from vsodpipe.datasets import array_files, catalogue, given_flow
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.errors import DataError, UsageError
+from vsodpipe.flows.foreign import given_vectors
 from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest.schema import Source, Split
@@ -102,7 +103,8 @@ def fingerprint_files(store: Store, files: Files, split: Split, root: str) -> In
     packed_hashes = _select_videos(_read_recorded_hashes(store), files)
     # Flow images (the kind "flow") count only if the store was packed from them.
     has_only_vectors = "flow" in store.arrays and "flow_picture" not in store.arrays
-    ignored_kinds = ("flow",) if has_only_vectors or is_decoded(store) else ()
+    has_own_flow = is_decoded(store) or store_inputs.has_mapped_flow(store.attributes)
+    ignored_kinds = ("flow",) if has_only_vectors or has_own_flow else ()
     files_by_input: dict[str, dict[str, Path | str]] = {}
     for video_index, video in enumerate(store.videos):
         if video not in files:
@@ -113,23 +115,29 @@ def fingerprint_files(store: Store, files: Files, split: Split, root: str) -> In
                     files_by_input.setdefault(f"{video}/{kind}", {})[str(position)] = path
         if f"{video}/gt" not in packed_hashes and any(store.annotated(video_index)):
             files_by_input.pop(f"{video}/gt", None)  # the stored masks came from `pack --masks`
-    if "flow" in store.arrays and not is_decoded(store):
+    if "flow" in store.arrays and not has_own_flow:
         try:
-            for video, folder in store_inputs.find_vectors(split, root).folders.items():
-                files_by_input[f"{video}/{get_input_kind('flow')}"] = {
-                    **store_inputs.index_folder_files(folder)
-                }
+            vectors = store_inputs.find_vectors(split, root)
+            for video in vectors.folders:
+                for array, vector_files in vectors.index_files(video).items():
+                    files_by_input[f"{video}/{get_input_kind(array)}"] = {**vector_files}
         except DataError:  # vectors are large, and often deleted after packing
-            packed_hashes = {
-                k: v for k, v in packed_hashes.items() if not k.endswith(get_input_kind("flow"))
-            }
+            kinds = tuple(f"/{get_input_kind(array)}" for array in given_flow.KEYS)
+            packed_hashes = {k: v for k, v in packed_hashes.items() if not k.endswith(kinds)}
     hashes = compute_fingerprints(files_by_input.values())
     return InputHashes(packed_hashes, dict(zip(files_by_input, hashes, strict=True)))
 
 
 def list_dataset_files(dataset: catalogue.Dataset) -> Files:
     """Return the files of a dataset's folder."""
-    return {video.name: {f.name: f.files() for f in video.frames} for video in dataset.videos}
+    foreign_flow = given_vectors.index_flow_images(dataset.videos)
+    files: Files = {}
+    for video in dataset.videos:
+        frames = video.frames
+        if flow := foreign_flow.get(video.name):
+            frames = tuple(replace(frame, flow=flow.get(frame.name)) for frame in frames)
+        files[video.name] = {frame.name: frame.files() for frame in frames}
+    return files
 
 
 def list_files(dataset: Dataset) -> Files:
@@ -176,6 +184,8 @@ def _read_copied_inputs(store: Store, original: Store, split: Split) -> InputHas
     indices_by_video = np.split(view.locate_frames(original, split), video_stops[:-1])
     current_hashes = {}
     for array in store.arrays:
+        if get_array(array).origin == "engine" and store_inputs.has_mapped_flow(store.attributes):
+            continue
         if original.name_source(array) not in original.arrays:
             continue
         for video, frame_indices in zip(split.videos, indices_by_video, strict=True):

@@ -9,22 +9,25 @@ import hashlib
 import os
 from collections.abc import Container, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import SOFT_MASKS, get_array
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, given_flow
+from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.datasets.lists.rows import Row as ListRow
-from vsodpipe.datasets.lists.videos import group_rows
+from vsodpipe.datasets.lists.videos import FrameList, group_rows
 from vsodpipe.datasets.masks import class_values
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.files import STEPS, read_flo, read_kitti
 from vsodpipe.flows.flow_options import FLOW_FORMATS, get_display_name
+from vsodpipe.flows.foreign import adoption, foreign_size, given_vectors
+from vsodpipe.flows.foreign.vector_files import read_vectors
 from vsodpipe.flows.output import raw as flow_raw
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.remedy import format_flow_remedy
@@ -88,21 +91,73 @@ class VectorFolders:
     """Flow vectors beside the flow images: their format, their metadata, and a folder per video."""
 
     format_name: str
-    """The file format, one of `VECTOR_FORMATS`."""
+    """The file format, one of `VECTOR_FORMATS`; empty for the files of another program."""
     record: dict[str, Any]
     """The metadata that the flow.json files of all videos share."""
     folders: Mapping[str, str]
     """Video name -> absolute path of its folder of vectors."""
+    given: Mapping[str, Mapping[str, Mapping[str, Path]]] = field(default_factory=dict)
+    """For the flow of another program: video name -> array -> frame name -> file."""
+
+    def select_videos(self, names: Sequence[str]) -> Self:
+        folders = {name: self.folders[name] for name in names}
+        given = {name: self.given[name] for name in names if self.given}
+        return replace(self, folders=folders, given=given)
+
+    def locate_files(self, video: str, frames: Sequence[str]) -> dict[str, list[str]]:
+        """Return array -> the file of each of these `frames`. Raises DataError."""
+        if not self.given:
+            suffix = FLOW_FORMATS[self.format_name].extension
+            folder = self.folders[video]
+            # A format without a suffix is read through the folder of the whole video.
+            return {"flow": [f"{folder}/{name}{suffix}" if suffix else folder for name in frames]}
+        if missing := [name for name in frames if name not in self.given[video]["flow"]]:
+            raise DataError(f"{self.folders[video]}: frame {missing[0]} has no flow. {REWRITE}")
+        return {
+            array: [os.path.abspath(files[name]) for name in frames]
+            for array, files in self.given[video].items()
+        }
+
+    def index_files(self, video: str) -> Mapping[str, Mapping[str, Path]]:
+        """Return array -> the files of a video that its fingerprint covers."""
+        if self.given:
+            return self.given[video]
+        return {"flow": index_folder_files(self.folders[video])}
 
     def read_flow(self, video: Video, frame: str) -> NDArray[np.float32]:
         """Return the flow (H, W, 2) of the frame with this name. Raises DataError."""
+        (file,) = self.locate_files(video.name, [frame])["flow"]
+        if self.given:
+            return read_given_flow(file, video.size)
         folder = Path(self.folders[video.name])
-        suffix = FLOW_FORMATS[self.format_name].extension
-        file = folder / f"{frame}{suffix}" if suffix else folder
-        flow, _ = _open_vectors(folder, folder.stat().st_mtime_ns).read_flow(str(file), frame)
+        flow, _ = _open_vectors(folder, folder.stat().st_mtime_ns).read_flow(file, frame)
         remedy = f"Give all files of the video one size. {REWRITE}"
         images.check_size(file, flow.shape[:2], video.size, f"like the video {video.name}", remedy)
         return flow
+
+
+def read_given_flow(file: str, size: tuple[int, int]) -> NDArray[np.float32]:
+    """Return the vectors (H, W, 2) of another program at the `size` of their frame."""
+    return foreign_size.fit_flow(Path(file), read_vectors(Path(file)), size)
+
+
+def has_mapped_flow(attributes: Mapping[str, Any]) -> bool:
+    """Return whether the flow of a store came from `pack --map flow`, and not from its dataset."""
+    with suppress(KeyError, TypeError):
+        return not {"flow", "flow_picture"}.isdisjoint(attributes["packed_from"]["made"]["maps"])
+    return False
+
+
+def describe_mixed_flow(attributes: Mapping[str, Any]) -> str:
+    """Return a warning if the flow images and the vectors of a store have different sources."""
+    image_record, vector_record = attributes["flow"], attributes["flow_vectors"]["record"]
+    if schema.is_same_flow(image_record, vector_record):
+        return ""
+    return (
+        f"{attributes['dataset']}: its flow images ({flow_hints.name_engine(image_record)}) and "
+        f"its vectors ({flow_hints.name_engine(vector_record)}) are not the same flow. To get both "
+        "from one source, pack it with --force, and --map flow=VECTORS or --engine."
+    )
 
 
 class VectorFiles:
@@ -154,7 +209,7 @@ def index_folder_files(folder: str) -> dict[str, Path]:
 
 
 def find_vectors(split: Split, root: str) -> VectorFolders:
-    """Find the flow vectors that `vsodpipe flow --format vectors|flo|kitti` wrote for a dataset.
+    """Find the flow vectors of a dataset: those of another program, else of `vsodpipe flow`.
 
     Raises DataError if vectors are missing, or `root` is not a local folder.
     """
@@ -165,6 +220,8 @@ def find_vectors(split: Split, root: str) -> VectorFolders:
     names = [video.name for video in split.videos]
     if missing := [name for name in names if name not in videos]:
         raise DataError(f"{split.dataset}: {missing[0]} is not in {root}. {REWRITE}")
+    if given := _find_given_vectors(split, {name: videos[name] for name in names}):
+        return given
     for file_format in VECTOR_FORMATS:
         folders = {
             name: videos[name].flow_beside(FLOW_FORMATS[file_format].folder_suffix)
@@ -179,7 +236,44 @@ def find_vectors(split: Split, root: str) -> VectorFolders:
             return VectorFolders(
                 file_format, record, {n: os.path.abspath(f) for n, f in folders.items()}
             )
+    if flow_record.is_given(split.flow):
+        remedy = (
+            "Its flow images are of another program: name their vectors with --map flow=FOLDER."
+        )
     raise DataError(f"{split.dataset}: no raw flow (u, v) found. {remedy}")
+
+
+def _find_given_vectors(
+    split: Split, videos: Mapping[str, catalogue.VideoFiles]
+) -> VectorFolders | None:
+    """Return the vectors that the flow images were rendered from; None if a video has none."""
+    files: dict[str, dict[str, Mapping[str, Path]]] = {}
+    folders = {}
+    directions = {}
+    settings: dict[str, Any] = {}
+    for name, video in videos.items():
+        flow = given_vectors.find_video_flow(video) if video.frames else None
+        if flow is None or not flow.has_vectors:
+            return None
+        frames = [frame.name for frame in video.frames]
+        files[name] = {"flow": adoption.fill_end_frame(frames, flow.originals)}
+        folders[name] = os.path.abspath(next(iter(flow.originals.values())).parent)
+        direction = "forward" if frames[0] in flow.originals else "backward"
+        directions[direction] = name
+        settings |= {key: flow.record.get(key) for key in ("engine", "made_from")}
+        settings |= {"direction": direction, "gap": 1}
+        if len(flow.originals) < len(frames):
+            settings["tail"] = "repeat"
+    if len(directions) > 1:
+        raise DataError(
+            f"{split.dataset}: the flow of {directions['forward']} is forward, and that of "
+            f"{directions['backward']} backward. Give all videos one direction."
+        )
+    for key in given_flow.KEYS[1:]:
+        if further_files := given_vectors.find_further_files([*videos.values()], key):
+            for name, video in videos.items():
+                files[name][key] = further_files[video.name]
+    return VectorFolders("", flow_record.add_fingerprint(settings), folders, files)
 
 
 def _locate_videos(split: Split, root: Path) -> dict[str, catalogue.VideoFiles]:
@@ -193,8 +287,13 @@ def _locate_videos(split: Split, root: Path) -> dict[str, catalogue.VideoFiles]:
     }
     rows = list(map(ListRow, video_by_image))
     videos = group_rows(Path(split.dataset), rows, Reporter(quiet=True), are_stills=split.is_still)
+    locations: Sequence[catalogue.VideoFiles] = [video.location for video in videos]
+    if "made_from" in (split.flow or {}):  # such flow is paired with all frames, listed or not
+        locations = FrameList(split.dataset, str(root), videos).make_whole_dataset().videos
     return {
-        video_by_image[row.img]: video.location for video in videos for row in video.rows.values()
+        video_by_image[row.img]: location
+        for video, location in zip(videos, locations, strict=True)
+        for row in video.rows.values()
     }
 
 

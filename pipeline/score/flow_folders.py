@@ -10,6 +10,7 @@ from pathlib import Path, PurePosixPath
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.naming import folders, frame_names, frame_pairing
 from vsodpipe.errors import DataError, few
 from vsodpipe.flows import Flow, flow_options
@@ -113,7 +114,7 @@ def _list_fields(folder: Path) -> dict[str, FlowField]:
         return _list_raw_fields(folder)
     fields: dict[str, FlowField] = {}
     for file in sorted(folders.list_entries(folder)):
-        if file.is_file() and vector_files.detect_format(file):
+        if file.is_file() and given_flow.detect_format(file):
             if file.stem in fields:
                 raise DataError(f"{file}: frame {file.stem} has two flow files. Remove one.")
             fields[file.stem] = FlowField(str(file), partial(vector_files.read_with_validity, file))

@@ -14,7 +14,6 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
 from vsodpipe.manifest.schema import Video, full_path
 from vsodpipe.resolve.dataset import Dataset
-from vsodpipe.resolve.store_inputs import index_folder_files
 
 
 @dataclass(frozen=True)
@@ -44,7 +43,9 @@ def choose_flow(dataset: Dataset) -> FlowChoice:
     # not all videos have vectors, or they are in no data root; the job says which flow it uses
     with suppress(DataError, UsageError):
         vectors = dataset.vector_folders
-        fits = all(_fits_vectors(v, dataset.root, vectors.folders[v.name]) for v in dataset.videos)
+        fits = bool(vectors.given) or all(
+            _fits_vectors(v, dataset.root, vectors.folders[v.name]) for v in dataset.videos
+        )
         return _judge_vectors(vectors.record, fits)
     return FlowChoice()
 
@@ -72,8 +73,8 @@ def fingerprint_inputs(dataset: Dataset, arrays: Sequence[str]) -> list[dict[str
         if "gt" in inputs:
             inputs["reading of masks"] = str(dataset.mask_encoding)
     if "flow" in arrays:
-        folders = dataset.vector_folders.folders
-        digests = compute_fingerprints(index_folder_files(folders[v.name]) for v in dataset.videos)
+        vectors = dataset.vector_folders
+        digests = compute_fingerprints(vectors.index_files(v.name)["flow"] for v in dataset.videos)
         for video, inputs, digest in zip(dataset.videos, contents, digests, strict=True):
             inputs["flow"] = _hash_texts(digest, *video.list_names())
     return contents

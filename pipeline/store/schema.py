@@ -32,7 +32,7 @@ WRITE_STORE = "vsodpipe.write_store"
 """What has made a store of Python arrays, in its record. No command can read its source."""
 WITH_FLOW = "force=True, and the key flow or an engine"
 WITH_VECTORS = "flow='both' and force=True"
-WITH_BACKWARD_FLOW = "an engine, direction='both' and force=True"
+WITH_BACKWARD_FLOW = "an engine, direction='both' and force=True, or with the key flow_backward"
 """The arguments of `write_store` that add flow to a store, for remedies."""
 REPACK = "Re-pack it with vsodpipe pack --force, or with force=True if write_store has made it."
 """The remedy in errors about a damaged store."""
@@ -62,6 +62,8 @@ def is_same_flow(images: Mapping[str, Any] | None, vectors: Mapping[str, Any] | 
     """Return whether flow images show these vectors, as far as the metadata of both tell."""
     if images is None or vectors is None:
         return True
+    if "made_from" in vectors:  # the images of given vectors record no direction
+        return bool(images.get("made_from") == vectors["made_from"])
     return all(images.get(key) == vectors.get(key) for key in ("engine", "direction", "gap"))
 
 

@@ -57,6 +57,15 @@ class PackSettings:
         return ()
 
     @property
+    def flow_arrays(self) -> tuple[str, ...]:
+        """The names of the arrays for forward flow: vectors, colour-coded images, or both."""
+        if self.flow == "raw":  # --flow vectors
+            return ("flow",)
+        if self.flow == "picture":  # --flow images
+            return ("flow_picture",)
+        return ("flow", "flow_picture")
+
+    @property
     def has_vectors(self) -> bool:
         """Whether the store gets flow vectors."""
         return self.flow != "picture"

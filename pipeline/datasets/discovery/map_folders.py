@@ -4,13 +4,12 @@ A map is a further per-pixel array with a file for each frame, such as depth or 
 `Discovery.find_map` creates the `MapFolder`, and `matching` later assigns the files to frames.
 """
 
-import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from vsodpipe.arrays import Array
-from vsodpipe.datasets import array_files
+from vsodpipe.arrays import VECTOR_ARRAYS, Array
+from vsodpipe.datasets import array_files, given_flow
 from vsodpipe.datasets.discovery import advice, matching, patterns
 from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.naming import file_tree, frame_names
@@ -49,6 +48,9 @@ class MapFolder:
         self.name = name
         self.root = Path(patterns.locate_base(str(source)))
         self._aliases = aliases
+        self._suffixes = SUFFIXES
+        if name.key in VECTOR_ARRAYS:
+            self._suffixes = SUFFIXES | set(given_flow.VECTOR_FORMATS)
         self._list_frames = list_frames
         self._pattern = patterns.PathPattern(source) if patterns.is_pattern(source) else None
         self._unused: list[str] = []
@@ -59,22 +61,32 @@ class MapFolder:
             for video, by_folder in self._group_files().items():
                 files = tuple(map(str, self._require_single_folder(video, by_folder)))
                 self.files[video] = FileSet(files=files, source=str(source), is_named=True)
-        elif self._pattern.has("object") or not self._pattern.has("frame"):
+        elif self._pattern.has("object") or not (
+            self._pattern.has("frame") or all(len([*list_frames(v)]) == 1 for v in aliases)
+        ):
             raise UsageError(
                 f"--map {name.key}={self._pattern}: a map has one file for each frame. Write "
                 "{frame} into the pattern, and no {object}."
             )
         else:
             files_of, self._unused = self._pattern.assign_to_videos(aliases, list_frames)
+            if not self._pattern.has("frame"):  # each still image is a video of its own
+                for video, (entry,) in files_of.items():
+                    (frame,) = list_frames(video)
+                    files_of[video] = [entry._replace(frame=frame)]
             self.files = {video: FileSet(placed=tuple(files_of[video])) for video in files_of}
 
     def _scan_folders(self) -> dict[PurePosixPath, list[Path]]:
         """Return subfolder -> map files; only the folders named like the map, if there are any."""
         tree = {}
         for folder, names in file_tree.scan_folder(self.root).items():
-            files = [self.root / folder / name for name in names if _is_map(name)]
+            files = [self.root / folder / name for name in names]
+            files = [file for file in files if file.suffix.lower() in self._suffixes]
             if files:
                 tree[PurePosixPath(folder)] = files
+        if self.name.key in VECTOR_ARRAYS:  # programs save flow images beside their vectors
+            vectors = {key: [*filter(given_flow.detect_format, tree[key])] for key in tree}
+            tree = {folder: files for folder, files in vectors.items() if files} or tree
         map_folders = [folder for folder in tree if self.name.key in map(make_key, folder.parts)]
         return {folder: tree[folder] for folder in map_folders} or tree
 
@@ -140,7 +152,7 @@ class MapFolder:
             is_valid = "{object}" not in text
             return is_valid and matching.try_label_pattern(text, self._aliases, self._list_frames)
 
-        pattern = advice.propose_label_pattern(self.root, self._aliases, SUFFIXES, works)
+        pattern = advice.propose_label_pattern(self.root, self._aliases, self._suffixes, works)
         if not pattern:
             return ""
         return f" A pattern can name other files: --map {self.name.key}={pattern}"
@@ -155,5 +167,14 @@ class MapFolder:
         return self.name.choose_array(self.list_files())
 
 
-def _is_map(file: str) -> bool:
-    return os.path.splitext(file)[1].lower() in SUFFIXES
+def has_vector_files(source: Path) -> bool:
+    """Return whether the folder or pattern of `--map flow` has vectors, and not only images."""
+    if patterns.is_pattern(source):
+        pattern = patterns.PathPattern(source)
+        if not pattern.files:
+            raise pattern.make_no_match_error()
+        files = list(map(Path, pattern.files))
+    else:
+        tree = file_tree.scan_folder(source)
+        files = [source / folder / name for folder, names in tree.items() for name in names]
+    return any(map(given_flow.detect_format, files))

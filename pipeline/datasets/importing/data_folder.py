@@ -13,12 +13,12 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from vsodpipe import arrays, record_files
-from vsodpipe.datasets import array_files
+from vsodpipe.datasets import array_files, given_flow
 from vsodpipe.datasets.importing import mask_rules
 from vsodpipe.datasets.importing.import_types import ImportFrame
 from vsodpipe.datasets.importing.mask_writer import import_masks, is_file_or_link_to
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import counted
+from vsodpipe.errors import UsageError, counted
 from vsodpipe.io.files import (
     link_or_copy,
     read_bytes,
@@ -136,13 +136,32 @@ def import_maps(target: Path, frames: Sequence[ImportFrame], force: bool) -> Non
     for frame in frames:
         for kind, file in frame.maps.items():
             files_of.setdefault(kind, {})[f"{frame.stem}{file.suffix}"] = file
+    if force and "flow" in files_of:  # these belong to the flow that is replaced
+        for key in given_flow.FOLDER_SUFFIXES.keys() - files_of.keys():
+            folder = target / f"FLOW{given_flow.FOLDER_SUFFIXES[key]}"
+            if all(file.is_symlink() for file in folders.list_entries(folder)):
+                remove_atomically(folder)
     for kind, files in files_of.items():
+        if kind in given_flow.KEYS:
+            _link_flow(target / f"FLOW{given_flow.FOLDER_SUFFIXES[kind]}", files, force)
+            continue
         array = arrays.get_file_array(kind)
         _link_files(array, target, files, force)
         # Delete an earlier import of the same map in another role, as `edge.mask`.
         for existing_kind, folder in folders.list_map_folders(target):
             if existing_kind != kind and arrays.get_file_array(existing_kind).key == array.key:
                 remove_atomically(folder)
+
+
+def _link_flow(folder: Path, files: Mapping[str, Path], force: bool) -> None:
+    """Fill a folder with links to given flow, which is then read like any other program's."""
+    if (folder / record_files.FLOW).is_file() and not force:
+        raise UsageError(f"{folder}: has the flow of an engine. To replace it, add --force.")
+    if force or not has_exact_files(folder, files):
+        with replace_atomically(folder) as draft:
+            draft.mkdir()
+            for name, file in files.items():
+                link_or_copy(file, draft / name, relative=True)
 
 
 def _link_files(array: arrays.Array, target: Path, files: Mapping[str, Path], force: bool) -> None:

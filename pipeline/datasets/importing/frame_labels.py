@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from vsodpipe.arrays import get_file_array
-from vsodpipe.datasets import user_maps
+from vsodpipe.datasets import given_flow, user_maps
 from vsodpipe.datasets.discovery import matching
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.map_folders import MapFolder
@@ -102,9 +102,17 @@ class FrameLabeller:
         for kind, count in given.items():
             stored = sum(bool(f.masks) if kind == "gt" else kind in f.maps for f in frames)
             self.counts.append(ArrayCount(video.name, get_file_array(kind).key, count, stored))
+        self._check_given_flow(video, frames)
         self._frame_count += len(frames)
         self._map_counts.update(kind for frame in frames for kind in frame.maps)
         return frames
+
+    def _check_given_flow(self, video: FoundVideo, frames: Sequence[ImportFrame]) -> None:
+        """Raise DataError if frames lack flow, which unlike a map has to be complete."""
+        for key in (folder.name.key for folder in self._map_folders):
+            if key in given_flow.KEYS:
+                files = {frame.stem: frame.maps[key] for frame in frames if key in frame.maps}
+                given_flow.complete_files(key, video.name, [f.stem for f in frames], files)
 
     def _match(
         self,

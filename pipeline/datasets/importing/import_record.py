@@ -147,6 +147,12 @@ def read_object_names(folder: Path) -> dict[str, dict[str, int]]:
     return {}
 
 
+def list_videos_with_flow(folder: Path) -> set[str]:
+    """Return the videos of a dataset that were imported with `--map flow`."""
+    calls = (c for c in read_calls(folder) if any(text.startswith("flow=") for text in c.maps))
+    return {video for call in calls for video in call.videos or ()}
+
+
 def write_record(
     folder: Path,
     card: str | None,

@@ -16,10 +16,10 @@ from pathlib import Path
 
 from vsodpipe import arrays, record_files
 from vsodpipe.datasets import card as dataset_cards
-from vsodpipe.datasets import user_maps, video_layouts
+from vsodpipe.datasets import given_flow, user_maps, video_layouts
 from vsodpipe.datasets.discovery import search
 from vsodpipe.datasets.discovery.found import FoundVideo, list_masks_with_values
-from vsodpipe.datasets.discovery.map_folders import MapFolder
+from vsodpipe.datasets.discovery.map_folders import MapFolder, has_vector_files
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
 from vsodpipe.datasets.importing import data_folder, import_record, update
 from vsodpipe.datasets.importing.annotations import annotation_masks
@@ -83,6 +83,7 @@ def _add_videos(
             f"{dataset_dir}: is already in the data root, so there is nothing to import."
         )
     maps = user_maps.parse_options(settings.maps or ())
+    _check_given_flow(maps, settings)
     work_dir = dataset_dir.parent / record_files.SOURCES_FOLDER / name
     with _remove_afterwards(work_dir / annotation_masks.FOLDER) as mask_folder:
         rules = search.ImportRules(work_dir, settings.force)
@@ -249,6 +250,15 @@ def _remove_afterwards(folder: Path) -> Iterator[Path]:
         for parent in (folder.parent, folder.parent.parent):
             with suppress(OSError):
                 parent.rmdir()
+
+
+def _check_given_flow(maps: Mapping[user_maps.MapName, Path], settings: ImportSettings) -> None:
+    """Raise UsageError if the flow among the `maps` does not go with the other options."""
+    flow = maps.get(user_maps.MapName("flow"))
+    has_vectors = flow is not None and has_vector_files(flow)
+    given_flow.check_keys([name.key for name in maps], has_vectors=has_vectors)
+    if flow is not None and settings.require_stride() > 1:
+        raise UsageError(f"--stride: {given_flow.SKIPS_FRAMES}")
 
 
 def _check_mask_options(videos: Sequence[FoundVideo], settings: ImportSettings) -> None:

@@ -15,7 +15,6 @@ from pathlib import Path
 from vsodpipe import arrays, record_files
 from vsodpipe.arrays import get_file_array
 from vsodpipe.datasets import array_files
-from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.importing import data_folder, import_record, mask_writer
 from vsodpipe.datasets.importing.frame_labels import FrameLabeller
@@ -217,14 +216,18 @@ def _check_sizes(video: str, frames: Sequence[ImportFrame]) -> None:
     """Raise DataError if frames, masks or maps have different sizes, or cannot be loaded."""
     size = images.read_image(frames[0].img).shape[:2]
     like = f"like the first frame of {video}"
-    card_file = f"{dataset_cards.PRIVATE_FOLDER}/NAME.toml"
-    remedy = f"Resize it. Your own still images need a card: {card_file} in the data root."
+    remedy = (
+        "Resize it. Still images need no import: put them into the folders RGB, GT and FLOW of a "
+        "dataset in the data root."
+    )
     for frame in frames:
         frame_size = images.image_size(frame.img)
         images.check_size(frame.img, frame_size, size, like, remedy)
         if mismatch := frame.describe_size_mismatch():
             raise DataError(f"{mismatch}. Resize one of them.")
         for kind, file in frame.maps.items():
+            if kind in arrays.VECTOR_ARRAYS:  # it may be padded or scaled; `read_back` checks it
+                continue
             actual = array_files.read_loadable_size(arrays.get_file_array(kind), file)
             images.check_size(file, actual, size, "like its frame", "Resize it.")
 

@@ -2,7 +2,7 @@
 
 `add_maps` wraps a source in a `MappedSource`, which matches the map files to the frames and passes
 everything else on. The store records the folders, so that later packs keep and update the maps. A
-map whose folder has been deleted stays as it is stored.
+map whose folder has been deleted stays as it is stored. `mapped_flow` has what is special to flow.
 """
 
 import hashlib
@@ -12,8 +12,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.arrays import Array, get_array
-from vsodpipe.datasets import array_files, user_maps
+from vsodpipe.arrays import VECTOR_ARRAYS, Array, get_array
+from vsodpipe.datasets import array_files, given_flow, user_maps
 from vsodpipe.datasets.discovery import locations, matching, patterns
 from vsodpipe.datasets.discovery.found import FileSet, list_aliases
 from vsodpipe.datasets.discovery.map_folders import MapFolder
@@ -32,6 +32,7 @@ from vsodpipe.pack.source import (
     Provenance,
     SourceSample,
 )
+from vsodpipe.pack.sources import mapped_flow
 from vsodpipe.pack.sources.dataset.file_rows import plan_file_rows
 from vsodpipe.pack.sources.mapped_video import MappedVideo, VideoMap
 from vsodpipe.pack.writer.rows import ReadContext, RowReader
@@ -64,7 +65,9 @@ def add_maps(
         attributes: The attributes of the existing store, which record its earlier maps.
         reporter: Gets notes on how the files were matched.
     """
-    stored = read_stored_maps(attributes)
+    stored = mapped_flow.drop_replaced(read_stored_maps(attributes), source.context)
+    if MapName("flow") in given or any(get_array(name).key == "flow" for name in stored):
+        source = mapped_flow.hide_own_flow(source)
     if not given and not stored:
         return source
     return MappedSource(source, given, stored, Relocator(url), reporter)
@@ -141,20 +144,26 @@ class MappedSource:
                 if path in given_paths or source_record.has_match(path)
             ]
             array, video_maps = self._match_all_videos(name, folders, listing.videos, stored)
+            pairs = list(zip(listing.videos, video_maps, strict=True))
+            if name.key in given_flow.KEYS:
+                mapped_flow.require_all_videos(
+                    name.key, [v.name for v, found in pairs if not found]
+                )
             if array is None or not any(video_maps):
                 continue
+            names = self.context.settings.flow_arrays if name.key == "flow" else (array.name,)
             hashes = {}
-            for video, video_map in zip(listing.videos, video_maps, strict=True):
+            for video, video_map in pairs:
                 if video_map is not None:
-                    maps_by_video[video.name][array.name] = video_map
+                    maps_by_video[video.name] |= dict.fromkeys(names, video_map)
                     hashes[video.name] = video_map.content_hash
-            self._new_record[array.name] = StoredMap(
+            entry = StoredMap(
                 folders=paths,
                 videos=hashes,
                 files=self._fingerprint_map(array, paths, folders),
                 aliases={video: aliases[video] for video in hashes if len(aliases[video]) > 1},
             )
-
+            self._new_record |= dict.fromkeys(names, entry)
         keys = {name.key for name in self._paths_by_map}
         videos = [MappedVideo(video, maps_by_video[video.name], keys) for video in listing.videos]
         is_stored = listing.is_stored and self._new_record == self._stored_maps
@@ -188,6 +197,8 @@ class MappedSource:
         )
         # The first folder with files decides the type of the array.
         array = next((_choose_array(folder) for folder in folders if folder.files), stored_array)
+        if array is not None and name.key in VECTOR_ARRAYS:
+            array = mapped_flow.choose_array(array, self.context.settings)
         has_deleted_folder = len(folders) < len(self._paths_by_map[name])
         keeps_stored_maps = has_deleted_folder and array == stored_array
         video_maps: list[VideoMap | None] = []
@@ -272,6 +283,8 @@ class MappedSource:
         paths = [str(paired[name]) if name in paired else None for name in video.list_names()]
         if not any(paths):
             return None
+        if key in given_flow.KEYS:
+            paths = [*map(str, mapped_flow.complete_files(key, video, paired, files))]
         present = [path is not None for path in paths]
         contents = compute_fingerprints([{str(n): path for n, path in enumerate(paths) if path}])
         content = hashlib.sha256(json.dumps([contents, present]).encode()).hexdigest()[:16]
@@ -297,7 +310,8 @@ class MappedSource:
             readers += self._source.plan_readers(video.video, start, stop, inner_arrays)
         if files:
             unused_names = [""] * (stop - start)  # only flow vectors are looked up by frame name
-            readers.append(plan_file_rows(unused_names, files, video.size, WHITE_ON_BLACK))
+            flow = tuple(name for name in files if get_array(name).key in VECTOR_ARRAYS)
+            readers.append(plan_file_rows(unused_names, files, video.size, WHITE_ON_BLACK, flow))
         return readers
 
     def check_unchanged(self, url: str) -> None:
@@ -306,7 +320,9 @@ class MappedSource:
     def describe(self, listing: Listing[MappedVideo]) -> Provenance:
         """Return the metadata of the wrapped source, plus the folders and hashes of the maps."""
         inner_listing = replace(listing, videos=[video.video for video in listing.videos])
-        provenance = self._source.describe(inner_listing)
+        provenance = mapped_flow.describe(
+            self._source.describe(inner_listing), self._new_record, self.context.settings
+        )
         details = {key: value for key, value in provenance.record.made.items() if key != RECORD_KEY}
         if self._new_record:
             details[RECORD_KEY] = {

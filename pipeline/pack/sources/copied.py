@@ -46,10 +46,11 @@ def open_listed_source(
     skip_bad: bool = False,
     unreadable: Mapping[str, BadVideo] | None = None,
     origin: str | None = None,
+    with_flow: bool = True,
 ) -> FileSource:
     """Return the source for a dataset's store or files. The arguments are those of `FileSource`."""
     source_class = CopiedSource if dataset.is_stored else FileSource
-    return source_class(dataset, settings, skip_bad, unreadable or {}, origin)
+    return source_class(dataset, settings, skip_bad, unreadable or {}, origin, with_flow)
 
 
 @dataclass(frozen=True)
@@ -71,6 +72,8 @@ class CopiedSource(FileSource):
     def _arrays(self) -> list[str]:
         """The arrays of the copy. Its flow images may be rendered from the stored vectors."""
         store = self._store
+        if not self.with_flow:
+            return [a for a in store.arrays if a != SOFT_MASKS and get_array(a).origin != "engine"]
         if self.settings.has_vectors and "flow" not in store.arrays:
             remedy = "Pack its videos or its dataset with --engine, or use --flow images."
             arguments = schema.WITH_VECTORS if store.holds("flow") else schema.WITH_FLOW

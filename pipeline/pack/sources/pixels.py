@@ -1,12 +1,21 @@
 """After packing, checking on a few videos that frames are in order and masks fit their frames.
 
 File names decide both, and can mislead. `datasets.pixels.pixel_check` does the comparison.
+Given flow is compared with its frames too, by `flows.foreign.vector_check`.
 """
 
+from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
+import numpy as np
+
+from vsodpipe.arrays import VECTOR_ARRAYS
 from vsodpipe.datasets.pixels import pixel_check, pixel_measures
+from vsodpipe.flows.files import STEPS
+from vsodpipe.flows.foreign import vector_check
+from vsodpipe.flows.records.record import is_given
+from vsodpipe.io import images
 from vsodpipe.manifest import pixels as manifest_pixels
 from vsodpipe.manifest.schema import Split
 from vsodpipe.pack.source import PackSource
@@ -14,6 +23,8 @@ from vsodpipe.pack.sources.dataset.file_source import FileSource
 from vsodpipe.pack.sources.memory.source import MemorySource
 from vsodpipe.pack.writer import manifest
 from vsodpipe.pack.writer.request import PackResult
+from vsodpipe.pack.writer.rows import resize_frame, scale_flow
+from vsodpipe.resolve import store_inputs
 from vsodpipe.resolve.stores import describe_store
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
@@ -34,6 +45,33 @@ def warn_of_pixels(source: PackSource[Any], result: PackResult, reporter: Report
         if not split.is_filtered:
             open_video = partial(_open_video, store, split)
             pixel_check.warn_of_dataset(result.path, len(split.videos), open_video, reporter)
+
+
+def warn_of_flow(result: PackResult, reporter: Reporter) -> None:
+    """Warn if a store has flow of two sources, or given vectors that do not fit its frames."""
+    if warning := store_inputs.describe_mixed_flow(result.attributes):
+        reporter.warn(warning)
+    record = result.attributes["flow_vectors"]["record"]
+    if is_given(record) and "made_from" not in record:  # else they were checked in their dataset
+        store = Store(result.path)
+        for key in (key for key in VECTOR_ARRAYS if key in store.arrays):
+            vector_check.warn_of_misfit(result.path, _sample_pairs(store, key), reporter, key)
+
+
+def _sample_pairs(store: Store, key: str) -> Iterator[vector_check.FramePair]:
+    """Yield a few frames with their vectors, at the native size, where axes can be swapped."""
+    for index in images.sample_evenly(range(len(store)), vector_check.SAMPLED_PAIRS):
+        video = int(np.searchsorted(store.offsets, index, "right")) - 1
+        frame_count = len(store.frames(video))
+        if frame_count < 2:
+            continue
+        frame = min(index - int(store.offsets[video]), frame_count - 2)
+        pair = (frame, frame + 1) if key == "flow" else (frame + 1, frame)
+        size = store.size(video)
+        first, second = (resize_frame(store.read(video, n, "img"), size) for n in pair)
+        flow = np.dstack(tuple(store.read(video, pair[0], key))) / np.float32(STEPS)
+        native_flow = scale_flow(resize_frame(flow, size), flow.shape[:2])
+        yield vector_check.FramePair(first, second, native_flow)
 
 
 def _open_video(store: Store, split: Split, number: int) -> pixel_measures.CheckedVideo:

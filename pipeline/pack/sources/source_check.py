@@ -24,6 +24,7 @@ from vsodpipe.provenance.records.scanned import ScannedVideo, decompress
 from vsodpipe.provenance.records.source_list import load_videos
 from vsodpipe.provenance.records.store_record import DecodeSettings, is_copy, parse_settings
 from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.resolve.store_inputs import has_mapped_flow
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
@@ -147,7 +148,8 @@ def _find_file_source(store: Store, root: Path, reporter: Reporter) -> FileSourc
     split = build_folder_split(dataset, root, reporter)
     if part.as_attribute():  # the store holds only a part of the dataset
         split = _select_stored_frames(split, store)
-    source = FileSource(Dataset.from_folder(split, root), settings)
+    with_flow = not has_mapped_flow(store.attributes)
+    source = FileSource(Dataset.from_folder(split, root), settings, with_flow=with_flow)
     try:
         source.list_files(split.videos[0].name)  # raises if flow vectors are missing
     except DataError as error:  # raw flow is often deleted after packing

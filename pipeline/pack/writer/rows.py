@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 from vsodpipe.arrays import SOFT_MASKS
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Engine, Flow, Image
+from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.store.reader import Store
 from vsodpipe.store.settings import PackSettings, Size
 
@@ -142,6 +143,18 @@ def resize_frame(image: NDArray[Any], size: Size, is_discrete: bool = False) -> 
     if is_discrete:
         interpolation = cv2.INTER_NEAREST_EXACT
     return cv2.resize(image, size[::-1], interpolation=interpolation)
+
+
+def make_flow_cells(flow: Flow, arrays: Collection[str], size: Size, source_crc: int = 0) -> Row:
+    """Return the `arrays`, vectors or a flow image, that a store of this `size` has of `flow`."""
+    resized = resize_frame(flow, size)
+    row = {}
+    for array in arrays:
+        if array == "flow_picture":  # before scaling, which would change directions
+            row[array] = Cell(flow_to_picture(resized), source_crc)
+        else:
+            row[array] = Cell(scale_flow(resized, flow.shape[:2]), source_crc)
+    return row
 
 
 def scale_flow(resized: Flow, native: Size) -> Flow:

@@ -170,7 +170,7 @@ def choose_engine(
 
     This is `name` with the `chosen` options, if given. Otherwise it is the engine of the training,
     whose options `chosen` replaces; a file of RAFT's weights selects its network. Raises UsageError
-    if that engine needs a file from the user.
+    if that engine needs a file from the user. After a training on given flow, it is the default.
     """
     trained = read_trained_flow(saved).get("engine")
     if name is None and (file := find_weights_file(chosen.get("weights"))) is not None:
@@ -179,7 +179,7 @@ def choose_engine(
         name = identify_engine(file)
         if trained and trained.get("engine") == name:
             name = None  # with the options of the training
-    if name is not None or not trained:
+    if name is not None or not trained or flow_record.is_given(read_trained_flow(saved)):
         return name or DEFAULT_ENGINE, dict(chosen)
     missing_files = list_missing_files(trained)
     engine_options = read_engine(trained).engine_arguments

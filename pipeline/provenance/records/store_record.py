@@ -54,15 +54,6 @@ class DecodeSettings(FrameSelection, PackSettings):
     """`both` adds backward flow. The default, forward flow only, is None and is not recorded."""
 
     @property
-    def flow_arrays(self) -> tuple[str, ...]:
-        """The names of the arrays for forward flow: vectors, colour-coded images, or both."""
-        if self.flow == "raw":  # --flow vectors
-            return ("flow",)
-        if self.flow == "picture":  # --flow images
-            return ("flow_picture",)
-        return ("flow", "flow_picture")
-
-    @property
     def computed_arrays(self) -> tuple[str, ...]:
         """The names of the arrays that `pack` computes from a video: its frames and their flow."""
         if self.engine is None:
@@ -128,8 +119,13 @@ class MemorySettings(DecodeSettings):
         """Return the flow's metadata. Flow that the user has passed gets the engine `unknown`."""
         if not self.has_given_flow:
             return super().describe_flow(format_name)
-        settings = {"engine": {"engine": "unknown"}, "direction": "forward", "gap": 1}
-        return _complete_flow_metadata(settings, format_name)
+        return describe_given_flow(format_name)
+
+
+def describe_given_flow(format_name: str) -> dict[str, Any]:
+    """Return the metadata of the flow that `pack --map` or `write_store` has been given."""
+    settings = {"engine": {"engine": "unknown"}, "direction": "forward", "gap": 1}
+    return _complete_flow_metadata(settings, format_name)
 
 
 def _complete_flow_metadata(settings: Mapping[str, Any], format_name: str) -> dict[str, Any]:

@@ -67,7 +67,7 @@ def find_changed_folders(store: Store) -> list[str]:
         has_files = any(folder.files for folder in folders)  # an emptied folder counts as deleted
         if has_files and fingerprint_folders(folders) != packed_fingerprint:
             changed_folders += paths
-    return changed_folders
+    return list(dict.fromkeys(changed_folders))  # flow fills two arrays
 
 
 def fingerprint_folders(folders: Sequence[MapFolder]) -> str:

@@ -32,6 +32,7 @@ from vsodpipe.resolve.choice import (
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.differences import INEXACT, OUTDATED, Kind, StoreRequirements
 from vsodpipe.resolve.names import NameOrPath
+from vsodpipe.resolve.store_inputs import describe_mixed_flow
 from vsodpipe.store import view
 from vsodpipe.store.reader import Store
 from vsodpipe.stream import arguments
@@ -110,6 +111,9 @@ def open_with_keys(
         for reader in readers:
             reader.check_current(with_flow=False)
         readers = [choose_vectors(reader) for reader in readers]
+        for store in (reader.store for reader in readers if isinstance(reader, StoreReader)):
+            if warning := describe_mixed_flow(store.attributes):
+                _warn_once(warning)
     chosen_keys = arguments.choose_keys(readers, keys, flow, with_backward, zero_flow=zero_flow)
     for reader in readers:
         reader.check_current(with_flow="flow" in chosen_keys)

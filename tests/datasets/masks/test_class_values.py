@@ -148,7 +148,7 @@ def test_eval_and_stats_take_classes():
     add_video("unused", "maps/a", np.uint8(LABELS == 26) * 255)
     for value, share, error in (("0", 0.2, 0.3), ("24", 0.06, 0.16)):
         scores = commands.eval("maps", manifest="city_train", class_=[value], protocol="pysod")
-        assert scores["methods"]["maps"]["datasets"]["city_train"]["total"]["MAE"] == pytest.approx(
+        assert scores["methods"]["maps"]["datasets"]["city_train"]["total"]["mae"] == pytest.approx(
             error
         )
         commands.stats("city_train", class_=[value], csv="frames.csv")

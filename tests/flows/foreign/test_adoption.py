@@ -7,7 +7,7 @@ import cv2
 import numpy as np
 import pytest
 
-from vsodpipe.datasets import catalogue
+from vsodpipe.datasets import catalogue, given_flow
 from vsodpipe.errors import DataError, shell
 from vsodpipe.flows import Flow
 from vsodpipe.flows.colour import flow_to_picture
@@ -64,7 +64,7 @@ def test_vectors_become_images(tmp_path: Path, name: str, count: int) -> None:
         FORMS[name](folder / name.format(t), motion(t))
     made = split_at(tmp_path)
     assert made.flow is not None and made.flow["engine"] == {"engine": "unknown"}
-    assert made.flow["made_from"] in (*vector_files.VECTOR_FORMATS.values(), vector_files.KITTI)
+    assert made.flow["made_from"] in (*given_flow.VECTOR_FORMATS.values(), given_flow.KITTI)
     assert made.flow.get("tail") == (None if count == 4 else "repeat")
     for t, frame in enumerate(made.videos[0].frames):
         assert frame.flow == f"S_train/v/FLOW_COLOUR/{min(t, count - 1):05d}.jpg"

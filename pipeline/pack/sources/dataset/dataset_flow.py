@@ -11,11 +11,13 @@ from enum import StrEnum
 from functools import cached_property
 from typing import Any
 
+from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.catalogue import Dataset
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.compute.compute_video import find_video_cuts
 from vsodpipe.flows.flow_options import FLOW_FORMATS, FlowOptions
+from vsodpipe.flows.foreign import adoption, given_vectors
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import read_cuts
 from vsodpipe.resolve.store_inputs import VECTOR_FORMATS
@@ -86,6 +88,17 @@ class DatasetFlow:
         return self._first_record is not None or any(
             video.has_flow_images for video in self._videos
         )
+
+    @cached_property
+    def further_given_keys(self) -> set[str]:
+        """Which of `flow_backward` and `occlusion` another program gives with its vectors."""
+        first = self._videos[:1]
+        files = [
+            file for found in adoption.collect_files_by_video(first).values() for file in found
+        ]
+        if not files or not given_flow.detect_format(files[0]):
+            return set()
+        return {key for key in given_flow.KEYS[1:] if given_vectors.find_further_files(first, key)}
 
     @property
     def is_partial(self) -> bool:

@@ -7,16 +7,18 @@ a dict from array name to pixels; see `pack.writer.rows`.
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial, reduce
+from pathlib import Path
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import SOFT_MASKS, get_array
-from vsodpipe.datasets import array_files
+from vsodpipe.datasets import array_files, given_flow
 from vsodpipe.datasets.masks import mask_decoding, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.flows import Image
+from vsodpipe.flows.foreign import foreign_size
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.manifest.schema import REWRITE
@@ -26,11 +28,12 @@ from vsodpipe.pack.writer.rows import (
     ReadContext,
     Row,
     RowReader,
+    make_flow_cells,
     resize_frame,
-    scale_flow,
 )
 from vsodpipe.provenance.records.scanned import compress, decompress
 from vsodpipe.provenance.source_checksums import FrameFile, VectorFiles, compute_source_crc
+from vsodpipe.resolve.store_inputs import read_given_flow
 from vsodpipe.store import shards
 from vsodpipe.store.settings import Size
 
@@ -45,6 +48,8 @@ class FileRows(RowReader):
     """The size that all files must have, before resizing."""
     encoding: MaskEncoding
     """How masks are read."""
+    given_arrays: tuple[str, ...] = ()
+    """The arrays whose files are flow of another program, in any format and size."""
 
     def read_rows(
         self, context: ReadContext, size: Size, decoded: Iterator[Image]
@@ -68,16 +73,20 @@ class FileRows(RowReader):
         `files` maps each array to its file; or, for an array that is derived from masks, to a dict
         from mask file to object ID.
         """
-        row = {}
+        row: Row = {}
         joined_objects = None
         for array, file in files.items():
-            if array == "flow":
+            if array in self.given_arrays:
+                if array not in row:  # one file may give both the vectors and their image
+                    arrays = [other for other in self.given_arrays if files.get(other) == file]
+                    row |= self._read_given_flow(file, arrays, size)
+            elif array == "flow":
                 flow, crc = vectors.read_flow(file, name)
                 remedy = "Run vsodpipe flow with --force."
                 images.check_size(
                     file, flow.shape[:2], self.native_size, "flow like its frame", remedy
                 )
-                row[array] = Cell(scale_flow(resize_frame(flow, size), self.native_size), crc)
+                row |= make_flow_cells(flow, [array], size, crc)
             elif array == "gt":
                 row |= self._read_mask(file, size)
             elif isinstance(file, str):
@@ -88,6 +97,14 @@ class FileRows(RowReader):
                 values = resize_frame(getattr(joined_objects, array), size, is_discrete=True)
                 row[array] = Cell(values, compute_source_crc(array, list(file), name, vectors))
         return row
+
+    def _read_given_flow(self, file: str, arrays: Sequence[str], size: Size) -> Row:
+        data = read_bytes(file)
+        crc = shards.crc32c(data)
+        if arrays != ["flow_picture"] or given_flow.detect_format(Path(file)):
+            return make_flow_cells(read_given_flow(file, self.native_size), arrays, size, crc)
+        image = foreign_size.fit_flow(Path(file), images.decode_image(file, data), self.native_size)
+        return {"flow_picture": Cell(resize_frame(image, size), crc)}
 
     def _read_mask(self, files: str | Sequence[str], size: Size) -> Row:
         """Return the binary mask `gt` of a frame, and also its grey levels if it has any.
@@ -137,9 +154,10 @@ def plan_file_rows(
     files: Mapping[str, Sequence[FrameFile]],
     native: Size,
     encoding: MaskEncoding,
+    given_arrays: tuple[str, ...] = (),
 ) -> FileRows:
     """Return a reader for consecutive frames, by whose `names` flow vectors are looked up."""
-    return FileRows(compress([names, files]), native, encoding)
+    return FileRows(compress([names, files]), native, encoding, given_arrays)
 
 
 def is_copyable_jpeg(data: bytes, size: Size) -> bool:

@@ -14,10 +14,9 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from vsodpipe.arrays import SOFT_MASKS, Array, get_array, get_file_array, sort_names
-from vsodpipe.datasets import array_files
+from vsodpipe.arrays import SOFT_MASKS, VECTOR_ARRAYS, Array, get_array, get_file_array, sort_names
+from vsodpipe.datasets import array_files, given_flow
 from vsodpipe.errors import DataError
-from vsodpipe.flows.flow_options import FLOW_FORMATS
 from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.io.derived import Record
@@ -36,7 +35,6 @@ from vsodpipe.resolve.store_inputs import (
     MASK_READING,
     VectorFolders,
     get_input_kind,
-    index_folder_files,
 )
 from vsodpipe.runtime.background import check_cancelled
 from vsodpipe.runtime.cluster import split_tasks
@@ -79,8 +77,9 @@ class FileVideo:
         for array in hashes:
             if get_array(array).origin == "objects":  # such an array follows from the masks
                 hashes[array] += f" {hashes.get('gt')}"
-        if "flow" in hashes:  # its fingerprint covers a folder, in which frames are found by name
-            hashes["flow"] += _hash_json(self.names)
+        for array in hashes.keys() & given_flow.KEYS:
+            # its fingerprint covers a folder, in which frames are found by name
+            hashes[array] += _hash_json(self.names)
         return hashes
 
     def list_names(self) -> Sequence[str]:
@@ -105,6 +104,8 @@ class FileSource:
     """The videos that `--skip-bad` has already taken out of `listed`, by name."""
     origin: str | None = None
     """The list, manifest or store that `listed` is read from; see `origin_changes`."""
+    with_flow: bool = True
+    """False if `--map flow` takes the place of the dataset's flow."""
     is_cheap: bool = field(default=True, init=False)
 
     @property
@@ -146,7 +147,11 @@ class FileSource:
     @cached_property
     def _vectors(self) -> VectorFolders | None:
         """The folders with each video's flow vectors; None if the store gets only flow images."""
-        return None if self.settings.flow == "picture" else self.listed.vector_folders
+        return self.listed.vector_folders if self.with_flow and self.settings.has_vectors else None
+
+    @property
+    def _given_arrays(self) -> tuple[str, ...]:
+        return VECTOR_ARRAYS if self._vectors and self._vectors.given else ()
 
     @property
     def _vector_record(self) -> dict[str, Any] | None:
@@ -155,9 +160,8 @@ class FileSource:
     @cached_property
     def _kinds(self) -> list[str]:
         """The kinds of the manifest's files that are stored."""
-        return [
-            k for k in self.listed.split.list_kinds() if k != "flow" or self.settings.flow != "raw"
-        ]
+        has_images = self.with_flow and self.settings.flow != "raw"
+        return [kind for kind in self.listed.split.list_kinds() if kind != "flow" or has_images]
 
     @cached_property
     def _file_arrays(self) -> dict[str, Array]:
@@ -191,10 +195,8 @@ class FileSource:
             for array in self._file_arrays.values()
         }
         if vectors := self._vectors:
-            suffix = FLOW_FORMATS[vectors.format_name].extension
-            folder = vectors.folders[name]
-            # A format without a suffix is read through the folder of the whole video.
-            files["flow"] = [f"{folder}/{f.name}{suffix}" if suffix else folder for f in frames]
+            for array, paths in vectors.locate_files(name, [f.name for f in frames]).items():
+                files[array] = [*paths]
             if vectors.record.get("tail") == "none" and frames[-1] is video.frames[-1]:
                 files["flow"][-1] = None  # with `--tail none`, the last frame has no flow
         return {array: urls for array, urls in files.items() if any(urls)}
@@ -202,11 +204,15 @@ class FileSource:
     def _fingerprint_files(self) -> dict[str, dict[str, str]]:
         """Return video -> the fingerprints of its files as they are now."""
         inputs = self.listed.fingerprint_videos(self._kinds)
-        if self._vectors:
-            folders = self._vectors.folders
-            fingerprints = compute_fingerprints(map(index_folder_files, folders.values()))
-            for name, fingerprint in zip(folders, fingerprints, strict=True):
-                inputs[name][get_input_kind("flow")] = fingerprint
+        if vectors := self._vectors:
+            files = {
+                (name, get_input_kind(array)): paths
+                for name in vectors.folders
+                for array, paths in vectors.index_files(name).items()
+            }
+            fingerprints = compute_fingerprints(files.values())
+            for (name, kind), fingerprint in zip(files, fingerprints, strict=True):
+                inputs[name][kind] = fingerprint
         return inputs
 
     def load_stored(self, url: str) -> list[FileVideo]:
@@ -293,7 +299,11 @@ class FileSource:
         requested_files = {array: urls for array, urls in files.items() if array in arrays}
         return [
             plan_file_rows(
-                video.names[start:stop], requested_files, video.size, self.listed.mask_encoding
+                video.names[start:stop],
+                requested_files,
+                video.size,
+                self.listed.mask_encoding,
+                self._given_arrays,
             )
         ]
 
@@ -343,7 +353,9 @@ class FileSource:
         first = self.listed.videos[0]
         names = [frame.name for frame in first.frames[:frames]]
         files = self.list_files(first.name, 0, frames)
-        reader = plan_file_rows(names, files, first.size, self.listed.mask_encoding)
+        reader = plan_file_rows(
+            names, files, first.size, self.listed.mask_encoding, self._given_arrays
+        )
         arrays = sort_names(present)
         return SourceSample(len(self.listed.videos), counts, arrays, first.size, [reader])
 

@@ -20,6 +20,7 @@ from numpy.typing import NDArray
 
 from vsodpipe import arrays
 from vsodpipe.arrays import Array
+from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.masks.objects import MAX_ID
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import summarise_error
@@ -29,7 +30,7 @@ from vsodpipe.store.settings import Size
 Videos = Mapping[str, Mapping[str, Any]]
 """The argument of `write_store`: video -> key -> frames."""
 
-BUILT_IN_KEYS = ("img", "gt", "flow", *arrays.MAP_KINDS)
+BUILT_IN_KEYS = ("img", "gt", *given_flow.KEYS, *arrays.MAP_KINDS)
 _EXPECTED = {
     "image": "uint8 RGB",
     "mask": "bool, or 0 and 1,",
@@ -107,7 +108,7 @@ class Column:
         it.
         """
         value = self._look_up()
-        may_be_sparse = self.key not in ("img", "flow")
+        may_be_sparse = self.key not in ("img", *given_flow.KEYS)
         if is_mapping(value) and may_be_sparse and length is not None:
             numbers = sorted(self._index_sparse_frames(value))
             for number in numbers:
@@ -117,7 +118,9 @@ class Column:
         count = self._count_frames(value)
         if length is not None and count != length:
             remedy = "For some of the frames, pass a dict from frame number to array."
-            if not may_be_sparse:
+            if self.key in given_flow.KEYS[1:]:
+                remedy = "The first and the last frame need it too, if only as zeros."
+            elif not may_be_sparse:
                 remedy = "The last frame needs flow too, such as its flow to the previous frame."
             raise DataError(
                 f"{self.describe()}: expected {length} frames like img, got {count}. {remedy}"

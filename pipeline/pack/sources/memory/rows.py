@@ -15,7 +15,6 @@ from numpy.typing import NDArray
 from vsodpipe.arrays import get_array
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Image
-from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.pack.sources.decoded.decode import ComputedRows, plan_shots
 from vsodpipe.pack.sources.memory.columns import Column
 from vsodpipe.pack.sources.memory.scan import ABSENT, MemoryVideo
@@ -26,9 +25,9 @@ from vsodpipe.pack.writer.rows import (
     Row,
     RowReader,
     StoredRows,
+    make_flow_cells,
     open_unchanged_store,
     resize_frame,
-    scale_flow,
 )
 from vsodpipe.store import shards
 from vsodpipe.store.reader import Store
@@ -100,14 +99,12 @@ class ColumnRows(RowReader):
 
     def _make_row(self, values: NDArray[Any], size: Size) -> Row:
         """Resize one frame of the column, and derive each requested array from it."""
+        if self.part.column.array.is_vectors:
+            return make_flow_cells(values, self.arrays, size)
         resized = resize_frame(values, size, get_array(self.arrays[0]).role.is_discrete)
         row = {}
         for array in self.arrays:
-            if array == "flow":
-                row[array] = Cell(scale_flow(resized, self.part.size))
-            elif array == "flow_picture":  # before scaling, which would change directions
-                row[array] = Cell(flow_to_picture(resized))
-            elif array == "gt" and self.part.column.key == "object_ids":
+            if array == "gt" and self.part.column.key == "object_ids":
                 row[array] = Cell((resized > 0).view(np.uint8))
             elif array == "object_ids" and self.part.column.key == "gt":
                 row[array] = Cell(resized.astype(_ID_DTYPE))

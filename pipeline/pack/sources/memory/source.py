@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from vsodpipe.arrays import get_array, sort_names
+from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.left_out import report_losses
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.flows import Engine
@@ -103,6 +104,7 @@ class MemorySource:
                 counter.advance()
         videos = scan.complete_object_ids(list(by_name.values()))
         _check_roles(videos)
+        _check_flow_keys(videos)
         has_same_skipped = [bad.as_record() for bad in skipped] == context.attributes.get("skipped")
         is_stored = videos == stored and has_same_skipped
         return Listing(videos, skipped, is_stored, unlisted_count if names else 0)
@@ -122,6 +124,9 @@ class MemorySource:
         columns = scan.collect_columns(self.videos, name, self._blocks)
         if "flow" in columns and self.settings.engine is not None:
             raise make_two_flows_error(name)
+        given_flow.check_keys(columns, has_vectors="flow" in columns)
+        if "flow_backward" in columns and not self.settings.has_vectors:
+            raise UsageError("flow_backward: is stored as vectors. Pass flow='both'.")
         if ("flow" in columns) != self.settings.has_given_flow:
             difference = "has flow" if "flow" in columns else "has no flow"
             raise UsageError(
@@ -268,10 +273,21 @@ def _check_kept_arrays(stored: MemoryVideo, columns: Mapping[str, Column]) -> No
     if not stored.has_given_ids:  # any stored IDs are derived again from the masks
         given_keys.add("object_ids")
     for array in map(get_array, stored.hashes):
-        if array.origin != "engine" and array.key not in given_keys:
+        is_computed = array.origin == "engine" and "flow" not in columns
+        if not is_computed and array.key not in given_keys:
             raise DataError(
                 f"video {stored.name}: would lose its stored {array.key}. Pass that key too, or "
                 "write all videos again with force=True."
+            )
+
+
+def _check_flow_keys(videos: Sequence[MemoryVideo]) -> None:
+    """Raise UsageError if only some videos have backward flow or occlusion."""
+    for key in given_flow.KEYS[1:]:
+        without = [video.name for video in videos if key not in video.hashes]
+        if 0 < len(without) < len(videos):
+            raise UsageError(
+                f"video {without[0]}: has no {key}. Pass it for all videos or for none."
             )
 
 
