@@ -8,7 +8,9 @@ order. Ratios are per flow field, relative to `plain`; above 1 is faster. A clip
 N - 1 flow fields per direction. One thread is measured by its CPU time; several by the clock, which
 needs a quiet machine.
 
---openvino adds torchvision's network in OpenVINO, in float32. It needs `pip install onnx openvino`.
+--openvino adds torchvision's network in OpenVINO, which chooses its precision: bf16 on a CPU with
+instructions for it. It needs `pip install onnx openvino`. On such a CPU, the engine also runs in
+bf16. Flow in less than float32 has to be within 5 % of the mean motion.
 """
 
 import argparse
@@ -29,6 +31,7 @@ from torchvision.models import optical_flow
 
 from timing import measure_variants
 from vsodpipe import flows
+from vsodpipe.runtime.devices import has_cpu_bf16
 
 Flows = np.ndarray
 """Flow fields, float32 (N, H, W, 2) in pixels."""
@@ -96,15 +99,14 @@ class LastFlow(torch.nn.Module):
         return self.network(source, target, num_flow_updates=self.updates)[-1]
 
 
-def compile_openvino(network: LastFlow, clip: list[np.ndarray]) -> Callable[[], Flows]:
-    """Return a function that computes the forward flow of `clip` with OpenVINO."""
+def compile_openvino(network: LastFlow, clip: list[np.ndarray]) -> tuple[str, Callable[[], Flows]]:
+    """Return OpenVINO's precision, and a function that computes the forward flow of `clip`."""
     sys.modules["openvino_telemetry"] = None  # type: ignore[assignment]  # sends no usage data
     import openvino
 
     images = [torch.from_numpy(f).permute(2, 0, 1)[None].contiguous() / 255 * 2 - 1 for f in clip]
     settings = {
         "INFERENCE_NUM_THREADS": torch.get_num_threads(),
-        "INFERENCE_PRECISION_HINT": "f32",
         "ENABLE_CPU_PINNING": False,  # a pinned thread cannot leave a core that others use
     }
     with tempfile.TemporaryDirectory() as folder, torch.no_grad():
@@ -112,7 +114,8 @@ def compile_openvino(network: LastFlow, clip: list[np.ndarray]) -> Callable[[], 
         torch.onnx.export(network.eval(), tuple(images[:2]), file, opset_version=17, dynamo=False)
         model = openvino.Core().compile_model(file, "CPU", settings)
     pairs = list(pairwise(image.numpy() for image in images))
-    return lambda: np.concatenate([model(pair)[0] for pair in pairs]).transpose(0, 2, 3, 1)
+    precision = model.get_property("INFERENCE_PRECISION_HINT").get_type_name()
+    return precision, lambda: np.stack([model(pair)[0][0].transpose(1, 2, 0) for pair in pairs])
 
 
 def is_same_flow(found: Flows, expected: Flows, out: TextIO = sys.stdout) -> bool:
@@ -121,6 +124,14 @@ def is_same_flow(found: Flows, expected: Flows, out: TextIO = sys.stdout) -> boo
     difference = np.abs(found - expected).max()
     print(f"largest flow {largest:.3g} px, largest difference {difference:.2g} px", file=out)
     return bool(difference <= 1e-3 + 1e-5 * largest)
+
+
+def is_close_flow(found: Flows, expected: Flows) -> bool:
+    """Print the mean end-point error; return whether 16 bits can explain it."""
+    motion = np.linalg.norm(expected, axis=-1).mean()
+    error = np.linalg.norm(found - expected, axis=-1).mean()
+    print(f"mean flow {motion:.3g} px, mean difference {error:.2g} px")
+    return bool(error <= 0.05 * motion)
 
 
 def main() -> None:
@@ -137,16 +148,13 @@ def main() -> None:
     )
     network = build_untrained_raft(chosen.engine)
     clip = make_frames(chosen.frames, height, width)
-    engine = flows.create(
-        chosen.engine,
-        weights=network.state_dict(),
-        updates=chosen.updates,
-        batch=chosen.batch,
-    )
+    options = {"weights": network.state_dict(), "updates": chosen.updates, "batch": chosen.batch}
+    engine = flows.create(chosen.engine, **options)
+    comparisons: dict[str, Callable[[Flows, Flows], bool]] = {"engine": is_same_flow}
 
     def check(results: dict[str, Any]) -> None:
-        for name in ("engine", "OpenVINO"):
-            if name in results and not is_same_flow(np.stack(results[name]), results["plain"]):
+        for name, agrees in comparisons.items():
+            if not agrees(np.stack(results[name]), results["plain"]):
                 sys.exit(f"{name}: the flow is not torchvision's, so there is nothing to compare")
 
     variants: dict[str, Callable[[], Any]] = {
@@ -154,14 +162,24 @@ def main() -> None:
         "engine": lambda: list(engine.clip(clip)),
         "engine, forward and backward": lambda: list(engine.clip(clip, "both")),
     }
+    if has_cpu_bf16():
+        bf16_engine = flows.create(chosen.engine, **options, precision="bf16")
+        variants["engine, bf16"] = lambda: list(bf16_engine.clip(clip))
+        comparisons["engine, bf16"] = is_close_flow
     if chosen.openvino:
-        variants["OpenVINO"] = compile_openvino(LastFlow(network, chosen.updates), clip)
+        precision, run_openvino = compile_openvino(LastFlow(network, chosen.updates), clip)
+        peer = f"OpenVINO, {precision}"
+        variants[peer] = run_openvino
+        comparisons[peer] = is_same_flow if precision == "f32" else is_close_flow
     clock = time.process_time if chosen.threads == 1 else time.perf_counter
     medians = measure_variants(variants, chosen.rounds, check, clock)
     for name, seconds in medians.items():
         count = (chosen.frames - 1) * (2 if name.endswith("backward") else 1)
         ratio = medians["plain"] / (chosen.frames - 1) / (seconds / count)
-        print(f"{name:30}{seconds / count:8.3f} s per flow   x {ratio:.2f}")
+        line = f"{name:30}{seconds / count:8.3f} s per flow   x {ratio:.2f}"
+        if chosen.openvino:
+            line += f"   x {ratio * medians[peer] / medians['plain']:.2f} of OpenVINO"
+        print(line)
 
 
 if __name__ == "__main__":

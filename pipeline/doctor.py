@@ -54,7 +54,7 @@ class DoctorCheck:
 
 def check_environment() -> list[DoctorCheck]:
     """Return all findings, ordered by group."""
-    return [*_check_versions(), _check_cpu(), _check_cuda(), *_check_extras()]
+    return [*_check_versions(), _check_cpu(), _check_bf16(), _check_cuda(), *_check_extras()]
 
 
 def tabulate_findings(findings: list[DoctorCheck]) -> Table:
@@ -101,6 +101,17 @@ def _check_cpu() -> DoctorCheck:
         memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
         description += f", {memory_bytes / 2**30:.0f} GiB memory"
     return DoctorCheck("devices", "CPU", description)
+
+
+def _check_bf16() -> DoctorCheck:
+    try:
+        with redirect_stderr(StringIO()):
+            from vsodpipe.runtime.devices import has_cpu_bf16
+    except Exception:  # the check of CUDA names the cause
+        return DoctorCheck("devices", "CPU bf16", "unknown without torch", fine=False)
+    if has_cpu_bf16():
+        return DoctorCheck("devices", "CPU bf16", "in hardware: usually faster than fp32")
+    return DoctorCheck("devices", "CPU bf16", "emulated: may be much slower than fp32")
 
 
 def _check_cuda() -> DoctorCheck:

@@ -51,8 +51,8 @@ def create_engine(
         raise UsageError(f"{name} runs on the CPU only. Leave out --device {device}.")
     if dry_run and "untrained" in supported_options:
         local_settings["untrained"] = True  # do not download weights
-    is_tf32_remote = has_remote_workers and settings.get("precision") == "tf32"
-    if is_tf32_remote:  # the local stand-in runs on the CPU, which has no tf32
+    is_precision_remote = has_remote_workers and settings.get("precision") in ("tf32", "bf16")
+    if is_precision_remote:  # the local stand-in runs on the CPU, which may lack it
         local_settings["precision"] = "fp32"
     engine = flows.create(name, **local_settings)
     engine.say = say
@@ -63,7 +63,7 @@ def create_engine(
     if (file := find_weights_file(settings.get("weights"))) is not None:
         worker_settings["weights"] = str(file)
     if "precision" in supported_options and "precision" in engine.fingerprint:
-        if is_tf32_remote:
+        if is_precision_remote:
             engine.fingerprint["precision"] = settings["precision"]
         worker_settings["precision"] = engine.fingerprint["precision"]  # the same on every worker
     threads, workers_per_machine = clusters.divide_cores(cluster)

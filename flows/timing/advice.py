@@ -11,9 +11,11 @@ give the *same flow* (precision, tolerance), which the end-point error (EPE) ver
 import math
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, cast
+
+import numpy as np
 
 from vsodpipe import flows
 from vsodpipe.errors import VsodpipeError
@@ -22,6 +24,7 @@ from vsodpipe.flows.engines.resized import Resized, fit_size, unwrap_engine
 from vsodpipe.flows.timing import trials
 from vsodpipe.flows.timing.advice_text import (
     LONG_SECONDS,
+    MAX_MEAN_ERROR,
     Advice,
     SizeProposal,
     Trial,
@@ -154,6 +157,8 @@ class _TrialRunner:
     """The estimated duration of the job with its current settings."""
     deadline: float
     """In the seconds of `time.perf_counter`."""
+    is_unstable_by_pair: dict[int, bool] = field(default_factory=dict)
+    """By the index in `baseline.flows`, for the pairs that have been examined."""
 
     def run(self) -> list[Trial]:
         """Return the trials for which there was time."""
@@ -256,8 +261,33 @@ class _TrialRunner:
         trial = replace(trial, seconds=self.seconds / factor, factor=factor)
         if reference is None or not _get_raft(self.engine).is_trained:
             return trial
-        mean_error, largest_error = measurement.compare(reference)
-        return replace(trial, mean_error=mean_error, largest_error=largest_error)
+        means, peaks = measurement.compare(reference)
+        is_unstable = self._find_unstable_pairs(means)
+        return replace(
+            trial,
+            mean_error=float(means[~is_unstable].mean()),
+            largest_error=float(peaks[~is_unstable].max()),
+            unstable_errors=means[is_unstable].tolist(),
+        )
+
+    def _find_unstable_pairs(self, errors: np.ndarray) -> np.ndarray:
+        """Return a mask of the pairs whose large error says nothing about a setting.
+
+        At least one pair has to agree with the reference, or else all of them count.
+        """
+        is_unstable = np.zeros(len(errors), bool)
+        if not errors.min() <= MAX_MEAN_ERROR < errors.mean():
+            return is_unstable
+        gap = self.work.gap
+        pairs = [pair for clip in self.clips for pair in zip(clip, clip[gap:], strict=False)]
+        for index in map(int, np.flatnonzero(errors > trials.MAX_NOISE_EFFECT)):
+            if index not in self.is_unstable_by_pair and self._has_time(cost=2 / len(pairs)):
+                engine = self._create_variant()  # not compiled, which one pair would repeat
+                self.is_unstable_by_pair[index] = trials.is_unstable(
+                    engine, pairs[index], self.baseline.flows[index], self.work.direction
+                )
+            is_unstable[index] = self.is_unstable_by_pair.get(index, False)
+        return is_unstable
 
 
 def _get_raft(engine: Engine) -> "Raft":

@@ -7,6 +7,7 @@ error verifies, or gives other flow (another engine, smaller frames). The fields
 
 from dataclasses import dataclass, field
 
+from vsodpipe.errors import counted
 from vsodpipe.runtime.progress import format_duration
 
 LONG_SECONDS = 600
@@ -35,6 +36,8 @@ class Trial:
     """EPE in pixels against the flow of the job; None if that was not compared."""
     largest_error: float | None = None
     failure: str = ""
+    unstable_errors: list[float] = field(default_factory=list)
+    """The EPE of each pair whose flow also changes with noise; the other errors leave these out."""
 
     @property
     def is_accurate(self) -> bool:
@@ -53,9 +56,16 @@ class Trial:
 
     def format_errors(self) -> str:
         """Return how its flow differs."""
-        return (
+        text = (
             f"the flow differs by {self.mean_error:.3f} px on average and "
             f"{self.largest_error:.2f} px at most"
+        )
+        if not self.unstable_errors:
+            return text
+        return (
+            f"{text}, apart from {counted(len(self.unstable_errors), 'unstable pair')} (up to "
+            f"{max(self.unstable_errors):.1f} px on average), whose flow also changes with noise "
+            "of one grey level"
         )
 
 

@@ -20,6 +20,11 @@ from vsodpipe.runtime.cores import choose_threads
 MAX_CLIPS = 3
 """Maximum number of clips on which an engine is timed. Each clip fills one batch."""
 
+MAX_NOISE_EFFECT = 0.3
+"""Mean EPE in pixels above which a pair is unstable, when its frames get noise of one grey level.
+With RAFT-small, five pairs of DAVIS changed by at most 0.08, and one of motocross-jump by 12 to 46.
+"""
+
 Size = tuple[int, int]
 """(height, width) in pixels."""
 
@@ -85,15 +90,15 @@ class Measurement:
     timed_pairs: int
     """The number of pairs over which `pair_seconds` is averaged."""
 
-    def compare(self, reference: "Measurement") -> tuple[float, float]:
-        """Return the mean and the largest end-point error against `reference`, in pixels."""
+    def compare(self, reference: "Measurement") -> tuple[np.ndarray, np.ndarray]:
+        """Return each pair's mean and largest end-point error against `reference`, in pixels."""
         means = []
         peaks = []
         for flow, reference_flow in zip(self.flows, reference.flows, strict=True):
             error = np.linalg.norm(flow - reference_flow, axis=2)
             means.append(error.mean())
             peaks.append(error.max())
-        return float(np.mean(means)), float(np.max(peaks))
+        return np.array(means), np.array(peaks)
 
 
 def measure_engine(engine: Engine, clips: Sequence[list[Image]], work: Workload) -> Measurement:
@@ -108,3 +113,12 @@ def measure_engine(engine: Engine, clips: Sequence[list[Image]], work: Workload)
     warm_up_count = 1 if len(clips) > 1 else 0
     timed_pairs = sum(len(clip) - work.gap for clip in clips[warm_up_count:])
     return Measurement(flows, sum(seconds[warm_up_count:]) / timed_pairs, timed_pairs)
+
+
+def is_unstable(engine: Engine, pair: Sequence[Image], flow: Flow, direction: str) -> bool:
+    """Return whether invisible noise changes the `flow` that `engine` has computed for `pair`."""
+    generator = np.random.default_rng(0)
+    noisy = [frame + generator.integers(-1, 2, frame.shape, np.int16) for frame in pair]
+    frames = [frame.clip(0, 255).astype(np.uint8) for frame in noisy]
+    ((noisy_flow, _reverse),) = run_engine(engine, frames, direction, gap=1)
+    return bool(np.linalg.norm(noisy_flow - flow, axis=2).mean() > MAX_NOISE_EFFECT)

@@ -1,6 +1,7 @@
 """Torch devices (`auto`, `cpu`, `cuda:1`, `mps`), their precision, and torch's threads."""
 
 import logging
+import platform
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -152,6 +153,28 @@ def has_tf32(device: torch.device) -> bool:
     if device.type != "cuda" or torch.version.hip is not None:
         return False
     return torch.cuda.get_device_capability(device) >= (8, 0)
+
+
+def has_cpu_bf16() -> bool:
+    """Return whether the CPU has instructions for bf16: AMX, AVX-512 BF16, or those of Arm."""
+    if hasattr(torch.cpu, "get_capabilities"):
+        capabilities = torch.cpu.get_capabilities()
+        return any(capabilities.get(name) for name in ("amx_bf16", "avx512_bf16", "bf16"))
+    # Earlier releases of torch have only internal functions for this.
+    if platform.machine().lower() in ("aarch64", "arm64"):
+        is_supported = getattr(torch.ops.mkldnn, "_is_mkldnn_bf16_supported", None)
+        return is_supported is not None and bool(is_supported())
+    return torch.cpu._is_avx512_bf16_supported()  # a CPU with AMX has these too
+
+
+@cache
+def warn_of_emulated_bf16(device: str) -> None:
+    """Warn once if `device` is a CPU without instructions for bf16."""
+    if torch.device(device).type == "cpu" and not has_cpu_bf16():
+        log.warning(
+            "this CPU has no bf16 instructions, so precision bf16 is emulated, and may be much "
+            "slower than fp32."
+        )
 
 
 @contextmanager

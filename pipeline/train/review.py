@@ -58,6 +58,7 @@ def review_new_run(job: Job, data: Sequence[StageData], reporter: Reporter) -> N
     report_missing_datasets(job, data, reporter)
     warn_of_dropped_init(job, reporter.warn)
     _propose_tf32(job, reporter)
+    _review_cpu_bf16(job, reporter)
 
 
 def report_finished_run(
@@ -114,6 +115,22 @@ def _propose_tf32(job: Job, reporter: Reporter) -> None:
         reporter.say(
             "note: precision fp32 turns off the TF32 convolutions of this GPU, which PyTorch uses "
             "by default. They are usually faster: --set precision=tf32"
+        )
+
+
+def _review_cpu_bf16(job: Job, reporter: Reporter) -> None:
+    """Suggest bf16 for a full network on a CPU that has it, and warn where it is emulated."""
+    if any(stage.precision == "bf16" for stage in job.stages):
+        if job.ranks.is_main:
+            devices.warn_of_emulated_bf16(job.device)
+        return
+    # The small variants gain almost nothing, and the gain of other networks is unknown.
+    full_stages = models.load(job.model).CHAIN if choose.name_cpu_stages(job.model) else ()
+    is_full = any(stage.name in full_stages for stage in job.stages)
+    if is_full and job.device == "cpu" and devices.has_cpu_bf16():
+        reporter.say(
+            f"note: this CPU has bf16 instructions, with which the full {job.model} usually trains "
+            "faster: --set precision=bf16"
         )
 
 

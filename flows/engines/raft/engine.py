@@ -27,7 +27,13 @@ from vsodpipe.flows.engines.raft.memory import OutOfMemoryError
 from vsodpipe.flows.engines.raft.plan import MemoryPlanner
 from vsodpipe.flows.engines.raft.stream import SCALE, StreamingRaft
 from vsodpipe.flows.engines.raft.weights import RANDOM_SOURCE, Weights, build_network, load_weights
-from vsodpipe.runtime.devices import convolution_precision, free_cache, has_tf32
+from vsodpipe.runtime.devices import (
+    convolution_precision,
+    free_cache,
+    has_cpu_bf16,
+    has_tf32,
+    warn_of_emulated_bf16,
+)
 
 ENGINES = ("raft_large", "raft_small")
 
@@ -124,8 +130,10 @@ class Raft:
         return other
 
     def list_fast_precisions(self) -> list[str]:
-        """Return the precisions besides `fp32` for which the GPU has hardware; none for a CPU."""
+        """Return the precisions besides `fp32` for which the device has hardware."""
         device = torch.device(self.device)
+        if device.type == "cpu":
+            return ["bf16"] if has_cpu_bf16() else []
         if device.type != "cuda":
             return {"xpu": ["bf16", "fp16"], "mps": ["fp16"]}.get(device.type, [])
         has_bf16 = has_tf32(device) or torch.version.hip is not None
@@ -237,6 +245,8 @@ def _check_tolerance(name: str, tolerance: object) -> None:
 def _check_precision(precision: str, device: str) -> None:
     if precision not in PRECISIONS:
         raise unknown("raft precision", str(precision), PRECISIONS)
+    if precision == "bf16":
+        warn_of_emulated_bf16(device)
     if precision == "tf32" and not has_tf32(torch.device(device)):
         raise UsageError(
             "raft precision tf32: expected an NVIDIA GPU since Ampere (CUDA compute capability 8), "

@@ -1,6 +1,6 @@
 """Before a long job, `flow` and `pack` try faster settings of RAFT; here with planted times."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
 
 import numpy as np
@@ -30,6 +30,8 @@ class Machine:
     )
     errors: dict = field(default_factory=lambda: {"fp32": 0, "tf32": 0, "bf16": 0.3, "fp16": 0.02})
     tolerance_error: float = 0.03
+    is_chaotic: bool = False
+    """Another precision ruins the flow to a bright frame. Whether noise does so too."""
     now: float = 0.0
 
     def clip(self, engine, frames, direction="forward", gap=1):
@@ -45,6 +47,9 @@ class Machine:
             flow = np.zeros((*frame.shape[:2], 2), np.float32)
             flow[..., 0] = self.errors[precision] + self.tolerance_error * has_tolerance
             flow[0, 0, 0] *= 2
+            is_noisy = frame.std() > 0
+            is_changed = precision != "fp32" or (is_noisy and self.is_chaotic)
+            flow[..., 1] = 33 * (frame.min() > 200 and is_changed)
             yield flow
 
 
@@ -126,6 +131,34 @@ def test_only_the_precisions_of_the_device_are_tried(machine, monkeypatch, capab
         patch.setattr(torch.cuda, "get_device_capability", lambda *_: capability)
         tried = [options.split() for options in list_trials(create())]
     assert [words[1] for words in tried if len(words) == 2] == [*precisions, "0.1"]
+
+
+@pytest.mark.parametrize("has_bf16", [True, False])
+def test_a_cpu_tries_bf16_if_it_has_the_instructions(machine, monkeypatch, has_bf16):
+    monkeypatch.setattr(raft_engine, "has_cpu_bf16", lambda: has_bf16)
+    monkeypatch.setattr(advice._TrialRunner, "_try_other_flow", lambda _: [])
+    machine.errors["bf16"] = 0.02
+    (line,) = announce(create(device="cpu"), plan_work())
+    assert ("--precision bf16 --tolerance 0.1 is 10.0 times as fast" in line) == has_bf16
+
+
+@pytest.mark.parametrize(
+    ("bright", "is_chaotic", "gap", "is_proposed"),
+    [
+        ([8], True, 1, True),
+        ([8], True, 2, True),
+        ([8], False, 1, False),
+        (range(20), True, 1, False),
+    ],
+)
+def test_an_unstable_pair_is_reported_apart(machine, bright, is_chaotic, gap, is_proposed):
+    machine.is_chaotic = is_chaotic
+    clip = [np.full((*SIZE, 3), 255 * (n in bright), np.uint8) for n in range(20)]
+    work = replace(plan_work(gap=gap), frame_readers=[lambda: clip])
+    trial = list_trials(create(), work)["--precision fp16"]
+    assert trial.is_accurate == is_proposed
+    words = "0.020 px on average and 0.04 px at most, apart from 1 unstable pair (up to 33.0 px"
+    assert (words in trial.format_line()) == is_proposed
 
 
 def test_a_chosen_precision_stays(machine):
