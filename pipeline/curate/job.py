@@ -45,7 +45,7 @@ def run(options: ManifestOptions, reporter: Reporter) -> Outcome:
     if options.check:
         return check.run_check(options, root, reporter)
     if _are_datasets_here(options, root):
-        reporter.say(f"note: {root} has no dataset, so those of the current folder are used")
+        reporter.say(f"note: ./{root} has no dataset, so those of the current folder are used")
         root = Path()
         options = replace(options, data=root)
 

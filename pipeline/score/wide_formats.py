@@ -21,6 +21,8 @@ from vsodpipe.score.wide_table import MetricCell, WideRow, WideTable
 Columns = Sequence[tuple[str, Metric]]
 
 _SEEDS_CAPTION = "mean and sample standard deviation over runs that differ only in their seed"
+_MIN_WIDTH = 5
+"""Characters that `make_table` gives a column of numbers at least."""
 _COLUMN_GAP = 2
 """Characters between two columns in the terminal."""
 
@@ -44,8 +46,12 @@ def _fit_columns(table: WideTable) -> list[Columns]:
     free_width = 0.0
     for dataset, metric in table.list_columns():
         texts = [_format_cell(row.cells[dataset][metric.key], metric, "{}") for row in table.rows]
-        needed = max(map(len, (dataset, metric.heading, *texts))) + _COLUMN_GAP
+        needed = max(_MIN_WIDTH, *map(len, (metric.heading, *texts))) + _COLUMN_GAP
+        with_title = max(needed, len(dataset) + _COLUMN_GAP)  # above its first column in a part
+        if not parts or parts[-1][-1][0] != dataset:
+            needed = with_title
         if needed > free_width:
+            needed = with_title
             parts.append([])
             free_width = width - min(label_width, width / 2) - _COLUMN_GAP
         parts[-1].append((dataset, metric))

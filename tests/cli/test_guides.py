@@ -157,5 +157,5 @@ def test_a_guide(page, request, tmp_path, monkeypatch, caplog) -> None:
 @pytest.mark.parametrize("paper", ["DBSNet", "IANet", "SMCF", "DPA", "A2S-v2"])
 def test_each_paper_leads_from_its_downloads_to_its_metrics(paper, tmp_path, monkeypatch) -> None:
     read("docs/papers.md", tmp_path, monkeypatch, paper)
-    assert len(list(tmp_path.glob("runs/*/maps*/DAVIS_test/dog/*.png"))) == guides.FRAMES
+    assert len(list(tmp_path.glob("**/maps/**/DAVIS_test/dog/*.png"))) == guides.FRAMES
     assert not list(tmp_path.glob("runs/*/checkpoints/best.pt"))

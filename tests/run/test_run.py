@@ -117,7 +117,7 @@ def test_a_network_that_fails_does_not_stop_the_others(vsodpipe: Run) -> None:
 
 @pytest.mark.slow
 def test_a_network_that_lacks_its_data_is_an_error_of_data(vsodpipe: Run) -> None:
-    code, out, err = vsodpipe("run", "tiny", "--network", "a2s-v2", "--no-objects")
+    code, out, err = vsodpipe("run", "tiny", "--network", "a2s-v2", "--task", "d", "--no-objects")
     assert code == 2 and "--with NAME" in err.splitlines()[-1] and "centre blob" in out
 
 

@@ -218,7 +218,7 @@ def test_best_weights_by_the_recipes_rule(
     monkeypatch.setattr(validate, "compute_metrics", lambda *_: {metric: next(values)})
     said: list[str] = []
     reporter = Reporter(quiet=True)
-    reporter.say = said.append  # type: ignore[method-assign]
+    reporter.say = reporter.warn = said.append  # type: ignore[method-assign]
     rule = ("validate.split=TINY_test", f"validate.metric={metric}", "epochs=7", "validate.every=2")
     train_job.train(job(source, tmp_path / "r", *rule, device=device), reporter)
     proxies = [(r["epoch"], r["proxy"][metric]) for r in rows(tmp_path / "r") if "proxy" in r]
@@ -229,7 +229,7 @@ def test_best_weights_by_the_recipes_rule(
     assert best.training["epoch"] == {"j": 5, "mae": 3}[metric]
     assert (
         "best.pt is chosen on TINY_test (this is test data, so its test scores will be biased)"
-        in said[1]
+        in said[2]
     )
     assert sum("best so far" in line for line in said) == 2
     assert sum("proxy" in line for line in said) == 4

@@ -99,8 +99,8 @@ def told(source: Source, *assignments: str) -> str:
 
 
 def test_best_weights_chosen_on_test_videos_are_reported(source: Source) -> None:
-    assert "(this is test data" in told(source, "validate.split=TINY_test")
-    assert "this is test data" not in told(source, "validate.split=train")
+    assert "is chosen on TINY_test" in told(source, "validate.split=TINY_test")
+    assert "is chosen on" not in told(source, "validate.split=train")
 
 
 @pytest.mark.parametrize("name", ["cars_Train", "cars_TRAIN", "cars_train"])
