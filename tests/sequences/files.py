@@ -52,6 +52,9 @@ def save_labels(file: Path, labels: np.ndarray, encoding: str) -> None:
             save_image(file, mask)
         case "IDs":
             save_image(file, labels)
+        case "chosen values":  # among the classes 0 and 7
+            scenery = np.where(np.arange(labels.shape[1]) < 30, 0, 7).astype(np.uint8)
+            save_image(file, np.where(labels, labels, scenery))
         case "colours":
             save_image(file, PALETTE[labels])
         case "alpha":

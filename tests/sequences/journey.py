@@ -64,6 +64,8 @@ ENGINE = Path(__file__).with_name("engine.py")
 NETWORK = Path(probe.__file__)
 MASKS = "far/from/frames"
 """Where no command finds the masks without --masks."""
+READINGS = {"black": ("--masks-as", "black"), "chosen values": ("--class", 1, "--class", 2)}
+"""The options that some values of the choice `masks` need."""
 RUN = Path("run")
 MEAN = (0.5, 0.4, 0.3)
 STD = (0.5, 0.75, 1.25)
@@ -179,6 +181,33 @@ class Journey:
         keys = {"none": [], "objects": ["object_ids", *(["ignore"] * has_void)]}
         return {key: key for key in keys.get(self.choices.arrays, ["edge", "height"])}
 
+    @property
+    def engine(self) -> dict[str, str]:
+        """The argument of `write_store` for the engine; empty if the flow is given."""
+        return {"engine": str(ENGINE)} if self.choices.origin == "engine" else {}
+
+    @property
+    def given_flow(self) -> dict[str, str]:
+        """The keys of the flow that the user gives, with their names in the reference."""
+        keys = {} if self.engine else {"flow": "vectors"}
+        if self.choices.origin == "given to pack":
+            keys |= (
+                {"flow_backward": "backward_vectors"} if self.choices.direction == "both" else {}
+            )
+            keys |= {"occlusion": "occlusion"} if self.choices.occlusion else {}
+        return keys
+
+    def render_given_flow(self, video: Video) -> dict[str, list[np.ndarray]]:
+        """Return the user's flow: for `pack`, that of each shot; for `import`, N - 1 fields."""
+        frames = reference.record_video(video, ())
+        if self.choices.origin == "given to import":
+            frames = reference.add_flow(video, frames)[:-1]
+        elif self.given_flow:
+            shots = reference.split_into_shots(frames)
+            frames = sum((reference.add_flow(video, shot) for shot in shots), [])
+        keys = self.given_flow.items()
+        return {key: [frame.arrays[name].squeeze() for frame in frames] for key, name in keys}
+
     def type(self, *words: object) -> shell.Result:
         """Run a command that has to work; the first time, the chosen one is interrupted."""
         command = [str(word) for word in words]
@@ -212,7 +241,7 @@ class Journey:
         if update == "removed video":
             files.remove_video(".", "cat_gone")
             if self.choices.form == "write_store":
-                options = {"engine": str(ENGINE), "remove": ["cat_gone"], "quiet": True}
+                options = {**self.engine, "remove": ["cat_gone"], "quiet": True}
                 vp.write_store(self.locate_store(name), {}, **options)
             elif self.choices.size:
                 self.type("pack", self.locate_store(name), "--remove", "cat_gone")
@@ -237,9 +266,11 @@ class Journey:
         keys = ["img", *(["object_ids", "ignore"] if choices.masks == "IDs" else ["gt"])]
         keys += ["edge:mask", "height:float"] if choices.arrays == "pack --map" else []
         arrays = {title: _record_arrays(video, keys) for title, video in videos.items()}
-        options = {"engine": str(ENGINE), "quiet": True}
+        for title, video in videos.items():
+            arrays[title] |= self.render_given_flow(video)
+        options = {**self.engine, "quiet": True}
         if not is_update:
-            named = ("size", "compression", "direction", "occlusion")
+            named = ("size", "compression", *(("direction", "occlusion") if self.engine else ()))
             options |= {key: getattr(choices, key) for key in named} | {"flow": choices.stored_flow}
         self.log.append(f"write_store({self.locate_store(name)!r}, {list(videos)}, **{options})")
         if self._interruption == "pack":
@@ -261,6 +292,10 @@ class Journey:
         for title, video in videos.items():
             if form in ("imported videos", "video files"):
                 files.save_video_file(Path(folder, f"{title}.avi"), video)
+            for key, fields in self.render_given_flow(video).items():
+                Path(f"given/{key}/{name}").mkdir(parents=True, exist_ok=True)
+                for number, field in enumerate(fields, 1):
+                    np.save(f"given/{key}/{name}/{title}_{number:02d}.npy", field)
             for frame in video.frames:
                 place = self.layout, title, frame
                 if form not in ("imported videos", "video files"):
@@ -299,15 +334,19 @@ class Journey:
         """Type `import`, `flow` and `pack`. An update of a store repeats none of its settings."""
         choices = self.choices
         masks = ("--masks", f"{MASKS}/{name}")
-        masks_as = ("--masks-as", "black") if choices.masks == "black" else ()
+        masks_as = READINGS.get(choices.masks, ())
         maps = ("--map", f"edge=edge/{name}", "--map", f"height=height/{name}")
+        given = tuple(
+            f"--map={key}=given/{key}/{name}/{{video}}_{{frame+1}}.npy" for key in self.given_flow
+        )
         if choices.form in IMPORTED:
+            masks += given if choices.origin == "given to import" else ()
             masks += maps if choices.arrays == "import --map" else ()
             stride = ("--stride", 2) if choices.stride == "import --stride" else ()
             force = ("--force",) if is_update and choices.update == "other frames" else ()
             self.type("import", "--own", name, name, *masks, *masks_as, *stride, *force)
         both = ("--direction", choices.direction, *(("--occlusion",) if choices.occlusion else ()))
-        if choices.way != "pack --engine":
+        if choices.way != "pack --engine" and self.engine:
             self.type(
                 *("flow", self.name_files(name), "--engine", ENGINE, *both),
                 *("--gap", choices.gap, "--tail", choices.tail, "--colour", choices.colour),
@@ -319,7 +358,7 @@ class Journey:
         options += masks if choices.form == "video files" else []
         if choices.form not in IN_DATA_ROOT:
             options += ["--out", self.locate_store(name)]
-        if choices.way == "pack --engine":
+        if choices.way == "pack --engine" and self.engine:
             options += ["--engine", ENGINE]
         if not is_update:
             compression = "lossless" if choices.compression == "hdf5" else choices.compression
@@ -329,7 +368,7 @@ class Journey:
             options += masks_as if choices.form not in IMPORTED else ()
         if not is_update and choices.way == "pack --engine":
             strides = {"pack --stride": ("--stride", 2), "pack --fps": ("--fps", 12.5)}
-            options += [*both, *strides.get(choices.stride, ())]
+            options += [*(given or both), *strides.get(choices.stride, ())]
         self.type("pack", self.name_files(name), *options)
 
     def expect_dataset(self, name: str) -> None:
@@ -347,7 +386,11 @@ class Journey:
             else:
                 frames = reference.add_flow(videos[title], frames, choices.gap, choices.tail)
                 frames = reference.add_flow_images(frames, choices.colour)
-                self.check_flow_files(name, title, frames)
+                if self.engine:
+                    self.check_flow_files(name, title, frames)
+            is_decoded = choices.form in ("video files", "write_store")
+            if not (self.engine or is_decoded or choices.selection in ("frames", "no duplicates")):
+                frames = [replace(frame, shot=0) for frame in frames]  # no step looks for cuts
             dataset.videos[title] = frames
         self.files[name] = dataset.compress("flow") if choices.image_format == "jpg" else dataset
         self.sources[name] = self.name_files(name)
@@ -359,8 +402,8 @@ class Journey:
         if choices.reading == "store":
             self.sources[name] = self.locate_store(name)
             del self.files[name]
-        elif choices.masks == "black" and choices.form not in IMPORTED:
-            self.type("manifest", self.sources[name], "--masks-as", "black", "--name", name[0])
+        elif choices.masks in READINGS and choices.form not in IMPORTED:
+            self.type("manifest", self.sources[name], *READINGS[choices.masks], "--name", name[0])
             self.sources[name] = f"manifests/{name[0]}.json"
 
     def check_flow_files(self, name: str, title: str, frames: list[reference.Frame]) -> None:

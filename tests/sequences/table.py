@@ -11,6 +11,7 @@ WITH_STORE = ("flow and pack", "pack --engine")
 ONLY_DECODED = {"way": ("pack --engine",)}
 NOT_EXPORTED = {"copy": ("none", "pack", "unpack")}
 WITH_VECTORS = ("vectors", "both")
+WITH_OBJECTS = ("IDs", "palette", "colours", "chosen values", "a file per object")
 SELECTIONS = ("--video", "--sample", "frames", "no duplicates")
 
 TABLE = Table(
@@ -26,6 +27,7 @@ TABLE = Table(
     ),
     masks=Choice(
         *("white", "black", "0 and 1", "IDs", "palette", "colours", "alpha"),
+        "chosen values",
         ("a file per object", {"form": (*IMPORTED, "video files")}),
     ),
     depth=Choice(
@@ -39,6 +41,8 @@ TABLE = Table(
     ),
     # Flow and stores
     way=Choice("flow", "flow and pack", "pack --engine"),
+    # --map flow in place of --engine; a slow test adds the value "given to import"
+    origin=Choice("engine", ("given to pack", ONLY_DECODED | {"stride": (1,)})),
     gap=Choice(1, 2, way=WITH_FLOW_FILES),
     tail=Choice("backward", "repeat", "zero", way=WITH_FLOW_FILES),
     colour=Choice("frame", "video", "radius:3", way=WITH_FLOW_FILES),
@@ -74,7 +78,7 @@ TABLE = Table(
     ),
     arrays=Choice(
         "none",
-        ("objects", {"masks": ("IDs", "palette", "colours", "a file per object"), **NOT_EXPORTED}),
+        ("objects", {"masks": WITH_OBJECTS, **NOT_EXPORTED}),
         ("import --map", {"form": IMPORTED, **NOT_EXPORTED}),
         ("pack --map", {"reading": ("store",)}),
     ),

@@ -7,7 +7,7 @@ import pytest
 from sequences.combinations import Choice, Table
 from sequences.covering import read_combinations, shrink_cover
 from sequences.journey import travel
-from sequences.table import TABLE
+from sequences.table import IMPORTED, TABLE
 
 COMBINATIONS = read_combinations()
 
@@ -15,6 +15,13 @@ COMBINATIONS = read_combinations()
 @pytest.mark.parametrize("number", range(len(COMBINATIONS)))
 def test_from_files_to_metrics(number):
     travel(COMBINATIONS[number])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("row", [r for r in COMBINATIONS if r["form"] in IMPORTED and r["gap"]][:8])
+def test_from_imported_flow_to_metrics(row):
+    flow = {"stride": 1, "gap": 1, "tail": "repeat", "colour": "frame", "image_format": "jpg"}
+    travel(row | flow | {"origin": "given to import"})
 
 
 def list_pairs(rows):
