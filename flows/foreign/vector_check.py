@@ -35,6 +35,7 @@ USELESS_ERROR = 0.95
 """Relative error from which vectors are no better than no motion."""
 _SCALES = (1.5, 2, 3, 4, 8, 16, 20, 64)
 """Factors to try, with their inverses: of resized frames, of networks, and of fixed point."""
+_REVERSED = "as flow in the other direction"
 _NOTHING = "no other direction, axes, sign or scale would"
 
 
@@ -75,13 +76,14 @@ class FramePair:
         if error <= GOOD_ERROR:
             return ""
         errors = {text: self.measure_error(flow) for text, flow in self._list_readings()}
-        errors["as flow in the other direction"] = self.measure_error(self.flow, is_reversed=True)
+        errors[_REVERSED] = self.measure_error(self.flow, is_reversed=True)
         best = min(errors.values())
         if best >= ERROR_RATIO * min(error, 1):
             return _NOTHING if error >= USELESS_ERROR else ""
-        # Under a pan, for example, the other sign and the other direction look the same.
-        fitting = [text for text in errors if ERROR_RATIO * errors[text] <= best]
-        return f"they would {', or '.join(sorted(fitting, key=errors.__getitem__)[:2])}"
+        first, second, *_ = sorted(errors, key=errors.__getitem__)
+        # Under a pan, the other sign and the other direction look the same.
+        is_tied = _REVERSED in (first, second) and ERROR_RATIO * errors[second] <= best
+        return f"they would {first}, or {second}" if is_tied else f"they would {first}"
 
     def _list_readings(self) -> Iterator[tuple[str, NDArray[Any]]]:
         flow = self.flow

@@ -60,7 +60,7 @@ def report_manifest(
             flow_text = f"flow from {flow_hints.name_engine(split.flow)}"
         weight = "" if split.weight is None else f", weight {split.weight:g}"
         count = f"{counted(len(split.videos), 'video')}, {counted(split.frames, 'frame')}"
-        if split.is_still:
+        if split.frames == len(split.videos):  # still images, with or without flow
             count = counted(split.frames, "image")
         reporter.say(f"{split.dataset}: {count}, {flow_text}{weight}")
         is_known = not is_settled and dataset.is_encoding_known()

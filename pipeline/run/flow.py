@@ -9,6 +9,7 @@ from vsodpipe.datasets.catalogue import Dataset
 from vsodpipe.datasets.engine_options import DEFAULT_ENGINE
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.flows import job as flow_job
+from vsodpipe.flows.foreign import adoption
 from vsodpipe.run.datasets import Splits, has_videos
 from vsodpipe.run.options import RunOptions
 from vsodpipe.runtime import devices, hints, own_code
@@ -38,7 +39,7 @@ def choose_flow(options: RunOptions, splits: Splits, root: Path) -> PlannedFlow:
     settings: dict[str, Any] = {}
     reason = ""
     if not options.engine_arguments:
-        datasets = [d for d in datasets if _count_videos_with_flow(d) < len(d.videos)]
+        datasets = [dataset for dataset in datasets if lacks_flow(dataset)]
     if options.engine is None and started:
         settings = _read_settings(started[0], root)
         reason = f"as the flow that {started[0].name} has"
@@ -61,6 +62,12 @@ def choose_flow(options: RunOptions, splits: Splits, root: Path) -> PlannedFlow:
         for dataset in datasets
     )
     return PlannedFlow(tuple(jobs), reason)
+
+
+def lacks_flow(dataset: Dataset) -> bool:
+    """Return whether some video has neither computed flow nor that of another program."""
+    videos = [video for video in dataset.videos if not any(frame.flow for frame in video.frames)]
+    return len(adoption.collect_files_by_video(videos)) < len(videos)
 
 
 def _count_videos_with_flow(dataset: Dataset) -> int:

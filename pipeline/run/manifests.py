@@ -16,6 +16,7 @@ from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.resolve.names import is_in_data_root
 from vsodpipe.run import training
 from vsodpipe.run.datasets import HELD_OUT, BenchmarkSplit, Splits
+from vsodpipe.run.flow import lacks_flow
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime.progress import Reporter
 
@@ -115,6 +116,7 @@ def _is_complete(source: Source, member: BenchmarkSplit, splits: Splits, root: P
     parts = list_datasets(source, names)
     frames = [frame for video in dataset.videos for frame in video.frames]
     has_flow = any(frame.flow for frame in frames)
+    has_flow = has_flow or (member.listed is None and not lacks_flow(dataset))
     expected_root = os.path.realpath(root)
     if member.listed is not None:  # that of a store has its fingerprint
         expected_root = member.listed.root

@@ -89,6 +89,8 @@ def _add_videos(
         rules = search.ImportRules(work_dir, settings.force)
         discovery = search.discover_videos(sources, dataset_dir.parent, reporter, rules)
         names = [video.name for video in discovery.videos]
+        if user_maps.MapName("flow") not in maps:
+            _warn_of_unused_flow(discovery, reporter)
         removed = _choose_left_out(dataset_dir, sources, names, settings, reporter)
         request = _make_mask_request(settings, work_dir, mask_folder)
         # Discovery knows all videos, so that it gives none the masks of one that is left out.
@@ -259,6 +261,16 @@ def _check_given_flow(maps: Mapping[user_maps.MapName, Path], settings: ImportSe
     given_flow.check_keys([name.key for name in maps], has_vectors=has_vectors)
     if flow is not None and settings.require_stride() > 1:
         raise UsageError(f"--stride: {given_flow.SKIPS_FRAMES}")
+
+
+def _warn_of_unused_flow(discovery: search.Discovery, reporter: Reporter) -> None:
+    """Warn if the first video has the flow of another program beside its frames."""
+    for video in discovery.dataset.videos[:1]:
+        is_computed = folders.locate_flow_record(video.flow_folder, video.name).is_file()
+        if folders.list_entries(video.flow_base) and not is_computed:
+            source = video.flow_base if video.flow_inner else discovery.dataset.root
+            option = shell("--map", f"flow={source}")
+            reporter.warn(f"{video.flow_base} is not imported. To use that flow, add {option}")
 
 
 def _check_mask_options(videos: Sequence[FoundVideo], settings: ImportSettings) -> None:

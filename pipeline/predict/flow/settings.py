@@ -17,7 +17,7 @@ from vsodpipe.datasets.engine_options import (
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.errors import UsageError, WeightsError, few, shell
 from vsodpipe.flows.compute.engine_creation import create_engine
-from vsodpipe.flows.flow_options import FlowOptions
+from vsodpipe.flows.flow_options import FLOW_FORMATS, FlowOptions
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.io import derived
@@ -151,6 +151,8 @@ def choose_options(saved: Checkpoint, colour: str | None, tail: str | None) -> F
     takes_vectors = saved.stage.data.flow == "vectors"
     try:
         form = trained.get("format", default.formats[0])
+        if read_trained_flow(saved).get("format") == FLOW_FORMATS["raw"].description:
+            form = "png"  # the images of its training were rendered from vectors, without JPEG
         colour = colour or trained.get("colour", default.colour)
         return FlowOptions(
             tail=tail or (default.tail if trained_tail == "none" else trained_tail),  # type: ignore[arg-type]

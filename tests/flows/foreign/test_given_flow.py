@@ -9,6 +9,7 @@ import pytest
 
 import vsodpipe as vp
 from vsodpipe import commands
+from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.flows.colour import flow_to_picture
 from vsodpipe.flows.files import write_flo, write_kitti
@@ -17,6 +18,7 @@ from vsodpipe.flows.foreign.vector_files import read_vectors
 from vsodpipe.models import checkpoint
 from vsodpipe.predict.flow.settings import choose_engine
 from vsodpipe.provenance.changes import find_earliest_change
+from vsodpipe.run.flow import lacks_flow
 from vsodpipe.store.reader import Store
 
 SIZE = (48, 64)
@@ -282,3 +284,14 @@ def test_still_images_train_with_their_flow_and_predict_computes_other(capsys):
     commands.predict("clips/a", checkpoint="run", network="tiny.py", engine="dis")
     assert "was trained on given flow" in capsys.readouterr().err
     assert choose_engine(checkpoint.read(Path("run"), None), None, {}) == ("raft_large", {})
+
+
+@pytest.mark.slow
+def test_import_proposes_the_flow_beside_its_frames_and_run_keeps_it(capsys):
+    for frame in range(3):
+        save(f"{DATASET}/a/FLOW/{frame}.flo", move(frame, frame + 1))
+    commands.import_("own", DATASET, own=True)
+    assert lacks_flow(catalogue.find("own", Path("datasets")))
+    proposed = capsys.readouterr().err.split("add --map ")[1].split()[0]
+    commands.import_("own", DATASET, own=True, map=proposed)
+    assert not lacks_flow(catalogue.find("own", Path("datasets")))
