@@ -9,6 +9,7 @@ unlabelled.
 import functools
 import os
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import numpy as np
@@ -17,13 +18,25 @@ from vsodpipe import arrays, record_files
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets.importing import mask_objects, mask_rules
 from vsodpipe.datasets.importing.import_types import ImportFrame
-from vsodpipe.datasets.masks import cut_outs, objects
+from vsodpipe.datasets.masks import class_values, cut_outs, objects
 from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import DataError
 from vsodpipe.io import derived, images
 from vsodpipe.io.files import link_or_copy, remove_atomically, replace_atomically
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.runtime.background import run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
+
+_READING = "their reading"
+"""The key of the rule among the inputs of a record."""
+
+
+def read_classes(target: Path) -> tuple[str, ...]:
+    """Return the values of `--class` with which `target`/GT was written, if any."""
+    with suppress(DataError, KeyError, ValueError):  # a rule of a card is no encoding
+        if record := derived.read_record(target / "GT" / record_files.CONVERTED_MASKS):
+            return class_values.list_classes(record.inputs[_READING])
+    return ()
 
 
 def import_masks(
@@ -56,9 +69,8 @@ def import_masks(
         """Return the rule, and a hash of the source files of each mask."""
         files = ({str(n): file for n, file in enumerate(f.masks)} for f in masked_frames.values())
         encoding = f"{rule}, compared with the frames" if cut_outs.is_lossy(rule) else str(rule)
-        # the key is stored in records
         return {
-            "their reading": encoding,
+            _READING: encoding,
             **dict(zip(masked_frames, compute_fingerprints(files), strict=True)),
         }
 

@@ -13,7 +13,14 @@ from vsodpipe import record_files
 from vsodpipe.datasets import card as dataset_cards
 from vsodpipe.datasets import user_maps
 from vsodpipe.datasets.card import Card
-from vsodpipe.datasets.importing import copies, data_folder, import_record, locate, mask_rules
+from vsodpipe.datasets.importing import (
+    copies,
+    data_folder,
+    import_record,
+    locate,
+    mask_rules,
+    mask_writer,
+)
 from vsodpipe.datasets.importing.import_types import (
     DEFAULT_SETTINGS,
     ImportedDataset,
@@ -209,6 +216,7 @@ def _resolve_map_kinds(videos: FramesByVideo) -> tuple[FramesByVideo, tuple[str,
 def _inherit_classes(settings: ImportSettings, folder: Path, reporter: Reporter) -> ImportSettings:
     """Return `settings` with the `--class` of the last import into `folder`."""
     classes = next((call.classes for call in import_record.read_calls(folder)), ())
+    classes = classes or mask_writer.read_classes(folder)  # still images record no calls
     if settings.force or settings.foreground or not classes:
         return settings
     reporter.say(f"note: {folder} keeps {class_values.format_option(classes)}; --force starts anew")

@@ -168,3 +168,11 @@ def test_float_depth_loads_from_a_folder_an_import_and_a_store():
     save("wide/a/1.tiff", LABELS.astype(np.int32) * 1000)
     with pytest.raises(DataError, match="expected 8 or 16 bits"):
         commands.import_("wide", [DATASET], own=True, map=["depth=wide"])
+
+
+@pytest.mark.slow
+def test_a_benchmark_of_still_images_keeps_its_classes():
+    add_video("DUTS/DUTS-TR/DUTS-TR-Image", "DUTS/DUTS-TR/DUTS-TR-Mask")
+    for options in ({"class_": 24}, {}):
+        commands.import_("duts", "DUTS", **options)
+        assert list_foreground("DUTS_train") == [[24]]
