@@ -23,6 +23,7 @@ from vsodpipe.manifest import build, hashing, mask_encodings, saving, schema, su
 from vsodpipe.manifest.layouts.read import read_layout
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.resolve import compact
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.names import (
     abbreviate,
     is_in_data_root,
@@ -151,8 +152,8 @@ def _inherit_classes(source: Source, options: ManifestOptions, reporter: Reporte
     encodings = {split.dataset: split.masks for split in earlier.datasets}
 
     def choose_encoding(split: Split) -> dict[str, str | None]:
-        own = source.of(split)
-        encoding = None if own.store else encodings.get(split.dataset)
+        own = Dataset(source, split)
+        encoding = None if own.is_stored else encodings.get(split.dataset)
         return {"masks": mask_encodings.inherit_classes(split, own.root, encoding, reporter)}
 
     return replace(source, manifest=source.manifest.updated(choose_encoding))

@@ -1,8 +1,10 @@
 """Which frames of a video `import`, `pack` and `write_store` keep.
 
-A new option of `pack`, such as a range of time, takes three steps:
+A new option of `pack`, such as a range of time, takes three steps besides those that
+CONTRIBUTING.md names for every option:
 
-1. Add a field with the default None to `FrameSelection`, and apply it in `_list_candidates`.
+1. Add a field with the default None to `FrameSelection`, and apply it in `_list_candidates`. If a
+   value keeps all frames, as a stride of 1 does, turn it into None in `frame_overrides`.
 2. Add a parameter of the same name to `pack` in `cli/store.py`.
 3. Add a row to `FRAME_CASES` in `tests/pack/test_settings.py`, which fails until all are done.
 
@@ -121,3 +123,5 @@ class FrameSelection:
 
 
 FRAME_OPTIONS = tuple(field.name for field in fields(FrameSelection))
+ANY_FRAME_FLAG = " or ".join(map(name_flag, FRAME_OPTIONS))
+"""The options as messages name them."""

@@ -21,7 +21,7 @@ VECTOR_FORMATS = {".flo": "Middlebury flo", ".npy": "npy", ".npz": "npz", ".pfm"
 KITTI = "KITTI png"
 SKIPS_FRAMES = (
     "the given flow would lead to frames that are left out. Keep all frames, and load clips with "
-    "step and compose_flow=True; or give only the frames to keep, with the flow between them."
+    "frame_step and compose_flow=True; or give only the frames to keep, with the flow between them."
 )
 """Why given flow does not go with a stride."""
 

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from vsodpipe.datasets.frame_selection import ANY_FRAME_FLAG
 from vsodpipe.errors import counted, few
 from vsodpipe.runtime.progress import Reporter
 
@@ -29,7 +30,7 @@ def report_losses(counts: Iterable[ArrayCount], reporter: Reporter) -> None:
         noun = "mask" if key == "gt" else f"{key} map"
         if skipped := {c.video: c.given - c.stored for c in video_counts if c.given > c.stored}:
             reporter.warn(
-                f"{counted(sum(skipped.values()), noun)} left out, as --stride or --fps skips "
+                f"{counted(sum(skipped.values()), noun)} left out, as {ANY_FRAME_FLAG} skips "
                 f"their frames (in {few([*skipped])})."
             )
         if deleted := {c.video: c.deleted for c in video_counts if c.deleted}:

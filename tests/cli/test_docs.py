@@ -18,6 +18,8 @@ from helpers import ROOT
 from vsodpipe import environment
 from vsodpipe.__main__ import app
 from vsodpipe.cli.app import GROUPS
+from vsodpipe.models.optimisers import OPTIMISERS, SCHEDULES
+from vsodpipe.score.metrics.table import METRICS
 
 UsageError = typer.BadParameter.__mro__[1]  # of the click that typer brings along
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
@@ -157,6 +159,16 @@ def test_every_environment_variable_is_declared() -> None:
     }
     assert "VSODPIPE_DEBUG" in found
     assert found <= {variable.name for variable in environment.VARIABLES}
+
+
+def test_the_manual_names_every_metric_optimiser_and_schedule() -> None:
+    evaluation = (ROOT / "docs/evaluation.md").read_text(encoding="utf-8")
+    headings = ", ".join(re.findall(r"(?m)^\| ([^|]+) \|", evaluation)).split(", ")
+    for metric in METRICS.values():
+        assert re.sub(r"^[JF] ", "", metric.heading) in headings, "add it to docs/evaluation.md"
+    training = (ROOT / "docs/training.md").read_text(encoding="utf-8")
+    missing = [name for name in (*OPTIMISERS, *SCHEDULES) if f"`{name}`" not in training]
+    assert not missing, "add them to docs/training.md"
 
 
 @pytest.mark.checkout

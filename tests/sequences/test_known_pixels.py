@@ -2,12 +2,15 @@
 
 from itertools import combinations, product
 
+import numpy as np
 import pytest
 
+from sequences import reference_metrics
 from sequences.combinations import Choice, Table
 from sequences.covering import read_combinations, shrink_cover
 from sequences.journey import travel
 from sequences.table import IMPORTED, TABLE
+from vsodpipe.score.metrics.table import METRICS
 
 COMBINATIONS = read_combinations()
 
@@ -22,6 +25,13 @@ def test_from_files_to_metrics(number):
 def test_from_imported_flow_to_metrics(row):
     flow = {"stride": 1, "gap": 1, "tail": "repeat", "colour": "frame", "image_format": "jpg"}
     travel(row | flow | {"origin": "given to import"})
+
+
+def test_every_metric_has_a_reference():
+    gt = np.tri(6, 9, dtype=bool)
+    frame = reference_metrics.measure_frame(gt * np.uint8(200), gt, "davis16")
+    row = reference_metrics.summarise_curves(reference_metrics.average_video([frame]))
+    assert row.keys() == METRICS.keys(), "define it in tests/sequences/reference_metrics.py"
 
 
 def list_pairs(rows):

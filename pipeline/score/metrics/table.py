@@ -1,7 +1,9 @@
 """The table of the metrics that `eval`, `report` and `Scores` give.
 
 A new metric is a row whose `of_frame` computes its value from `frame.prediction` and `frame.gt`.
-Every protocol that evaluates the foreground then averages it, and `--metric` shows it.
+Every protocol that evaluates the foreground then averages it, and `--metric` shows it. Its test is
+a definition in `tests/sequences/reference_metrics.py`. `report` reuses saved results of the same
+version of vsodpipe, so run `eval` again after changing a formula.
 """
 
 from collections.abc import Callable, Mapping

@@ -23,6 +23,7 @@ from vsodpipe.datasets.discovery import locations, patterns
 from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.locations import get_folder
 from vsodpipe.datasets.discovery.matching import FrameMatch, Matcher
+from vsodpipe.datasets.frame_selection import ANY_FRAME_FLAG
 from vsodpipe.datasets.importing.mask_rules import LOSSLESS
 from vsodpipe.datasets.masks import class_values, mask_survey
 from vsodpipe.datasets.masks.mask_options import are_values
@@ -317,6 +318,6 @@ def _check_numbering(url: str, positions: Sequence[int], frames: Frames) -> None
     if ends_with_stored_frames and ends_before_video:
         raise DataError(
             f"{url}: its masks end at number {last}, so they seem to count the {frames.count} "
-            f"frames that --stride or --fps selects, not all {frames.total}. Number each mask as "
+            f"frames that {ANY_FRAME_FLAG} selects, not all {frames.total}. Number each mask as "
             "its frame in the whole video; if they are, remove those of frames that are not stored."
         )
