@@ -10,18 +10,24 @@ import numpy as np
 from vsodpipe.store.reader import Store
 
 SIZE = (48, 64)
-SPEED = 2
-"""Pixels that everything moves to the right from one frame to the next."""
+SPEEDS = (2, 3, 1, 3, 1)
+"""Pixels that everything moves to the right after each frame. Neighbours differ, so that the flow
+of another frame cannot pass for the right one."""
+
+
+def measure_motion(first, last):
+    """Return how far a shot moves to the right from its frame `first` to its frame `last`."""
+    return int(np.resize(SPEEDS, last).sum() - np.resize(SPEEDS, first).sum())
 
 
 def render_shot(seed, frames, size=SIZE):
     """Return frames (T, H, W, 3) of a texture that moves; even seeds are dark, odd ones bright."""
-    width = size[1] + SPEED * frames
+    width = size[1] + measure_motion(0, frames)
     noise = np.random.default_rng(seed).integers(
         0, 110, (size[0] // 6, width // 6 + 2, 3), np.uint8
     )
     texture = cv2.resize(noise, None, fx=6, fy=6, interpolation=cv2.INTER_LINEAR) + 140 * (seed % 2)
-    starts = range(SPEED * frames, 0, -SPEED)
+    starts = [measure_motion(frame, frames) for frame in range(frames)]
     return np.stack([texture[:, start : start + size[1]] for start in starts]).astype(np.uint8)
 
 

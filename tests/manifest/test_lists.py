@@ -7,7 +7,7 @@ import cv2
 import numpy as np
 import pytest
 
-from helpers.videos import SIZE, SPEED, render_shot
+from helpers.videos import SIZE, SPEEDS, render_shot
 from vsodpipe import VideoDataset
 from vsodpipe.datasets.discovery import local_videos
 from vsodpipe.flows.colour import flow_to_picture
@@ -190,7 +190,7 @@ def test_a_list_is_packed_with_flow(run, columns, line):
     assert (store.videos, store.attributes["split"]) == (["cat", "dog"], "val")
     assert len(store) == store.has("gt").sum() == 2 * FRAMES
     flow = VideoDataset(store, flow="vectors")[1]["flow"]
-    assert float(flow[0].median()) == pytest.approx(SPEED, abs=0.3)
+    assert float(flow[0].median()) == pytest.approx(SPEEDS[1], abs=0.3)
 
 
 @pytest.mark.slow

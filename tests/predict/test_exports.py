@@ -128,7 +128,10 @@ def test_a_draft_of_a_killed_run_is_replaced(tmp_path: Path) -> None:
 def test_boxes_are_a_coco_file(tmp_path: Path) -> None:
     content = json.loads(write(tmp_path, "boxes").read_text())
     assert [row["file_name"] for row in content["images"]] == [f"{n:05d}.png" for n in range(COUNT)]
-    assert [row["image_id"] for row in content["annotations"]] == [1, 2, 3, 4, 5]
+    names = {row["id"]: row["file_name"] for row in content["images"]}
+    assert [names[row["image_id"]] for row in content["annotations"]] == list(names.values())
+    assert len({row["id"] for row in content["annotations"]}) == COUNT
+    assert {(row["height"], row["width"]) for row in content["images"]} == {(HEIGHT, WIDTH)}
     row = content["annotations"][2]
     assert (row["bbox"], row["area"], row["score"]) == ([10, 10, 20, 20], 400, 1.0)
     assert row["segmentation"]["size"] == [HEIGHT, WIDTH]

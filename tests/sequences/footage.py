@@ -22,10 +22,10 @@ FLOW_ACROSS_A_CUT = (3, -2)
 
 
 def locate_objects(video: Video, frame: int) -> dict[int, tuple[int, int, int]]:
-    """Return left, top and side of each object by its ID. The second jumps every third frame."""
+    """Return left, top and side of each object by its ID. Neither moves at a constant speed."""
     time = video.start + frame
     return {
-        1: (2 + 2 * time, 4 + 6 * (video.recording % 3), 12),
+        1: (2 + 2 * time - time % 2, 4 + 6 * (video.recording % 3), 12),
         2: (40 - time - 3 * (time // 3), 24 - time, 6),
     }
 

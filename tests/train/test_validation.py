@@ -12,8 +12,10 @@ from helpers import small_job
 from helpers.made_frames import Made
 from vsodpipe import models
 from vsodpipe.errors import DataError
+from vsodpipe.models import checkpoint
 from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.stream.loader import Clips
+from vsodpipe.train import job as train_job
 from vsodpipe.train import stage_data as train_data
 from vsodpipe.train import validate
 from vsodpipe.train.distributed import Distributed
@@ -100,3 +102,13 @@ def test_previews_show_the_first_frame_of_each_video_with_mask_and_saliency():
         with torch.no_grad():
             logits = state.network.eval()(sample["img"], sample["flow"])["saliency"]
         np.testing.assert_allclose(saliency[..., 0], 255 * logits[0, 0, 0].sigmoid(), atol=0.51)
+
+
+def test_the_best_checkpoint_gives_the_metrics_that_chose_it(source, tmp_path, quiet):
+    changes = ("epochs=2", "ema=0.9", "optim.lr=0.1", "data.source=files", "steps_per_epoch=2")
+    job = small_job.job(source, tmp_path / "run", *changes, "validate.split=TINY_test")
+    train_job.train(job, quiet)
+    best = checkpoint.read(job.last.with_name("best.pt"), job.model)
+    state = create_state(checkpoint.build(best), best.stage, "cpu", Distributed())
+    metrics = validate.compute_metrics(job, state, list_datasets(source, ["TINY_test"]), print)
+    assert metrics == best.training["proxy"]

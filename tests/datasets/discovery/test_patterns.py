@@ -34,7 +34,7 @@ class RandomPattern:
     """Placeholders in any order, with folders, text and numbers between them."""
 
     def __init__(self, rng: random.Random, folder: str, placeholders: list[str]) -> None:
-        self.offset = rng.choice([0, 1, 100])
+        self.offset = rng.choice([0, 1, 90])
         self.digits = rng.choice([1, 5])
         self.template = folder + rng.choice(["/", "/*/", "/v2 [x]/", "/take7_"])
         first, *others = rng.sample(placeholders, len(placeholders))
@@ -55,9 +55,10 @@ class RandomPattern:
 def test_random_patterns_give_every_pixel_back(run, seed):
     rng = random.Random(seed)
     videos = rng.sample(["cam", "cam_1", "cam_12", "007", "é b", "train"], 2)
-    numbers = sorted(rng.sample(range(12), 3))
+    numbers = [*sorted(rng.sample(range(2, 9), 2)), rng.choice([10, 11])]
     whole, part = rng.sample(range(1, 400), 2)
     frames = RandomPattern(rng, "a", ["{video}", "{frame}"])
+    frames.digits = 1 if seed % 3 else 5  # as text, unpadded numbers have another order
     masks = RandomPattern(rng, "b", ["{video}", "{frame}", "{object}"])
     maps = RandomPattern(rng, "c", ["{video}", "{frame}"])
     expected = {}
@@ -75,6 +76,7 @@ def test_random_patterns_give_every_pixel_back(run, seed):
         run(f"{command} '{frames.text}' --masks '{masks.text}' --map 'red:scalar={maps.text}'")
         result = {(v, int(f.name)): f for v, fs in READERS[command]().items() for f in fs}
         assert result.keys() == expected.keys()
+        assert [number for _, number in result] == 2 * numbers
         for key, (image, ids) in expected.items():
             assert np.array_equal(result[key].img, image)
             assert np.array_equal(result[key].ids, ids if ids.any() else None)

@@ -9,7 +9,10 @@ import pytest
 import torch
 
 from helpers.slow import slow_except
+from vsodpipe.pack.for_stage import make_settings_exact
+from vsodpipe.resolve.dataset import list_datasets
 from vsodpipe.store.reader import Store
+from vsodpipe.store.settings import PackSettings
 from vsodpipe.train import epoch_loop
 
 STORE = "datasets/TINY_train.exact.zarr"
@@ -65,6 +68,16 @@ def test_jpeg_files_are_copied(train, name):
     assert Store(STORE).is_exact and Store(STORE).attributes["compression"] == "jpeg"
     stores = json.loads(Path("run0/run.json").read_text())["stores"]
     assert stores == {"TINY_train": "original size"}
+
+
+@pytest.mark.parametrize("file", ["ball/RGB/00000.jpg", "cube/RGB/00003.jpg"])
+def test_any_frame_that_cannot_be_copied_turns_the_store_lossless(source, with_flow, file):
+    (dataset,) = list_datasets(source, ["TINY_train"])
+    assert make_settings_exact(PackSettings((8, 12)), dataset).compression == "jpeg"
+    path = with_flow / "TINY_train" / file
+    path.write_bytes(cv2.imencode(".png", cv2.imread(str(path)))[1].tobytes())
+    settings = make_settings_exact(PackSettings((8, 12)), dataset)
+    assert (settings.compression, settings.size) == ("lossless", None)
 
 
 @pytest.mark.slow

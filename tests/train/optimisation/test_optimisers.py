@@ -84,6 +84,20 @@ def test_no_decay_on_biases_and_norms() -> None:
     assert len(everything["params"]) == 6
 
 
+@pytest.mark.parametrize("kind", optimisers.OPTIMISERS)
+@pytest.mark.parametrize(("of_stage", "of_group"), [(0, 0.25), (0.5, 0), (0.5, None), (0, None)])
+def test_weights_without_a_gradient_move_only_by_their_decay(kind, of_stage, of_group):
+    layers = torch.nn.Sequential(torch.nn.Linear(2, 3), torch.nn.Linear(3, 1))
+    groups = {"1": ParameterGroup(weight_decay=of_group)}
+    options = Optim(kind=kind, lr=0.1, weight_decay=of_stage, groups=groups)
+    optimiser = optimisers.build_optimiser(layers, options)
+    before = [layer.weight.clone() for layer in layers]
+    (0 * layers(torch.ones(2))).sum().backward()
+    optimiser.step()
+    has_moved = [not layer.weight.equal(old) for layer, old in zip(layers, before, strict=True)]
+    assert has_moved == [of_stage > 0, (of_stage if of_group is None else of_group) > 0]
+
+
 def test_groups_by_the_innermost_module() -> None:
     groups = {
         "encoder": ParameterGroup(lr=0.1, weight_decay=0.0),
