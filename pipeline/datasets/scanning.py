@@ -139,7 +139,7 @@ def has_still_images(folder: Path, name: str) -> bool:
     """Return whether `folder` has still images, by the card of `name`, or else by their sizes."""
     card_and_split = find_card(name, folder.parent)
     if card_and_split is None:
-        return _has_many_sizes(folder / "RGB")
+        return (folder / "RGB").is_dir() and _has_many_sizes(folder / "RGB")
     card, _ = card_and_split
     return card.kind == "image" and bool(list_images(folder / "RGB"))
 
