@@ -318,7 +318,6 @@ def test_memory_for_the_backward_pass_is_linear_in_the_frames() -> None:
     assert max(per_frame) / min(per_frame) < 1.05
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "count"),
     [

@@ -21,7 +21,7 @@ from helpers.fill import (
 from vsodpipe.errors import UsageError
 from vsodpipe.models import checkpoint
 from vsodpipe.models.networks import smcf
-from vsodpipe.models.networks.smcf import SMCF
+from vsodpipe.models.networks.smcf import SMCF, GroupTransformer
 
 SIZES = {
     "rgb.": 23_508_032,
@@ -166,3 +166,13 @@ def test_finetuning_begins_with_both_pretrainings(tiny: SMCF) -> None:
     }
     assert "rgb.layer4.2.bn3.running_var" in rgb
     assert not any(value.any() for value in smcf.published([rgb, flow], {}).values())
+
+
+@torch.no_grad()
+def test_attention_joins_a_group_and_keeps_each_pixel_in_its_place() -> None:
+    transformer = GroupTransformer(16)
+    frames = torch.randn(6, 16, 4, 5)
+    result = transformer(frames, 3)
+    tokens = frames[3:].movedim(1, -1)
+    expected = transformer.layers(tokens.reshape(1, -1, 16)).view(tokens.shape)
+    torch.testing.assert_close(result[3:], expected.movedim(-1, 1))

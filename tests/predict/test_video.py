@@ -22,6 +22,7 @@ import torch
 from numpy.typing import NDArray
 
 from helpers import TESTS, files_below
+from helpers.slow import slow_except
 from vsodpipe import flows, models, record_files, synthetic
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, WeightsError
@@ -145,8 +146,7 @@ def clip(tmp_path: Path) -> Path:
     return tmp_path / "clip.mp4"
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("model", ["dbsnet", "dpa", "smcf"])
+@pytest.mark.parametrize("model", slow_except(["dpa"], ["dbsnet", "dpa", "smcf"]))
 def test_maps_are_those_of_flow_manifest_and_test(
     source: Source,
     frames: Path,
@@ -168,12 +168,13 @@ def test_maps_are_those_of_flow_manifest_and_test(
     assert saved.model == model
     steps = tuple(step for step in saved.stage.maps.steps if step != "min-max")
     plain = replace(saved, stage=replace(saved.stage, maps=replace(saved.stage.maps, steps=steps)))
-    manifest_maps.predict(plain, source, ["TINY_test"], tmp_path / "maps", device, quiet)
+    manifest_maps.predict(plain, source, ["TINY_test"], tmp_path / "new/maps", device, quiet)
     code, out, err = vsodpipe("predict", frames, "--checkpoint", run, "--json", "--no-overlay")
     assert code == 0, err
     assert "warning" not in err
     assert json.loads(out)["videos"][0]["maps"] == {model: "dice_maps"} or "dice_maps" in out
-    expected, found = maps_of(tmp_path / "maps/TINY_test/dice"), maps_of(tmp_path / "dice_maps")
+    expected = maps_of(tmp_path / "new/maps/TINY_test/dice")
+    found = maps_of(tmp_path / "dice_maps")
     assert list(found) == list(expected) == [f"{i:05d}" for i in range(5)]
     assert all(image.shape == (48, 64) for image in found.values())
     assert max(np.ptp(image) for image in expected.values()) > 25, "the maps are nearly constant"

@@ -314,3 +314,16 @@ def test_vectors_turn_as_the_image_turns() -> None:
     y, x = divmod(int(turned["img"][0, 0].argmax()), 81)
     u, v = turned["flow"][0, :, 40, 40].tolist()
     assert abs(40 + u - x) < 1 and abs(40 + v - y) < 1
+
+
+def test_a_cropped_reference_does_not_depend_on_the_others(monkeypatch) -> None:
+    data = Data(size=(20, 28), sample="frame", clip=1, references=2, inputs=("img", "ref_img"))
+    cropped = clip_tensors.NO_CHANGE._replace(crop=(2, 4), angle=10.0)
+
+    def load_first_reference(second):
+        changes = itertools.cycle([cropped, cropped, second])  # of the frame and its references
+        monkeypatch.setattr(clip_tensors, "sample_change", lambda *_: next(changes))
+        found = loader.Clips([Made((1,))], replace(STAGE, data=data, batch=1))
+        return taken(found, 0)[0]["ref_img"][0, 0]
+
+    assert torch.equal(load_first_reference(cropped), load_first_reference(clip_tensors.NO_CHANGE))

@@ -15,7 +15,7 @@ from torch import nn
 import vsodpipe as vp
 from vsodpipe import models
 from vsodpipe.io import torch_file
-from vsodpipe.models import checkpoint
+from vsodpipe.models import checkpoint, own_file
 from vsodpipe.runtime import devices, locks, signals
 from vsodpipe.train import epoch_loop, validate
 from vsodpipe.train.state import TrainState
@@ -222,6 +222,19 @@ def test_plain_weights_of_an_own_network(train, vsodpipe, source, form, caplog):
         assert checkpoint.read(Path("mine.pth"), None).model == "Small"
         torch.save(vp.create_model("small.py", width=6).state_dict(), "wide.pth")
         assert vp.create_model("small.py", "wide.pth", width=6).model[0].out_channels == 6
+
+
+def test_plain_weights_choose_among_the_networks_of_a_file(tmp_path):
+    classes = (
+        f"class Width{width}(nn.Conv2d):\n"
+        f"    def __init__(self): super().__init__(3, 1, {width})\n"
+        "    def forward(self, img): return super().forward(img)\n"
+        for width in (1, 3, 5)
+    )
+    (tmp_path / "widths.py").write_text("from torch import nn\n" + "".join(classes))
+    first, *others = own_file.register_networks(str(tmp_path / "widths.py"))
+    torch.save(nn.Conv2d(3, 1, 3).state_dict(), tmp_path / "plain.pth")
+    assert checkpoint.read(tmp_path / "plain.pth", first, others).model == "Width3"
 
 
 def test_tied_weights_that_safetensors_saved_once(tmp_path):

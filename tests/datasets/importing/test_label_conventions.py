@@ -29,6 +29,7 @@ from vsodpipe import commands
 from vsodpipe.curate import job as manifest_job
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import name_rules
+from vsodpipe.datasets.importing.annotations import yolo
 from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.importing.user_videos import import_own
 from vsodpipe.datasets.naming import frame_pairing
@@ -384,3 +385,15 @@ def test_a_lone_header_and_a_no_break_space_are_named() -> None:
         read_txt_manifest(Path("videos.csv"), None, None, None, KeptLines())
     with pytest.raises(DataError, match="has a no-break space"):
         parse_toml("# é\nepochs =\u00a01\n", "recipe.toml")
+
+
+@pytest.mark.parametrize("track", [[], ["7"]])
+@pytest.mark.parametrize("position", range(1, 7))
+def test_any_coordinate_outside_the_frame_is_not_yolo(tmp_path, position, track) -> None:
+    words = ["3", "0.1", "0.2", "0.8", "0.3", "0.5", "0.9", *track]
+    file = tmp_path / "row.txt"
+    file.write_text(" ".join(words))
+    assert yolo.read_rows(file)
+    words[position] = "1.5"
+    file.write_text(" ".join(words))
+    assert yolo.read_rows(file) is None

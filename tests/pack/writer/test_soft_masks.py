@@ -89,7 +89,6 @@ def test_updates_give_the_store_of_a_fresh_project(run):
         assert Store("s.zarr").attributes["schema"]["version"] == (1 if number == 3 else 4)
 
 
-@pytest.mark.slow
 def test_copies_removals_and_unpacking_keep_soft_masks(run):
     run("pack", "S_train", *NATIVE, "--out", "s.zarr")
     assert zarr.open_group("s.zarr", mode="r")["gt.soft"][6, 8, 9] == 90

@@ -280,3 +280,11 @@ def test_every_argument_is_checked(kind, one_store):
     for name in sorted(signature(kind).parameters.keys() - {"source", "dataset", "unsupported"}):
         with pytest.raises(UsageError, match=f"^{name}: "):
             kind(data, **{name: -1})
+
+
+@pytest.mark.parametrize("steps", [1, 2, 3])
+def test_the_state_names_the_next_batch(steps):
+    batches = VideoLoader(make_dataset(Made((4 * steps,))), 4)
+    states = [batches.state_dict() for _ in range(2) for _ in batches]
+    positions = [(state["epoch"], state["step"]) for state in states]
+    assert positions == [divmod(done + 1, steps) for done in range(2 * steps)]

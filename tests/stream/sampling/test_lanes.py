@@ -94,7 +94,6 @@ def list_frames(batches):
     return [list(zip(batch["video"], batch["frame"], strict=True)) for batch in batches]
 
 
-@pytest.mark.slow
 def test_nodes_download_their_share_and_resume_with_another_number(site, tmp_path):
     url, requests = site
 
@@ -104,6 +103,9 @@ def test_nodes_download_their_share_and_resume_with_another_number(site, tmp_pat
 
     single = open_loader("single")
     whole = list_frames(single)
+    data = single.dataset
+    names = [(data[index]["video"], data[index]["frame"]) for index in range(9)]
+    assert sum(whole, []) == [names[index] for index in data.plan_epoch(0, 0, batch=4).samples[:8]]
     single.set_epoch(0)
     next(iter(single))
     for rank in range(2):
