@@ -1,6 +1,6 @@
 """The types of the *provenance* of a training: the data and weights that it started from.
 
-`train.outputs.run_provenance` builds it, and both `run.json` and each checkpoint hold it as a plain
+`train.run_provenance` builds it, and both `run.json` and each checkpoint hold it as a plain
 dict. Published weights have no provenance, and earlier versions wrote fewer keys, so all keys are
 optional.
 """
@@ -43,7 +43,7 @@ InitialWeights = WeightsFile | list[WeightsFile] | str
 
 
 class ManifestHashes(TypedDict, total=False):
-    """The hashes of the manifest and of its entries, from `train.run_provenance`."""
+    """The hashes of the manifest and of its entries, from `train.data_hashes`."""
 
     manifest_sha256: str
     training_data_sha256: str

@@ -19,7 +19,7 @@ from vsodpipe.report.runs import read_run_record
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved
-from vsodpipe.train import run_provenance
+from vsodpipe.train import data_hashes
 
 
 class TrainingData(NamedTuple):
@@ -90,7 +90,7 @@ def _list_data_changes(
         return changes
     # A content hash covers frames and masks, and the frames are known to be unchanged.
     for dataset in video_hashes.keys() & content_hashes.keys():
-        current_hash = run_provenance.hash_contents(Dataset.from_name(source, dataset))
+        current_hash = data_hashes.hash_contents(Dataset.from_name(source, dataset))
         if current_hash not in (None, content_hashes[dataset]):
             changes.append(f"the masks of {dataset}")
     return changes

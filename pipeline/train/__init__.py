@@ -13,7 +13,7 @@ each with its datasets and hyperparameters. A *run* trains these stages into one
     epoch_loop, step    one epoch, and one step
     validate            the metrics that choose the best weights
     run_folder, logs    checkpoints, and the log of the steps
-    run_provenance      what a run was trained on
+    run_provenance      what a run was trained on, with the hashes of `data_hashes`
     continuing          which earlier run a command matches
     distributed         DDP on several GPUs and nodes
     a2s/                the unsupervised method A2S-v2

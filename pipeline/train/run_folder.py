@@ -31,7 +31,7 @@ from vsodpipe.models import checkpoint, recipe, trained
 from vsodpipe.models.provenance import RunRecord, TrainingProvenance, read_run_json
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import checks, logs, run_provenance
+from vsodpipe.train import checks, data_hashes, logs
 from vsodpipe.train.distributed import (
     Distributed,
     is_communication_error,
@@ -259,7 +259,7 @@ def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Sta
     """
     stages = read_recipe(run, model)
     is_finished = bool(stages) and (run / "checkpoints" / f"{stages[-1].name}.pt").is_file()
-    if not run_provenance.has_same_data(read_run_json(run), source, stages, is_finished):
+    if not data_hashes.has_same_data(read_run_json(run), source, stages, is_finished):
         raise OtherDataError(
             f"{source.file} is not the manifest that {run} was started with. {_NEW_RUN_REMEDY}"
         )

@@ -1,36 +1,27 @@
 """The *provenance* of a training run: the data, flow and initial weights that it was trained on.
 
-`build_provenance` describes them for `run.json` and the checkpoints. `has_same_data` and
-`check_unchanged` compare the data with that record, so that a run is never resumed on other data.
+`build_provenance` describes them for `run.json` and the checkpoints. `check_unchanged`
+compares the data with that record, so that a run is never resumed on other data.
 `check_same_*` compare the nodes of a run. The arguments `data_by_stage` and `clips` have an item
 per stage: its datasets, and its training samples.
-
-Most hashes cover the manifest's entry of each dataset; `hash_contents` looks at the files. For a
-store, which may have millions of frames, the *compact* encoding of an entry has the frame names
-instead of all paths. Runs of earlier versions hashed the full JSON text, so both encodings are
-supported.
 """
 
 import hashlib
-import json
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
 from vsodpipe import models
-from vsodpipe.arrays import USUAL_MAPS
 from vsodpipe.errors import DataError, few, shell, use_slashes
 from vsodpipe.flows.records.remedy import format_flow_remedy
 from vsodpipe.io import derived
-from vsodpipe.manifest.schema import Source
 from vsodpipe.models import checkpoint, recipe, trained
 from vsodpipe.models.provenance import (
     INIT_STAGE,
     DatasetUsage,
     FlowProvenance,
     InitialWeights,
-    ManifestHashes,
     TrainingProvenance,
     VideoHashes,
     WeightsFile,
@@ -38,18 +29,15 @@ from vsodpipe.models.provenance import (
 from vsodpipe.models.recipe import Stage
 from vsodpipe.predict.flow import settings as flow_settings
 from vsodpipe.redaction import redact
-from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.stream import loader
 from vsodpipe.stream.loader import Clips
+from vsodpipe.train.data_hashes import build_hash_entries, hash_contents, hash_manifest_entries
 from vsodpipe.train.distributed import check_agreement
 from vsodpipe.train.initial_weights import locate_initial_weights
 from vsodpipe.train.settings import Job, Position, StageData
 from vsodpipe.train.stage_data import format_datasets_option, is_unusable_still_dataset
 
-_UNHASHED_FIELDS = ("root", "store", "files")
-"""Fields of a `Split` that are not hashed: they give its location, or cover unlisted videos."""
-_DEFAULT_KINDS = ("img", "gt", "flow", *USUAL_MAPS)
-"""The kinds of files whose presence is hashed if a video does not list its `contents`."""
 _SAME_DATA = "Give every node the same manifest, files and stores, or name one store by its URL."
 
 
@@ -213,100 +201,6 @@ def explain_omission(stage: Stage, data: StageData, dataset: Dataset) -> str:
         remedy = format_flow_remedy(split.original_name, source.root, manifest=source.local_file)
         flow_command = f", after computing its flow. {remedy}"
     return f"{', and '.join(reasons)}. To include it: {' '.join(options)}{flow_command}"
-
-
-Encoder = Callable[[Dataset], Iterator[bytes]]
-"""Serialises the manifest entry of a dataset for hashing."""
-
-
-def _encode_text(dataset: Dataset) -> Iterator[bytes]:
-    yield dataset.split.model_dump_json(exclude={*_UNHASHED_FIELDS}, exclude_none=True).encode()
-
-
-def _encode_compactly(dataset: Dataset) -> Iterator[bytes]:
-    """Yield the entry without its frames, then each video's frame names and which files exist.
-
-    A dataset that is no store is encoded as its full JSON text.
-    """
-    if not dataset.is_stored:
-        yield from _encode_text(dataset)
-        return
-    left_out: dict[str, Any] = dict.fromkeys(_UNHASHED_FIELDS, True)
-    left_out["videos"] = {"__all__": {"frames"}}  # pydantic's syntax for a field of every item
-    yield dataset.split.model_dump_json(exclude=left_out, exclude_none=True).encode()
-    for video in dataset.videos:
-        yield "/".join([*video.list_names(), ""]).encode()
-        yield from (video.list_present(kind).tobytes() for kind in video.contents or _DEFAULT_KINDS)
-
-
-def build_hash_entries(source: Source, stages: Sequence[Stage]) -> ManifestHashes:
-    """Return the entries of `run.json` that identify the manifest and its datasets."""
-    hashes = hash_manifest_entries(source, stages)
-    if _is_built_from_stores(source):  # there is no manifest file to hash
-        manifest_hash = hashlib.sha256("".join(hashes.values()).encode()).hexdigest()
-    else:
-        manifest_hash = source.sha256()
-    return {
-        "manifest_sha256": manifest_hash,
-        "training_data_sha256": hashes["training_data_sha256"],
-        "validation_data_sha256": hashes["validation_data_sha256"],
-        "has_compact_hashes": True,
-    }
-
-
-def hash_manifest_entries(
-    source: Source, stages: Sequence[Stage], encode: Encoder = _encode_compactly
-) -> dict[str, str]:
-    """Return hashes of the datasets that `stages` may train on, and may validate on."""
-
-    def hash_chosen(split_names: Container[str | None], names: Container[str]) -> str:
-        """Hash the datasets that have one of the splits (None: no split), or one of the names."""
-        digest = hashlib.sha256()
-        for dataset in list_datasets(source):
-            if dataset.split.split in split_names or dataset.name in names:
-                for part in encode(dataset):
-                    digest.update(part)
-        return digest.hexdigest()
-
-    trained_names = {name for stage in stages for name in stage.data.datasets}
-    return {
-        "training_data_sha256": hash_chosen(("train", None), trained_names),
-        "validation_data_sha256": hash_chosen(("val",), {s.validate.split for s in stages}),
-    }
-
-
-def hash_contents(dataset: Dataset) -> str | None:
-    """Return a hash of the frame and mask files of a dataset; None if these files are gone."""
-    if not dataset.is_available():
-        return None
-    contents = json.dumps(dataset.fingerprint_videos(("img", "gt")), sort_keys=True)
-    return hashlib.sha256(contents.encode()).hexdigest()[:16]
-
-
-def has_same_data(
-    run_record: ManifestHashes, source: Source, stages: Sequence[Stage], is_finished: bool
-) -> bool:
-    """Return whether `source` has the data whose hashes are in `run_record`, the `run.json`.
-
-    Test data may change at any time, and validation data once the run `is_finished`.
-    """
-    keys = ["training_data_sha256"]
-    if not is_finished:
-        keys.append("validation_data_sha256")
-    is_compact = bool(run_record.get("has_compact_hashes"))
-    # Shortcut: an identical manifest has identical entries.
-    has_hash_of_text = not (is_compact and _is_built_from_stores(source))
-    if has_hash_of_text and run_record.get("manifest_sha256") == source.sha256():
-        return True
-    hashes = hash_manifest_entries(
-        source, stages, _encode_compactly if is_compact else _encode_text
-    )
-    return all(run_record.get(key) == hashes[key] for key in keys)
-
-
-def _is_built_from_stores(source: Source) -> bool:
-    """Return whether the manifest exists only in memory, and lists at least one store."""
-    return source.is_built and any(dataset.is_stored for dataset in list_datasets(source))
 
 
 def check_unchanged(

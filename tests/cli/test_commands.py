@@ -215,7 +215,7 @@ def test_worker_processes_do_not_run_the_callers_script_again(tmp_path):
         "def work(*_):\n"
         "    with multiprocessing.get_context('spawn').Pool(1) as pool:\n"
         "        return app.Outcome({'other': pool.apply(os.getpid) != os.getpid()})\n"
-        "app._load_job = work\n"
+        "app._load_job = lambda *_: (work, None)\n"
         "print(vp.commands.flow('a') if __name__ == '__main__' else '')\n"
     )
     ended = subprocess.run([sys.executable, tmp_path / "script.py"], capture_output=True, text=True)

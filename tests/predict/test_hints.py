@@ -9,6 +9,7 @@ from torchvision.models.optical_flow import raft_small
 from vsodpipe.errors import DataError
 from vsodpipe.predict import job, manifest_maps
 from vsodpipe.predict.flow import settings as flow_settings
+from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.runtime.progress import Reporter
 
 RAFT = {"engine": "raft_large", "weights": "C_T_SKHT_V2", "updates": 20, "precision": "fp32"}
@@ -61,9 +62,7 @@ def test_without_masks_there_is_nothing_to_evaluate(saved, source, tmp_path, qui
 
 @pytest.mark.slow
 def test_repeated_frames_beside_stored_flow_are_named(saved, source, tmp_path, capsys, monkeypatch):
-    monkeypatch.setattr(
-        manifest_maps.freshness, "check_up_to_date", lambda _: None
-    )  # of the changed frames
+    monkeypatch.setattr(Dataset, "check_up_to_date", lambda *_, **__: None)  # of the changed frames
     source = with_frames(source, lambda f: (f[0], replace(f[1], img=f[0].img), *f[2:]))
     manifest_maps.predict(saved, source, ["TINY_test"], tmp_path / "m", "cpu", Reporter(True))
     assert "TINY_test: bars or repeated frames in dice" in capsys.readouterr().err

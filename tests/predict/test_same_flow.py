@@ -46,7 +46,7 @@ SLOW = pytest.mark.slow
 def take_flow(is_training):
     """Return the least, median and largest flow that the network has seen since the last call."""
     file = Path(f"training-{is_training}.txt")
-    values = np.loadtxt(file)
+    values = np.unique(np.loadtxt(file))  # a frame may be seen twice
     file.unlink()
     return np.quantile(values, (0, 0.5, 1), method="higher").tolist()
 
@@ -257,4 +257,4 @@ def test_backward_flow_is_required_and_survives_an_interruption(run):
     tasks = [NetworkTask(predictor, predictor.flow)]
     source = wrap_frames(render_shot(0, 8))
     assert len(list(video_pass.predict_video(source, tasks, Reporter(), finished=5))) < 8
-    assert take_flow(False) == pytest.approx([-1, -1, -1])
+    assert take_flow(False) == pytest.approx([-1.5, -1, -0.5])

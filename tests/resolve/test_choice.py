@@ -225,7 +225,7 @@ def name(situation, flow_once, vsodpipe):
 @pytest.mark.slow
 @pytest.mark.parametrize("situation", SITUATIONS)
 def test_each_caller_takes_its_store(situation, name, monkeypatch):
-    def refuse(_split, _root, target, *_, **__):
+    def refuse(_dataset, target, *_, **__):
         raise Packs(target)
 
     monkeypatch.setattr(pack_job, "pack", refuse)

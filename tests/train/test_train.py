@@ -30,7 +30,7 @@ from vsodpipe.store.stored_frames import StoredFrames
 from vsodpipe.stream.loader import Clips
 from vsodpipe.stream.reading.readers import FileReader
 from vsodpipe.stream.sampling import order, shard_window
-from vsodpipe.train import epoch_loop, review, run_folder, run_provenance
+from vsodpipe.train import data_hashes, epoch_loop, review, run_folder, run_provenance
 from vsodpipe.train import job as train_job
 
 
@@ -475,6 +475,6 @@ def test_a_run_recognises_the_frames_of_its_store(packed):
     text = split.model_dump_json(exclude={"root", "store", "files"}, exclude_none=True)
     by_text = {"training_data_sha256": hashlib.sha256(text.encode()).hexdigest()}
     by_manifest = {"manifest_sha256": listed.sha256()}
-    for started in (run_provenance.build_hash_entries(source, stages()), by_text, by_manifest):
+    for started in (data_hashes.build_hash_entries(source, stages()), by_text, by_manifest):
         for data, is_same in ((source, True), (listed, True), (changed, False)):
-            assert run_provenance.has_same_data(started, data, stages(), True) == is_same
+            assert data_hashes.has_same_data(started, data, stages(), True) == is_same

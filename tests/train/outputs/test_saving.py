@@ -17,6 +17,7 @@ from vsodpipe.models import checkpoint
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.train import (
+    data_hashes,
     epoch_loop,
     logs,
     run_folder,
@@ -142,7 +143,7 @@ def test_hashes_stay_those_that_runs_have_recorded(store, expected):
     video = Video(name="v", size=(2, 2), frames=(Frame(name="0", img="v/0.png"),))
     manifest = Mock(datasets=[Split(dataset="D", videos=(video,))])
     source = Mock(manifest=manifest, of=lambda split: Mock(store=store))
-    assert run_provenance.hash_manifest_entries(source, ())["training_data_sha256"][:16] == expected
+    assert data_hashes.hash_manifest_entries(source, ())["training_data_sha256"][:16] == expected
 
 
 @pytest.mark.parametrize("kind", ["files", "store"])
@@ -150,7 +151,7 @@ def test_hashes_depend_on_the_data_but_not_on_its_place(source, one_store, kind)
     data = source if kind == "files" else open_source(one_store / "TINY_train.zarr")
 
     def hash_with(**changes):
-        return run_provenance.hash_manifest_entries(change_split(data, "TINY_train", **changes), ())
+        return data_hashes.hash_manifest_entries(change_split(data, "TINY_train", **changes), ())
 
     assert hash_with(store="moved.zarr", files="other") == hash_with()
     assert hash_with(videos=data.split("TINY_train").videos[:1]) != hash_with()
