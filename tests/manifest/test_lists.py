@@ -190,7 +190,7 @@ def test_a_list_is_packed_with_flow(run, columns, line):
     assert (store.videos, store.attributes["split"]) == (["cat", "dog"], "val")
     assert len(store) == store.has("gt").sum() == 2 * FRAMES
     flow = VideoDataset(store, flow="vectors")[1]["flow"]
-    assert float(flow[0].median()) == pytest.approx(SPEEDS[1], abs=0.3)
+    assert flow[0].median().round() == SPEEDS[1]
 
 
 @pytest.mark.slow

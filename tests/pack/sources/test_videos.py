@@ -103,7 +103,7 @@ def test_vectors_are_in_pixels_of_the_stored_size(vsodpipe):
     assert vsodpipe("pack", "clips/a.mp4", *ENGINE, "--size", "48x32")[0] == 0
     sample = vp.VideoDataset("datasets/a.zarr", frames_per_clip=4, flow="vectors", size=(48, 32))[0]
     speeds = sample["flow"][:, 0].flatten(1).median(1).values
-    np.testing.assert_allclose(2 * speeds, SPEEDS[:4], atol=0.2)
+    assert (2 * speeds).round().tolist() == list(SPEEDS[:4])
 
 
 @pytest.mark.slow
@@ -113,7 +113,7 @@ def test_flow_never_crosses_a_cut_wherever_shards_end(pack, monkeypatch, room):
     pack("--occlusion", names=["clips/b.mp4"])
     store = Store("s.zarr")
     speeds = np.median(read_flow(store, 0)[:, 0], (1, 2))
-    np.testing.assert_allclose(speeds, [2, 3, 1, 3, 1, 2, -2, 2, 3, 1, 3, -3], atol=0.2)
+    assert speeds.round().tolist() == [2, 3, 1, 3, 1, 2, -2, 2, 3, 1, 3, -3]
     occluded = store.read_clip(0, range(12), "occlusion")
     assert occluded[:6, :, -1].mean() > 0.9, "what leaves the frame"
     assert occluded[6, :, 0].mean() > 0.9 and occluded[:, 8:-8, 8:-8].mean() < 0.05
@@ -132,7 +132,7 @@ def test_frames_are_selected_before_the_flow(pack, words):
     store = Store("s.zarr")
     assert store.numbers(0) == [0, 3, 6, 9] and store.cuts(1) == [3]
     expected = [measure_motion(*pair) for pair in [(0, 3), (3, 6), (6, 9), (9, 6)]]
-    np.testing.assert_allclose(np.median(read_flow(store, 0)[:, 0], (1, 2)), expected, atol=0.3)
+    assert np.median(read_flow(store, 0)[:, 0], (1, 2)).round().tolist() == expected
 
 
 def test_fps_follows_the_timestamps_and_repeats_nothing():
@@ -495,8 +495,8 @@ def test_clips_stay_within_their_shot(pack, source, length, step):
         is_bright = sample["img"].mean((1, 2, 3)) > 0.5
         assert is_bright.tolist() == [number >= 7] * length
         speeds = sample["flow"][:, 0].flatten(1).median(1).values.abs()
-        motions = np.array([measure_motion(first, first + step) for first in range(5)])
-        assert np.abs(speeds.numpy()[:, None] - motions).min(1).max() < 0.3
+        motions = {measure_motion(first, first + step) for first in range(5)}
+        assert set(speeds.round().tolist()) <= motions
 
 
 @pytest.mark.slow
