@@ -495,8 +495,13 @@ def test_clips_stay_within_their_shot(pack, source, length, step):
         is_bright = sample["img"].mean((1, 2, 3)) > 0.5
         assert is_bright.tolist() == [number >= 7] * length
         speeds = sample["flow"][:, 0].flatten(1).median(1).values.abs()
-        motions = {measure_motion(first, first + step) for first in range(5)}
-        assert set(speeds.round().tolist()) <= motions
+        start, last = (7, 4) if number >= 7 else (0, 6)
+        shot = Store("s.zarr").read_clip(0, range(start, start + last + 1), "img") / 255
+        for image, speed in zip(sample["img"].movedim(1, 3).numpy(), speeds.round(), strict=True):
+            frame = np.abs(shot - image).mean((1, 2, 3)).argmin()
+            extrapolated = step * measure_motion(last - 1, last)
+            is_inside = frame + step <= last
+            assert speed == (measure_motion(frame, frame + step) if is_inside else extrapolated)
 
 
 @pytest.mark.slow
