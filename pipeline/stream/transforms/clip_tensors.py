@@ -23,7 +23,8 @@ from vsodpipe.models.recipe import FLOW_KEYS, Augment, Data
 ClipTensors = dict[str, Tensor]
 """Tensors (T, C, H, W) by key. Images and scalar maps are uint8, and so are the MASKS: 0 and 1, or
 0 to 255 if soft. Flow vectors are float32 (T, 2, H, W), x then y in pixels of that size. The other
-maps have one channel, and their dtype tells their role: bool, int64 for labels, or float32."""
+maps tell their role by their dtype: bool, int64 for labels, or float32 of one or three channels.
+"""
 
 MASKS = tuple(a.key for a in arrays.TABLE.values() if a.role.name == "mask" and not a.is_sparse)
 """The keys that are uint8 with one channel of 0 and 1."""
@@ -97,7 +98,7 @@ def flip_in_place(frames: NDArray[Any]) -> None:
 
     This is ten times faster than with tensors.
     """
-    if frames.dtype != np.uint8 and frames.shape[1] == 1:
+    if frames.dtype != np.uint8 and frames.shape[1] != 2:
         frames[...] = frames[..., ::-1]
         return
     are_vectors = frames.dtype == np.float32
@@ -132,7 +133,7 @@ def _resize_tensor(key: str, value: Tensor, size: tuple[int, int], rule: str, so
         return resize_exactly(value, size)
     if is_binary(key, soft):
         return F.interpolate(value, size, mode="nearest-exact")
-    if rule == "bicubic" and value.shape[-3] == 3:
+    if rule == "bicubic" and value.shape[-3] == 3 and value.dtype == torch.uint8:
         return torch.stack([_resize_bicubic(image, size) for image in value])
     if is_vectors(value):  # three times as fast as with x and y side by side in memory
         value = value.contiguous()
