@@ -4,7 +4,7 @@ import pytest
 import torch
 from torch import nn
 
-from vsodpipe.models.networks._layers import Layers
+from vsodpipe.models.networks._layers import Layers, apply_fused, apply_mlp, attention, gelu_
 
 
 @pytest.mark.parametrize(
@@ -23,3 +23,20 @@ def test_nested_layers_keep_their_order():
     for layer in Layers(modules.state_dict()):
         result = layer(result)
     torch.testing.assert_close(result, modules(tokens))
+
+
+def test_attention_is_that_of_torch_without_projections():
+    query, key, value = torch.randn(2, 5, 12), torch.randn(2, 7, 12), torch.randn(2, 7, 12)
+    module = nn.MultiheadAttention(12, 3, bias=False, batch_first=True)
+    identities = {"in_proj_weight": torch.eye(12).repeat(3, 1), "out_proj.weight": torch.eye(12)}
+    module.load_state_dict(identities)
+    torch.testing.assert_close(attention(query, key, value, 3), module(query, key, value)[0])
+
+
+def test_linear_layers_run_fused_or_with_activations():
+    first, second, third = nn.Linear(3, 6), nn.Linear(6, 4), nn.Linear(4, 2)
+    modules = {"proj_in": first, "layers": nn.Sequential(second), "proj_out": third}
+    mlp, tokens = Layers(nn.ModuleDict(modules).state_dict()), torch.randn(5, 3)
+    expected = nn.Sequential(first, nn.GELU(), second, nn.GELU(), third)(tokens)
+    torch.testing.assert_close(apply_mlp(mlp, tokens, gelu_), expected)
+    torch.testing.assert_close(apply_fused(mlp.proj_in, *mlp.layers, tokens), second(first(tokens)))
