@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from vsodpipe.arrays import TABLE, VECTOR_ARRAYS
 from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.catalogue import VideoFiles
 from vsodpipe.datasets.naming import folders, frame_pairing
@@ -92,6 +93,19 @@ def find_further_files(videos: Sequence[VideoFiles], key: str) -> dict[str, File
         completed = given_flow.complete_files(key, video.name, names, matched)
         files_by_video[video.name] = dict(zip(names, completed, strict=True))
     return files_by_video
+
+
+def find_unpacked_files(video: VideoFiles) -> dict[str, FilesByFrame]:
+    """Return array -> each frame's file, for given vectors and occlusion that `unpack` wrote."""
+    files = {}
+    for key in given_flow.KEYS:
+        folder = video.flow_beside(TABLE[key].folder.removeprefix("FLOW"))
+        is_vectors = key in VECTOR_ARRAYS
+        if is_vectors and not flow_record.is_given(flow_record.read_metadata(folder)):
+            continue
+        if found := {file.stem: file for file in folder.glob("*.flo" if is_vectors else "*.png")}:
+            files[key] = found
+    return files if "flow" in files else {}
 
 
 def check_backward_flow(dataset: str, videos: Sequence[VideoFiles], reporter: Reporter) -> None:

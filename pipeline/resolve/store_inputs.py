@@ -233,14 +233,31 @@ def find_vectors(split: Split, root: str) -> VectorFolders:
         # a flow folder chosen by the user may hold any format, whatever its name
         format_description = FLOW_FORMATS[file_format].description
         if record is not None and record.get("format", format_description) == format_description:
-            return VectorFolders(
-                file_format, record, {n: os.path.abspath(f) for n, f in folders.items()}
-            )
+            paths = {name: os.path.abspath(folder) for name, folder in folders.items()}
+            return _add_unpacked_arrays(VectorFolders(file_format, record, paths), videos)
     if flow_record.is_given(split.flow):
         remedy = (
             "Its flow images are of another program: name their vectors with --map flow=FOLDER."
         )
     raise DataError(f"{split.dataset}: no raw flow (u, v) found. {remedy}")
+
+
+def _add_unpacked_arrays(
+    vectors: VectorFolders, videos: Mapping[str, catalogue.VideoFiles]
+) -> VectorFolders:
+    """Add the given backward flow and occlusion of an unpacked store, which no engine can redo."""
+    if not flow_record.is_given(vectors.record):
+        return vectors
+    files = {name: given_vectors.find_unpacked_files(videos[name]) for name in vectors.folders}
+    if all(len(arrays) < 2 for arrays in files.values()):
+        return vectors
+    keys = sorted({key for arrays in files.values() for key in arrays})
+    for name, arrays in files.items():
+        frames = [frame.name for frame in videos[name].frames]
+        for key in keys:
+            completed = given_flow.complete_files(key, name, frames, arrays.get(key, {}))
+            arrays[key] = dict(zip(frames, completed, strict=True))
+    return replace(vectors, given=files)
 
 
 def _find_given_vectors(

@@ -182,6 +182,17 @@ def test_files_in_a_flow_folder_are_vectors(frames, flows, source):
 
 
 @pytest.mark.slow
+def test_unpacked_files_keep_all_given_flow():
+    commands.pack("clips", size="native", map=ALL_MAPS, out="given.zarr")
+    commands.unpack("given.zarr", out="datasets")
+    pack("given", size="48x128")
+    assert read_u("s.zarr") == [-4, -6, -8, -8]
+    assert read_u("s.zarr", key="flow_backward") == [4, 4, 6, 8]
+    assert read_u("s.zarr", key="occlusion") == [0, 1, 0, 0]
+    assert find_earliest_change(Store("s.zarr")) is None and pack("given")["kept"]
+
+
+@pytest.mark.slow
 def test_a_store_has_one_source_of_flow():
     with pytest.raises(UsageError, match="no engine runs"):
         pack("pan_train", map=FLOW, engine="dis")

@@ -93,6 +93,8 @@ class DatasetFlow:
     def further_given_keys(self) -> set[str]:
         """Which of `flow_backward` and `occlusion` another program gives with its vectors."""
         first = self._videos[:1]
+        if first and (unpacked := given_vectors.find_unpacked_files(first[0])):
+            return unpacked.keys() - {"flow"}
         files = [
             file for found in adoption.collect_files_by_video(first).values() for file in found
         ]
