@@ -414,7 +414,7 @@ class FramePredictor:
         img = files.read(video, frame, "img")
         if dense_crf.find(self.crf).native:
             return (dense_crf.refine(img, saliency, self.crf) * 255).astype(np.uint8)
-        clip = {"img": torch.from_numpy(img).permute(2, 0, 1)[None]}
+        clip = {"img": torch.from_numpy(img.copy()).permute(2, 0, 1)[None]}  # it may be read-only
         small = transforms.resize(clip, data.size, data.resize)["img"][0].permute(1, 2, 0).numpy()
         pixels = dense_crf.restored(small, data.mean, data.std)
         return dense_crf.mask(dense_crf.refine(pixels, saliency, self.crf), img.shape[:2])

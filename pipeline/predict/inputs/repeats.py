@@ -37,10 +37,14 @@ MAX_STREAM_RUN = 12
 
 
 class Run(NamedTuple):
-    """A frame, and how many times in a row the video shows it."""
+    """A frame, and the times in seconds at which the video shows it in a row."""
 
     frame: TimedFrame
-    length: int
+    times: list[float]
+
+    @property
+    def length(self) -> int:
+        return len(self.times)
 
 
 def find_runs(
@@ -51,7 +55,7 @@ def find_runs(
     head = list(islice(runs, min_frames))
     if len(head) < min_frames:
         for run in head:
-            yield from [Run(run.frame, 1)] * run.length
+            yield from (Run(TimedFrame(time, run.frame.img), [time]) for time in run.times)
         return
     while head:
         yield head.pop(0)
@@ -68,21 +72,21 @@ def _detect_runs(frames: Iterable[TimedFrame], max_length: int | None) -> Iterat
     changes = deque([largest] * RECENT_CHANGES, RECENT_CHANGES)
     original, reference = head[0]
     previous = reference
-    length = 1
+    times = [original.time]
     for frame, thumbnail in chain((head.pop(1) for _ in range(len(head) - 1)), pairs):
         change = _measure_change(reference, thumbnail)
         limit = min(MAX_REPEAT_CHANGE, MAX_RELATIVE_CHANGE * statistics.median(changes))
         is_repeat = change <= DRIFT_FACTOR * limit and _measure_change(previous, thumbnail) <= limit
         previous = thumbnail
-        if is_repeat and length != max_length:
-            length += 1
+        if is_repeat and len(times) != max_length:
+            times.append(frame.time)
             continue
-        yield Run(original, length)
+        yield Run(original, times)
         original = frame
         reference = thumbnail
         changes.append(change)
-        length = 1
-    yield Run(original, length)
+        times = [original.time]
+    yield Run(original, times)
 
 
 def _make_thumbnail(image: Image) -> Image:
