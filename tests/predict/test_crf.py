@@ -24,9 +24,7 @@ def test_pseudo_labels_of_a2s() -> None:
     assert np.abs(found - FIXTURE["q_a2s"]).max() < 5e-5
     refined = crf.refine(img, FIXTURE["saliency"], "a2s")
     assert refined.dtype == np.float32 and np.array_equal(refined, FIXTURE["labels_median"])
-    height, width = FIXTURE["final"].shape
-    resized = cv2.resize(refined.astype(np.uint8), (width, height))
-    assert np.array_equal(resized, FIXTURE["final"])
+    assert np.array_equal(crf.mask(refined, FIXTURE["final"].shape), 255 * FIXTURE["final"])
 
 
 def test_one_step_of_dss() -> None:

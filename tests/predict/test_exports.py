@@ -78,6 +78,7 @@ def test_cut_outs_are_the_frame_with_the_map_as_transparency(tmp_path: Path, for
         img, saliency = frame(number)
         assert np.abs(picture[..., 3].astype(int) - saliency).mean() < 1
         assert np.abs(picture[..., :3].astype(int) - img)[saliency > 0].mean() < 6
+        assert picture[saliency == 0, :3].mean() < 3, "the background is only hidden"
 
 
 def test_videos_have_the_size_of_the_frames(tmp_path: Path) -> None:
@@ -130,7 +131,7 @@ def test_boxes_are_a_coco_file(tmp_path: Path) -> None:
     assert [row["file_name"] for row in content["images"]] == [f"{n:05d}.png" for n in range(COUNT)]
     names = {row["id"]: row["file_name"] for row in content["images"]}
     assert [names[row["image_id"]] for row in content["annotations"]] == list(names.values())
-    assert len({row["id"] for row in content["annotations"]}) == COUNT
+    assert [row["id"] for row in content["annotations"]] == list(names) == [1, 2, 3, 4, 5]
     assert {(row["height"], row["width"]) for row in content["images"]} == {(HEIGHT, WIDTH)}
     row = content["annotations"][2]
     assert (row["bbox"], row["area"], row["score"]) == ([10, 10, 20, 20], 400, 1.0)
@@ -141,6 +142,44 @@ def test_run_lengths_are_those_of_pycocotools() -> None:
     mask = np.zeros((5, 7), bool)
     mask[1:4, 2:5] = True
     assert regions._encode_rle(mask) == ";320009"
+
+
+@pytest.mark.parametrize(
+    ("runs", "text"),
+    [
+        ([0, 15], "0?"),
+        ([16, 1000], "`0Xo0"),  # a digit of 16 or more needs another one for the sign
+        ([1, 5, 20, 4, 3], "15d0O_O"),  # the last two are the differences -1 and -17
+    ],
+)
+def test_long_and_shrinking_runs(runs, text):
+    mask = np.repeat(np.arange(len(runs)) % 2 == 1, runs)
+    assert regions._encode_rle(mask[None]) == text
+
+
+def test_a_region_begins_at_level_128_and_at_a_2000th_of_the_frame():
+    saliency = np.zeros((80, 100), np.uint8)
+    saliency[7, 20:25] = (127, 128, 140, 150, 255)
+    saliency[30, 5:8] = 255
+    (region,) = regions.find_regions(saliency)
+    row = region.to_coco()
+    del row["segmentation"]
+    assert row == {
+        "bbox": [21, 7, 4, 1],
+        "area": 4,
+        "score": 0.6598,
+        "category_id": 1,
+        "iscrowd": 0,
+    }
+
+
+@pytest.mark.parametrize(
+    ("form", "levels"), [("webm", [0, 15, 120, 240]), ("cutout", [0, 240, 240, 240])]
+)
+def test_only_webm_fades_to_black_at_a_low_alpha(form, levels):
+    alpha = np.uint8([[0, 1, 8, 200]])
+    image = exports._render_frame(form, np.full((1, 4, 3), 240, np.uint8), alpha)
+    np.testing.assert_array_equal(image, np.dstack([levels, levels, levels, alpha]))
 
 
 def test_regions_are_objects_without_noise() -> None:
@@ -165,7 +204,7 @@ def test_detections_of_supervision(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "supervision", SimpleNamespace(Detections=Detections))
     made = regions.detections(frame(0)[1] / np.float32(255))
     assert made.xyxy.tolist() == [[8, 10, 28, 30]] and made.mask.shape == (1, HEIGHT, WIDTH)
-    assert made.confidence.tolist() == [1.0]
+    assert made.confidence.tolist() == [1.0] and made.class_id.tolist() == [0]
     assert len(regions.detections(np.zeros((9, 9), np.uint8)).xyxy) == 0
 
 
@@ -175,16 +214,3 @@ def test_files_of_others_are_kept(tmp_path: Path) -> None:
         path.write_bytes(b"mine")
         with pytest.raises(DataError, match="is not from vsodpipe predict"):
             Export(form, path, ("net",), SIGNATURE_PREFIX).is_up_to_date(force=False)
-
-
-@pytest.mark.parametrize("form", ["prores", "webm", "cutout"])
-def test_cut_outs_do_not_hide_the_background_under_alpha_0(tmp_path, form):
-    path = write(tmp_path, form)
-    if form == "cutout":
-        with images.stored(path / "00000.png", path / "00000.png") as picture:
-            first = np.array(picture)
-    else:
-        first = decoded(path, "rgba")[0]
-    img, saliency = frame(0)
-    assert img[saliency == 0].mean() > 50
-    assert first[saliency == 0, :3].mean() < 3

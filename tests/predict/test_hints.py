@@ -38,52 +38,57 @@ def with_frames(source, change):
         ({"engine": {"engine": "mine", "source": "0"}}, "--engine FILE.py,"),
     ],
 )
-def test_missing_flow_is_proposed_as_in_training(saved, source, tmp_path, quiet, record, options):
+def test_missing_flow_is_proposed_as_in_training(
+    weightless, source, tmp_path, quiet, record, options
+):
     source = replace(source, manifest=source.manifest.updated(lambda _: {"flow": None}))
-    saved = replace(saved, provenance={"flow_records": {"TINY_train": record}})
+    weightless = replace(weightless, provenance={"flow_records": {"TINY_train": record}})
     with pytest.raises(DataError, match=f"has no flow.*vsodpipe flow TINY_test.* {options}"):
-        manifest_maps.predict(saved, source, ["TINY_test"], tmp_path / "maps", "cpu", quiet)
+        manifest_maps.predict(weightless, source, ["TINY_test"], tmp_path / "maps", "cpu", quiet)
 
 
 @pytest.mark.slow
-def test_the_only_next_step_is_eval(saved, source, tmp_path, quiet):
-    options = job.TestOptions(saved, source, out=tmp_path / "maps", device="cpu")
+def test_the_only_next_step_is_eval(weightless, source, tmp_path, quiet):
+    options = job.TestOptions(weightless, source, out=tmp_path / "maps", device="cpu")
     outcome = job.test(options, quiet)
     assert outcome.next == f"vsodpipe eval {tmp_path}/maps --manifest {source.file}"
     assert outcome.lines == (f"maps: {tmp_path}/maps/TINY_test",)
 
 
 @pytest.mark.slow
-def test_without_masks_there_is_nothing_to_evaluate(saved, source, tmp_path, quiet):
+def test_without_masks_there_is_nothing_to_evaluate(weightless, source, tmp_path, quiet):
     source = with_frames(source, lambda frames: (replace(frame, gt=None) for frame in frames))
-    outcome = job.test(job.TestOptions(saved, source, out=tmp_path / "maps", device="cpu"), quiet)
+    outcome = job.test(
+        job.TestOptions(weightless, source, out=tmp_path / "maps", device="cpu"), quiet
+    )
     assert not outcome.next and "no masks" in outcome.lines[-1]
 
 
-@pytest.mark.slow
-def test_repeated_frames_beside_stored_flow_are_named(saved, source, tmp_path, capsys, monkeypatch):
+def test_repeated_frames_beside_stored_flow_are_named(
+    weightless, source, tmp_path, capsys, monkeypatch
+):
     monkeypatch.setattr(Dataset, "check_up_to_date", lambda *_, **__: None)  # of the changed frames
     source = with_frames(source, lambda f: (f[0], replace(f[1], img=f[0].img), *f[2:]))
-    manifest_maps.predict(saved, source, ["TINY_test"], tmp_path / "m", "cpu", Reporter(True))
+    manifest_maps.predict(weightless, source, ["TINY_test"], tmp_path / "m", "cpu", Reporter(True))
     assert "TINY_test: bars or repeated frames in dice" in capsys.readouterr().err
 
 
-def test_a_file_of_weights_selects_its_engine(saved, tmp_path):
+def test_a_file_of_weights_selects_its_engine(weightless, tmp_path):
     chosen = {"weights": str(tmp_path / "raft-small.pth")}
     torch.save(raft_small().state_dict(), chosen["weights"])
     for engine, options in (("raft_large", {}), ("dis", {}), ("raft_small", {"updates": 7})):
         records = {"A": {"engine": {"engine": engine, "updates": 7}}}
-        trained = replace(saved, provenance={"flow_records": records})
+        trained = replace(weightless, provenance={"flow_records": records})
         assert flow_settings.choose_engine(trained, None, chosen) == (
             "raft_small",
             options | chosen,
         )
 
 
-def test_another_engine_is_named_without_its_settings(saved):
+def test_another_engine_is_named_without_its_settings(weightless):
     def compare(trained, tested):
         provenance = {"flow_records": {"TINY_train": {"engine": trained}}}
-        checkpoint = replace(saved, provenance=provenance)
+        checkpoint = replace(weightless, provenance=provenance)
         return flow_settings.describe_difference(checkpoint, {"engine": tested})
 
     dis = {"engine": "dis", "preset": "medium", "opencv": "5.1.0"}

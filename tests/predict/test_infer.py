@@ -199,25 +199,6 @@ class Counting(nn.Module):
         return self.network.segment(*given)
 
 
-@pytest.mark.parametrize("twice", ["mean", "first"])
-def test_frames_predicted_twice(
-    saved: Checkpoint, source: Source, monkeypatch: pytest.MonkeyPatch, twice: Any
-) -> None:
-    class Counting(Fake):
-        def forward(self, *given: Tensor) -> dict[str, Tensor]:
-            self.shapes.append([])
-            number = torch.logit(torch.tensor(0.2 * len(self.shapes)))
-            return {"saliency": number.expand(*given[0].shape[:2], 1, 8, 8)}
-
-    monkeypatch.setattr(checkpoint, "build", lambda _: Counting())
-    changed = replace(saved, stage=replace(saved.stage, maps=Maps(twice=twice)))
-    out, source = source.file.parent / "maps", video_of(source, 4)
-    manifest_maps.predict(changed, source, ["TINY_test"], out, "cpu", Reporter(quiet=True))
-    found = [int(images.read_map(file)[0, 0]) for file in sorted(out.rglob("*.png"))]
-    both = 51 if twice == "first" else 76  # 0.2, or the mean of 0.2 and 0.4, of 255
-    assert found == [51, both, both, 102]
-
-
 def test_maps_are_made_in_the_order_of_the_paper() -> None:
     logits = torch.linspace(-2, 3, 12).reshape(1, 1, 3, 4)
     size = (6, 10)

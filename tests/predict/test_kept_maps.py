@@ -28,13 +28,13 @@ Run = Callable[..., tuple[int, str, str]]
 
 
 @pytest.fixture
-def stamps(saved: Checkpoint, source: Source, tmp_path: Path) -> Callable[[], dict[str, int]]:
+def stamps(weightless: Checkpoint, source: Source, tmp_path: Path) -> Callable[[], dict[str, int]]:
     """Update the maps of TINY_train; return video -> modification time of its folder."""
 
     def test() -> dict[str, int]:
         maps = tmp_path / "run/maps"
         heard.clear()
-        manifest_maps.predict(saved, source, ["TINY_train"], maps, "cpu", reporter)
+        manifest_maps.predict(weightless, source, ["TINY_train"], maps, "cpu", reporter)
         return {p.name: p.stat().st_ino for p in (maps / "TINY_train").iterdir()}
 
     heard = HEARD
@@ -77,7 +77,6 @@ def test_copies_and_the_same_flow_change_nothing(
     assert stamps() == before and all("reusing the maps of 2 of 2" in line for line in HEARD)
 
 
-@pytest.mark.slow
 def test_corrected_frames_get_new_maps(
     stamps: Callable[[], dict[str, int]], source: Source
 ) -> None:
@@ -103,34 +102,32 @@ def test_flow_of_other_colours_needs_a_new_manifest(
     assert not (tmp_path / "run/maps").exists()
 
 
-@pytest.mark.slow
 def test_changed_recipe_keys_need_new_maps(
-    saved: Checkpoint, source: Source, tmp_path: Path, quiet: Reporter
+    weightless: Checkpoint, source: Source, tmp_path: Path, quiet: Reporter
 ) -> None:
     maps = tmp_path / "maps"
-    manifest_maps.predict(saved, source, ["TINY_test"], maps, "cpu", quiet)
-    other = replace(saved, stage=replace(saved.stage, maps=Maps(twice="first")))
+    manifest_maps.predict(weightless, source, ["TINY_test"], maps, "cpu", quiet)
+    other = replace(weightless, stage=replace(weightless.stage, maps=Maps(twice="first")))
     with pytest.raises(DataError, match="other settings: twice"):
         manifest_maps.predict(other, source, ["TINY_test"], maps, "cpu", quiet)
-    data = replace(saved.stage.data, mean=(0.5, 0.5, 0.5))
-    other = replace(saved, stage=replace(saved.stage, data=data))
+    data = replace(weightless.stage.data, mean=(0.5, 0.5, 0.5))
+    other = replace(weightless, stage=replace(weightless.stage, data=data))
     with pytest.raises(DataError, match="other settings: mean"):
         manifest_maps.predict(other, source, ["TINY_test"], maps, "cpu", quiet)
     record = read_json(maps / "TINY_test/dice/maps.json")
-    assert (maps / "TINY_test/dice" / record["made"]["checkpoint"]).resolve() == saved.file
+    assert (maps / "TINY_test/dice" / record["made"]["checkpoint"]).resolve() == weightless.file
 
 
-@pytest.mark.slow
 def test_training_videos_are_reported_and_recorded(
-    saved: Checkpoint, source: Source, tmp_path: Path, quiet: Reporter
+    weightless: Checkpoint, source: Source, tmp_path: Path, quiet: Reporter
 ) -> None:
     """Copies of the training videos are recognised under other names."""
     warned: list[str] = []
     quiet.warn = warned.append  # type: ignore[method-assign]
     (known,) = hashing.hash_images_per_video(source, source.split("TINY_test")).values()
-    saved.provenance["trained_on"] = {saved.stage.name: {"cars": {"copy": known}}}
-    saved.training["progress"] = trained.describe_progress(2, 400, [], ended=False)
-    manifest_maps.predict(saved, source, ["TINY_test"], tmp_path / "maps", "cpu", quiet)
+    weightless.provenance["trained_on"] = {weightless.stage.name: {"cars": {"copy": known}}}
+    weightless.training["progress"] = trained.describe_progress(2, 400, [], ended=False)
+    manifest_maps.predict(weightless, source, ["TINY_test"], tmp_path / "maps", "cpu", quiet)
     assert len(warned) == 2 and "unfinished training: epoch 2 of 400" in warned[0]
     assert "trained on 1 of these 1 videos (dice)" in warned[1]
     made = read_json(tmp_path / "maps/TINY_test/dice/maps.json")["made"]
@@ -139,7 +136,7 @@ def test_training_videos_are_reported_and_recorded(
 
 @pytest.mark.slow
 def test_maps_of_others_are_never_touched(
-    saved: Checkpoint, source: Source, tmp_path: Path, quiet: Reporter
+    weightless: Checkpoint, source: Source, tmp_path: Path, quiet: Reporter
 ) -> None:
     for name in ("maps/TINY_test/dice_00000.png", "other/TINY_test/dice/00000.png"):
         file = tmp_path / name
@@ -147,5 +144,5 @@ def test_maps_of_others_are_never_touched(
         file.write_bytes(b"mine")
         out = tmp_path / name.partition("/")[0]
         with pytest.raises(DataError, match="did not write"):
-            manifest_maps.predict(saved, source, ["TINY_test"], out, "cpu", quiet, force=True)
+            manifest_maps.predict(weightless, source, ["TINY_test"], out, "cpu", quiet, force=True)
         assert file.read_bytes() == b"mine"

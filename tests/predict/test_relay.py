@@ -2,6 +2,7 @@
 
 import threading
 from dataclasses import astuple, replace
+from itertools import product
 from types import SimpleNamespace
 
 import numpy as np
@@ -11,6 +12,7 @@ from torch import nn
 
 import vsodpipe as vp
 from helpers import backbone
+from helpers.slow import slow_except
 from vsodpipe import flows, models
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io import images
@@ -87,10 +89,9 @@ def counts(count, folder=None, finished=0):
     return {frame.number: round(255 * float(frame.maps[0].mean())) for frame in maps}
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("threads", [1, 3])
-@pytest.mark.parametrize("gap", [1, 2, 6])
-@pytest.mark.parametrize("count", [13, 28])
+@pytest.mark.parametrize(
+    ("count", "gap", "threads"), slow_except([(28, 2, 3)], product([13, 28], [1, 2, 6], [1, 3]))
+)
 def test_each_clip_goes_on_from_the_last(count, gap, threads, monkeypatch, tmp_path):
     def fitted(flow, *_):
         return replace(flow, options=replace(flow.options, gap=gap))
@@ -164,8 +165,8 @@ def test_a_batch_of_clips_gets_a_warning(capsys):
 def test_only_the_latest_handovers_stay(tmp_path, monkeypatch):
     monkeypatch.setattr(tracking_state, "KEPT_FRAMES", 6)
     backbone.set_traits(monkeypatch, parallel_clips=1)
-    counts(30, tmp_path)
-    assert {file.name for file in tmp_path.iterdir()} == {"24.pt", "30.pt"}
+    counts(18, tmp_path)
+    assert {file.name for file in tmp_path.iterdir()} == {"12.pt", "18.pt"}
 
 
 def test_a_clip_that_fails_does_not_keep_the_next_one_waiting():

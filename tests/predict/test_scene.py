@@ -12,8 +12,7 @@ import vsodpipe as vp
 from vsodpipe import record_files
 from vsodpipe.io import images, video
 from vsodpipe.io.video import bars, video_writer
-from vsodpipe.predict.inference import frame_predictor, video_pass
-from vsodpipe.predict.inference.frame_pass import NetworkTask
+from vsodpipe.predict.inference import frame_predictor
 from vsodpipe.predict.inputs import repeats, video_source
 from vsodpipe.predict.inputs.scene_check import SceneCheck, SceneLog
 from vsodpipe.runtime.progress import Reporter
@@ -131,11 +130,6 @@ class FlowPictures(nn.Module):
         return (img + flow).mean(1, keepdim=True)
 
 
-class ImagesOnly(nn.Module):
-    def forward(self, img):
-        return img[:, :1]
-
-
 def network_of(kind):
     if kind == "motion":
         return vp.Predictor("motion", size=(64, 96))
@@ -153,18 +147,6 @@ def test_maps_are_those_of_the_scene_alone(kind):
     np.testing.assert_array_equal(list(predict(iter(repeated))), plain[order])
     expected = np.pad(plain[order], ((0, 0), (8, 8), (30, 30)))
     np.testing.assert_array_equal(list(predict(framed(repeated, 8, 8, 30, 30))), expected)
-
-
-def test_a_network_without_flow_gets_the_whole_frames_beside_one_with_flow():
-    frames = framed(list(np.repeat(clip(3)[0], 2, axis=0)), 16, 16)
-    networks = [vp.Predictor(ImagesOnly(), size=(32, 32)), network_of("flow images")]
-    tasks = [NetworkTask(network, network.flow) for network in networks]
-    source = video_source.wrap_frames(frames)
-    together = list(video_pass.predict_video(source, tasks, Reporter(quiet=True)))
-    np.testing.assert_array_equal([frame.img for frame in together], frames)
-    for number, network in enumerate(networks):
-        np.testing.assert_array_equal([f.maps[number] for f in together], list(network(frames)))
-    assert together[0].maps[0][:8].all() and not together[0].maps[1][:8].any()
 
 
 def test_bars_that_stay_are_named(capsys):

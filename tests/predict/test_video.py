@@ -146,7 +146,7 @@ def clip(tmp_path: Path) -> Path:
     return tmp_path / "clip.mp4"
 
 
-@pytest.mark.parametrize("model", slow_except(["dpa"], ["dbsnet", "dpa", "smcf"]))
+@pytest.mark.parametrize("model", slow_except(["plainnet"], ["plainnet", "dbsnet", "dpa", "smcf"]))
 def test_maps_are_those_of_flow_manifest_and_test(
     source: Source,
     frames: Path,
@@ -202,7 +202,6 @@ def test_the_embedded_network_beside_another(
             np.testing.assert_array_equal(image, alone[name])
 
 
-@pytest.mark.slow
 def test_a_video_with_variable_frame_rate_and_audio(tmp_path: Path, vsodpipe: Run) -> None:
     times = [0, 0.04, 0.2, 0.21, 0.5, 0.9, 1.0]
     images = write_film(tmp_path / "h.mkv", times, sound="aac")
