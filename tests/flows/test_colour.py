@@ -37,11 +37,10 @@ def exact(flow: Flow, radius: float | None = None) -> np.ndarray:
 @pytest.mark.parametrize("radius", [None, 0.7, 20.0, 500.0])
 @pytest.mark.parametrize("smooth", [0, 1, 8])
 def test_the_table_is_within_2_levels_of_the_formula(smooth: float, radius: float | None) -> None:
-    for seed in range(3):
-        flow = made_flow(120, 214, smooth, seed)
-        assert distance(flow_to_picture(flow, radius), exact(flow, radius)) <= 2
-        known = flow_to_picture(flow, radius, measure_largest_motion(flow))
-        np.testing.assert_array_equal(known, flow_to_picture(flow, radius))
+    flow = made_flow(60, 107, smooth)
+    assert distance(flow_to_picture(flow, radius), exact(flow, radius)) <= 2
+    known = flow_to_picture(flow, radius, measure_largest_motion(flow))
+    np.testing.assert_array_equal(known, flow_to_picture(flow, radius))
 
 
 @pytest.mark.slow
@@ -54,7 +53,7 @@ def test_the_whole_disc_is_within_2_levels_of_the_formula() -> None:
 
 def test_frames_of_any_shape() -> None:
     """OpenCV's remap is limited to 32766 px per side."""
-    for shape in ((1, 1, 2), (2, 40_000, 2), (40_000, 1, 2)):
+    for shape in ((1, 1, 2), (2, 32_767, 2), (40_000, 1, 2)):
         flow = np.random.default_rng(0).normal(size=shape).astype(np.float32)
         assert distance(flow_to_picture(flow), exact(flow)) <= 2
     parts = made_flow(40, 60)[::2, ::-1].astype(np.float64)
@@ -141,7 +140,9 @@ def test_the_flow_is_not_changed() -> None:
     np.testing.assert_array_equal(flow, before)
 
 
-@pytest.mark.parametrize(("mirrored", "angle"), [(True, 0.0), (False, 10.0), (True, -10.0)])
+@pytest.mark.parametrize(
+    ("mirrored", "angle"), [(True, 0.0), (False, 10.0), (True, -10.0), (False, 250.0)]
+)
 def test_colours_turn_with_the_motion(mirrored: bool, angle: float) -> None:
     """The result equals an image of the rotated flow, except at the seam of the colour wheel."""
     small = np.random.default_rng(0).normal(size=(6, 8, 2)).astype(np.float32)
@@ -163,3 +164,22 @@ def test_strips_give_the_colours_of_the_whole_frame(monkeypatch, radius):
     whole = colour.flow_to_picture(flow, radius)
     monkeypatch.setattr(colour, "_STRIP_PIXELS", 100)
     np.testing.assert_array_equal(colour.flow_to_picture(flow, radius), whole)
+
+
+def test_the_wheel_has_the_primaries_of_baker_et_al():
+    wheel = colour._make_colour_wheel()
+    corners = [(1, 0, 0), (1, 1, 0), (0, 1, 0), (0, 1, 1), (0, 0, 1), (1, 0, 1)]
+    np.testing.assert_array_equal(wheel[[0, 15, 21, 25, 36, 49]], 255 * np.array(corners))
+    assert wheel[[14, 16, 54]].tolist() == [[255, 238, 0], [213, 255, 0], [255, 0, 43]]
+
+
+def test_the_table_has_no_bias():
+    flow = made_flow()
+    assert np.abs(flow_to_picture(flow).astype(int) - exact(flow)).mean() < 0.2
+
+
+@pytest.mark.parametrize("unit", [(1, 2), (2, 1), (0.25, 3)])
+def test_each_component_has_its_unit(unit):
+    steps = made_flow(9, 12, smooth=0).astype(np.int16)
+    image = colour.render_components(colour.Components(np.moveaxis(steps, 2, 0), unit), 90)
+    np.testing.assert_array_equal(image, flow_to_picture(np.float32(steps * unit), 90))

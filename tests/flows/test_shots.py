@@ -10,6 +10,7 @@ from vsodpipe.flows import job as flow_job
 from vsodpipe.flows import shots
 from vsodpipe.flows.compute.pairs import compute_shot_flows
 from vsodpipe.io.video import video_index
+from vsodpipe.io.video.thumbnails import Change
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -101,3 +102,29 @@ def test_flow_names_the_cuts_and_crosses_them(tmp_path, capsys):
     assert summary["cuts"] == {"cut": ["00006"]}
     assert summary["computed"] == 18 and summary["iterations"] is None
     assert "cuts in cut (at frame 00006)" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("changes", "cuts"),
+    [
+        ([20], []),
+        ([20.5], [1]),
+        ([10, 30, 1], []),
+        ([10, 30.5, 1], [2]),
+        # only two changes on either side are compared with
+        ([15, 1, 1, 40, 1, 1, 15], [4]),
+        ([1, 15, 1, 40, 1, 1, 1], []),
+        ([1, 1, 15, 40, 1, 1, 1], []),
+        ([1, 1, 1, 40, 15, 1, 1], []),
+        ([1, 1, 1, 40, 1, 15, 1], []),
+        ([40, 1, 1, 50], [1, 4]),
+        # faint cuts
+        ([0.5, Change(3.5, 0.4)], [2]),
+        ([0.5, Change(3.0, 0.4)], []),
+        ([0.5, Change(3.5, 0.5)], []),
+        ([1.5, Change(3.5, 0.4)], []),
+        ([Change(3.5, 0.4)], []),
+    ],
+)
+def test_the_thresholds_of_a_cut(changes, cuts):
+    assert shots.find_cuts(changes) == cuts

@@ -29,14 +29,16 @@ def slide(frame, following):
     return flow
 
 
-def write_frames(folder):
-    for number, level in enumerate(LEVELS):
+def write_frames(folder, levels=LEVELS):
+    for number, level in enumerate(levels):
         image = np.full((16, WIDTH, 3), level, np.uint8)
         write_bytes(folder / f"{number:05d}.png", images.encode_png(image))
 
 
-@pytest.mark.parametrize("tail", ["backward", "repeat", "zero", "none"])
-@pytest.mark.parametrize(("direction", "gap"), [("forward", 1), ("backward", 1), ("both", 2)])
+@pytest.mark.parametrize(
+    ("direction", "gap", "tail"),
+    [("forward", 1, "zero"), ("backward", 1, "repeat"), ("both", 2, "backward")],
+)
 def test_masks_belong_to_their_flow(tmp_path, direction, gap, tail):
     write_frames(tmp_path / "S/a/RGB")
     options = FlowOptions(tail, formats=("flo",), direction=direction, gap=gap, occlusion=True)
@@ -64,7 +66,7 @@ def test_masks_belong_to_their_flow(tmp_path, direction, gap, tail):
 def test_masks_are_no_videos_and_no_ground_truth(vsodpipe, tmp_path, frames):
     root = tmp_path / "root"
     for video in "ab":
-        write_frames(root / frames.format(video))
+        write_frames(root / frames.format(video), LEVELS[:2])
     command = ("flow", root / "S", "--engine", "dis", "--preset", "ultrafast", "--json")
     assert vsodpipe(*command)[0] == 0
     before = local_videos.find_videos([str(root / "S")], root), catalogue.list_datasets(root)

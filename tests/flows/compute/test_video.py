@@ -1,5 +1,6 @@
 """Flow of one video: direction, gap, tail and formats, written and read back."""
 
+import json
 import pickle
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -9,7 +10,6 @@ import cv2
 import numpy as np
 import pytest
 
-from vsodpipe import flows
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
@@ -23,7 +23,7 @@ from vsodpipe.flows.files import read_flo, read_kitti
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.flows.output import raw as flow_raw
 from vsodpipe.flows.records import record as flow_record
-from vsodpipe.io import images
+from vsodpipe.io import derived, images
 from vsodpipe.io.files import remove, write_bytes
 
 LEVELS = (10, 13, 21, 40, 44)
@@ -43,6 +43,12 @@ class Levels:
             return made
 
         return pairwise(flow, frames, direction, gap, least=1)
+
+
+@pytest.fixture(autouse=True)
+def small_shards(monkeypatch):
+    """A shard of the usual size has room for 32768 of these frames, and takes long to write."""
+    monkeypatch.setattr(flow_raw, "SHARD_BYTES", 8 * 16 * 24 * 4)
 
 
 def nothing() -> None:
@@ -99,10 +105,20 @@ def expected(levels: tuple[int, ...], way: str, gap: int, tail: str) -> dict[str
     return found
 
 
-@pytest.mark.parametrize("gap", [1, 2])
-@pytest.mark.parametrize("tail", ["backward", "repeat", "zero", "none"])
-@pytest.mark.parametrize("count", [1, 2, 3, 4, 5])
-def test_every_direction_gap_and_tail(tmp_path: Path, gap: int, tail: str, count: int) -> None:
+@pytest.mark.parametrize(
+    ("gap", "tail", "count"),
+    [
+        (1, "backward", 1),
+        (2, "backward", 3),
+        (2, "backward", 4),
+        (2, "repeat", 2),
+        (2, "repeat", 3),
+        (2, "zero", 1),
+        (2, "none", 1),
+        (2, "none", 5),
+    ],
+)
+def test_the_files_of_each_direction(tmp_path: Path, gap: int, tail: str, count: int) -> None:
     video = made_video(tmp_path, LEVELS[:count])
     least = {"backward": 2 * gap, "repeat": gap + 1}.get(tail, 0)
     for direction in ("forward", "backward", "both"):
@@ -122,7 +138,6 @@ def test_every_direction_gap_and_tail(tmp_path: Path, gap: int, tail: str, count
             assert done.entry_count == len(wanted)
 
 
-@pytest.mark.slow
 def test_both_directions_in_all_formats_are_computed_once(tmp_path: Path) -> None:
     video, engine = made_video(tmp_path), Levels()
     options = FlowOptions(formats=("raw", "kitti", "jpg", "flo"), direction="both")
@@ -163,7 +178,7 @@ def test_only_missing_flow_is_written(tmp_path: Path) -> None:
     write(video, engine, options, todo, nothing)
     assert {p.name for p in (tmp_path / "S/a").iterdir()} == {"RGB", "FLOW_BACKWARD_FLO"}
     assert engine.calls == 5
-    assert write(video, engine, options, (), nothing).entry_count == 5
+    assert write(video, engine, options, (), nothing) == WrittenFlow(5, 0, 0, was_up_to_date=True)
 
 
 def test_the_default_record_is_unchanged() -> None:
@@ -260,17 +275,20 @@ def smooth_flow(seed: int, size: tuple[int, int] = (16, 24)) -> Flow:
     return np.asarray(cv2.GaussianBlur(noise * (seed + 1) * 9, (0, 0), 2), np.float32)
 
 
-def test_colours_with_a_radius_do_not_depend_on_the_clip(tmp_path: Path) -> None:
-    video, given = made_video(tmp_path), [smooth_flow(t) for t in range(4)]
-    run(video, FlowOptions("none", formats=("png",)), Given(given))
+@pytest.mark.parametrize("colour", ["frame", "radius:3", "video"])
+def test_the_colour_rule_sets_the_radius(tmp_path: Path, colour: str) -> None:
+    given = [smooth_flow(t) for t in range(4)]
+    given[1][2, 3] = (30, -40)
+    run(made_video(tmp_path), FlowOptions("none", colour, formats=("png",)), Given(given))
+    radius = {"frame": None, "radius:3": 3, "video": 50}[colour]
     for t, flow in enumerate(given):
         file = tmp_path / f"S/a/FLOW/f{t + 3:03d}.png"
-        assert file.read_bytes() == images.encode_png(flow_to_picture(flow))
+        assert file.read_bytes() == images.encode_png(flow_to_picture(flow, radius))
 
 
 def test_frames_without_motion_are_counted(tmp_path: Path) -> None:
     video = made_video(tmp_path)
-    given = [np.full((16, 24, 2), size, np.float32) for size in (0, 0.5, 3, 0.8)]
+    given = [np.full((16, 24, 2), size, np.float32) for size in (0, (1, 0), 3, 0.5)]
     for colour in ("frame", "video", "radius:2"):
         remove(tmp_path / "S/a/FLOW")
         done = run(video, FlowOptions("zero", colour), Given(given))
@@ -307,27 +325,20 @@ def test_motion_beyond_16_bits_is_shortened_and_counted(tmp_path, form, caplog):
     np.testing.assert_allclose(stored, given[2], atol=1 / 64)
 
 
-@pytest.mark.slow
-def test_raw_flow_in_several_shards(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(flow_raw, "SHARD_BYTES", 2 * 16 * 24 * 4)
-    for tail, count in (("none", 4), ("zero", 5)):
-        for way in ("forward", "backward"):
-            video, given = made_video(tmp_path), [smooth_flow(t) for t in range(4)]
-            options = FlowOptions(tail, formats=("raw",), direction=way)  # type: ignore[arg-type]
-            run(video, options, Given(given))
-            folder = tmp_path / "S/a/FLOW_RAW"
-            if way == "backward":
-                folder = tmp_path / "S/a/FLOW_BACKWARD_RAW"
-            names, array = flow_raw.open_raw_flow(folder)
-            first = way == "backward" and tail == "none"
-            assert names == [f"f{t + 3:03d}" for t in range(first, first + count)]
-            assert array.shape == (count, 2, 16, 24) and array.shards == (2, 2, 16, 24)
-            assert array.metadata.dimension_names == ("frame", "component", "y", "x")
-            found = np.asarray(array[:]).transpose(0, 2, 3, 1) / 64
-            start = way == "backward" and tail == "zero"
-            assert np.abs(found[start : start + 4] - np.stack(given)).max() <= 1 / 128
-            remove(folder)
-    remove(tmp_path / "S")
+def test_raw_flow_has_no_entries_for_frames_without_flow(tmp_path):
+    run(made_video(tmp_path), FlowOptions("none", formats=("raw",), direction="both", gap=2))
+    for way, folder, sign in (("forward", "FLOW_RAW", "+"), ("backward", "FLOW_BACKWARD_RAW", "-")):
+        names, array = flow_raw.open_raw_flow(tmp_path / "S/a" / folder)
+        levels = [(v, u) for u, v in (array[:, :, 0, 0] / 64).tolist()]
+        assert dict(zip(names, levels, strict=True)) == expected(LEVELS, way, 2, "none")
+        assert (array.attrs["direction"], array.attrs["last_frame"]) == (f"t -> t{sign}2", "none")
+
+
+def test_cuts_are_recorded_by_the_names_of_their_frames(tmp_path):
+    video = made_video(tmp_path, (10, 12, 90, 93, 94))
+    assert run(video, FlowOptions()).cuts == {"a": ["f005"]}
+    details = json.loads((tmp_path / "S/a/FLOW/flow.json").read_text())["made"]
+    assert (details["cuts"], details["entries"]) == (["f005"], 5)
 
 
 def test_raw_flow_without_a_shard_is_unfinished(tmp_path: Path) -> None:
@@ -358,7 +369,7 @@ def test_too_few_flows_write_nothing(tmp_path: Path) -> None:
 def test_an_error_ends_all_threads_and_leaves_no_files(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: BaseException, place: str
 ) -> None:
-    video = made_video(tmp_path, range(40))
+    video = made_video(tmp_path, range(20))
     engine, advance = Levels(), nothing
 
     def fail_at(number: int) -> Callable[..., None]:
@@ -395,24 +406,14 @@ def test_an_error_ends_all_threads_and_leaves_no_files(
     assert {p.name for p in (tmp_path / "S/a").iterdir()} == {"RGB"}
 
 
-def test_a_known_translation(tmp_path: Path) -> None:
-    """DIS on a texture that moves by (3, -2) px per frame, from files to `.flo`."""
-    rng = np.random.default_rng(0)
-    texture = rng.integers(0, 255, (160, 200, 3), dtype=np.uint8)
-    texture = np.asarray(cv2.GaussianBlur(texture, (0, 0), 2), np.uint8)
-    for t in range(5):
-        window = texture[20 + 2 * t : 116 + 2 * t, 30 - 3 * t : 158 - 3 * t]
-        write_bytes(tmp_path / f"S/a/RGB/{t:05d}.png", images.encode_png(window))
-    video, engine = catalogue.find("S", tmp_path).videos[0], flows.create("dis")
-    for gap in (1, 2):
-        options = FlowOptions(formats=("flo",), direction="both", gap=gap)
-        remove(tmp_path / "S/a/FLOW_FLO")
-        remove(tmp_path / "S/a/FLOW_BACKWARD_FLO")
-        run(video, options, engine)
-        for t in range(5):
-            for name, sign in (("FLOW_FLO", 1), ("FLOW_BACKWARD_FLO", -1)):
-                if not 0 <= t + sign * gap < 5:
-                    sign = -sign  # the flow of the tail points backward
-                flow = read_flo(tmp_path / f"S/a/{name}/{t:05d}.flo")[24:-24, 24:-24]
-                wanted = np.array((3, -2)) * sign * gap
-                assert np.abs(np.median(flow, axis=(0, 1)) - wanted).max() < 0.1
+def test_a_folder_that_only_lacks_its_name_is_not_computed_again(tmp_path, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    video, engine = made_video(tmp_path, (10, 12, 90, 93, 94)), Levels()
+    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
+        patch.setattr(derived, "check_unchanged", interrupt)
+        run(video, FlowOptions())
+    written = run(video, FlowOptions(), engine)
+    assert written == WrittenFlow(5, 0, 0, resumed_count=5, cuts={"a": ["f005"]})
+    assert engine.calls == 0

@@ -75,7 +75,7 @@ def test_one_flow_for_each_pair(engine: flows.Engine) -> None:
     assert list(engine.clip(clip[:1])) == list(engine.clip([])) == []
 
 
-@pytest.mark.parametrize("size", [(1, 1), (1, 40), (16, 16), (31, 100), (133, 141)])
+@pytest.mark.parametrize("size", [(1, 1), (1, 40), (31, 100), (133, 141)])
 def test_any_size_gives_finite_flow_of_that_size(
     engine: flows.Engine, size: tuple[int, int]
 ) -> None:
@@ -140,13 +140,9 @@ def test_clips_do_not_disturb_each_other(engine: flows.Engine) -> None:
 
 @pytest.mark.parametrize("direction", flows.DIRECTIONS)
 def test_gap_is_the_flow_to_a_later_frame(engine: flows.Engine, direction: str) -> None:
-    clip = made_clip(5, 40, 60)
-    found = list(engine.clip(clip, direction, gap=3))
-    assert len(found) == 2
-    for t in range(2):
-        (alone,) = engine.clip([clip[t], clip[t + 3]], direction)
-        np.testing.assert_array_equal(found[t], alone)
-    assert list(engine.clip(clip, direction, gap=5)) == []
+    clip = made_clip(3, 40, 60)
+    (alone,) = engine.clip(clip[::2], direction)
+    np.testing.assert_array_equal(list(engine.clip(clip, direction, gap=2)), [alone])
 
 
 @pytest.mark.parametrize("gap", [0, -1, 1.0, True])

@@ -6,6 +6,7 @@ import time
 import weakref
 import zlib
 from collections.abc import Callable, Iterator
+from copy import deepcopy
 from itertools import product
 from pathlib import Path
 from typing import Any
@@ -21,7 +22,7 @@ from helpers.raft_clips import assert_same_flow, made_clip, network
 from helpers.slow import slow_except
 from vsodpipe import flows
 from vsodpipe.errors import UsageError, WeightsError
-from vsodpipe.flows.engines.raft import stream, volume
+from vsodpipe.flows.engines.raft import stream
 from vsodpipe.runtime import devices
 
 NAMES = ("raft_large", "raft_small")
@@ -32,7 +33,12 @@ State = dict[str, torch.Tensor]
 
 @pytest.fixture(scope="module")
 def networks() -> dict[str, optical_flow.RAFT]:
-    return {name: network(name) for name in NAMES}
+    by_name = {name: network(name) for name in NAMES}
+    for module in by_name["raft_large"].modules():
+        if isinstance(module, torch.nn.BatchNorm2d):  # untrained, it would be the identity
+            module.running_mean.normal_(0, 0.1)
+            module.running_var.uniform_(0.5, 2)
+    return by_name
 
 
 @pytest.fixture(scope="module")
@@ -65,11 +71,28 @@ def plain(made: optical_flow.RAFT, source: Any, target: Any, updates: int) -> fl
     return whole[top : top + height, left : left + width]
 
 
+@pytest.mark.parametrize("name", NAMES)
+def test_a_batch_equals_torchvision(name, networks, states):
+    clip = made_clip(1, 4, 123, 133)
+    del clip[1]  # so that the two pairs differ in speed
+    engine = flows.create(name, weights=states[name], updates=2, batch=2)
+    expected = [plain(networks[name], *pair, 2) for pair in (clip[:2], clip[1:])]
+    assert_same_flow(list(engine.clip(clip)), expected)
+    assert engine.tally.take() == (2, 4)
+
+
+def test_the_direct_convolutions_of_a_gpu_equal_torchvision(networks):
+    clip = made_clip(1, 2, 128, 136)
+    raft = stream.StreamingRaft(deepcopy(networks["raft_small"]), torch.float32)
+    source, target = (raft.encode(torch.from_numpy(frame)) for frame in clip)
+    correlation = raft.allocate_volume(1, source)
+    correlation.fill([(source, target)])
+    flow, _ = raft.compute_flow([source], correlation, 2)
+    assert_same_flow(flow[0].permute(1, 2, 0).numpy(), plain(networks["raft_small"], *clip, 2))
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("name", "size"),
-    slow_except([("raft_large", SIZES[1]), ("raft_small", SIZES[2])], product(NAMES, SIZES)),
-)
+@pytest.mark.parametrize(("name", "size"), list(product(NAMES, SIZES)))
 def test_equals_torchvision(
     name: str,
     size: tuple[int, int],
@@ -248,14 +271,6 @@ def test_clips_are_not_held_in_memory(
 def test_gradient_mode_of_the_caller_is_kept(make: Callable[..., flows.Engine]) -> None:
     for _ in make(updates=1).clip(made_clip(5, 3, 16, 16)):
         assert not torch.is_inference_mode_enabled() and torch.is_grad_enabled()
-
-
-@pytest.mark.parametrize("n", [1, 7, 8, 13])
-def test_transpose_in_place(n: int) -> None:
-    square = torch.arange(n * n, dtype=torch.float32).view(n, n)
-    expected = square.t().clone()
-    volume._transpose_in_place(square, block=4)
-    assert torch.equal(square, expected)
 
 
 # Precision

@@ -19,7 +19,6 @@ from vsodpipe.flows.engines.raft import compile as raft_compile
 from vsodpipe.flows.engines.raft import memory as raft_memory
 from vsodpipe.flows.engines.raft import plan as raft_plan
 from vsodpipe.flows.engines.raft import refinement, stream
-from vsodpipe.flows.engines.raft import volume as raft_volume
 
 GIB = 2**30
 State = dict[str, torch.Tensor]
@@ -75,54 +74,6 @@ def test_large_frames_return_free_memory(
     monkeypatch.setattr(stream, "release_freed_memory", lambda: calls.append(None))
     list(engine.clip(made_clip(1, 3, 16, 16)))
     assert len(calls) == times
-
-
-@pytest.mark.slow
-def test_large_products_are_complete() -> None:
-    torch.manual_seed(0)
-    levels = [torch.randn(h * w, 8) for h, w in ((45, 50), (22, 25))]
-    volume = raft_volume.FullVolume(1, (45, 50), 2, 4, levels[0])
-    frame: Any = stream.EncodedFrame(None, (45, 50), levels)
-    volume.fill([(frame, frame)])
-    for found, features in zip(volume._levels, levels, strict=True):
-        torch.testing.assert_close(found[0], levels[0] @ features.t())
-
-
-@pytest.mark.parametrize("kind", raft_volume.KINDS)
-def test_windows_beyond_the_frame_are_zero(kind: str) -> None:
-    levels = [torch.rand(16 * 17 // 4**level, 8) for level in (0, 1)]
-    levels[1] = torch.rand(8 * 8, 8)
-    features: Any = stream.EncodedFrame(None, (16, 17), levels)
-    volume = raft_volume.create_volume(kind, 1, (16, 17), 2, 4, levels[0])
-    volume.fill([(features, features)])
-    centres = torch.full((1, 2, 16, 17), -3e9)
-    centres[:, :, 8:] = 3e9
-    assert not volume.lookup(centres).any()
-
-
-def test_cached_windows_equal_those_of_a_gpu() -> None:
-    torch.manual_seed(0)
-    size = (16, 17)
-    a, b, c = (
-        stream.EncodedFrame(None, size, [torch.rand(n, 8) for n in (272, 64)]) for _ in range(3)
-    )
-    kinds = (raft_volume.CachedVolume, raft_volume.FullVolume)
-    volumes = [kind(2, size, 2, 3, a.levels[0]) for kind in kinds]
-    centres = torch.rand(2, 2, *size) * 40 - 12  # also across and beyond the borders
-    for change, last in (("fill", c), ("reverse", c), ("fill", a)):
-        for volume in volumes:
-            getattr(volume, change)([(a, b), (b, last)])
-        for first, stop in ((0, 2), (1, 2), (0, 1), (0, 2)):
-            centres += 0.3 * torch.randn_like(centres)  # some leave their pixel
-            found, expected = (volume.lookup(centres[first:stop], first) for volume in volumes)
-            torch.testing.assert_close(found, expected, rtol=0, atol=1e-4)
-
-
-def test_half_precision_volume_holds_large_products() -> None:
-    features: Any = stream.EncodedFrame(None, (16, 16), [torch.full((256, 8), 1e3)])
-    volume = raft_volume.create_volume("half", 1, (16, 16), 1, 4, features.levels[0])
-    volume.fill([(features, features)])
-    assert volume.lookup(torch.full((1, 2, 16, 16), 8.0)).isfinite().all()
 
 
 # The plan

@@ -15,7 +15,7 @@ from vsodpipe.errors import UsageError
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.engines.raft import refinement
 from vsodpipe.flows.engines.raft.refinement import PairBatch, Refinement
-from vsodpipe.flows.engines.raft.volume import KINDS, create_volume
+from vsodpipe.flows.engines.raft.stream import StreamingRaft
 from vsodpipe.flows.timing import advice, trials
 from vsodpipe.runtime.progress import Reporter
 
@@ -40,7 +40,9 @@ class Targets:
     """A volume whose lookups give the way that is left to the target of each pair."""
 
     def __init__(self, targets):
-        self.targets = torch.tensor(targets).view(-1, 1, 1, 1) * torch.tensor([[[0.6]], [[0.8]]])
+        speeds = torch.linspace(0, 2, 12).view(3, 4)  # 1 on average
+        direction = torch.tensor([[[0.6]], [[0.8]]])
+        self.targets = torch.tensor(targets).view(-1, 1, 1, 1) * direction * speeds
 
     def lookup(self, centres, first_pair=0):
         return self.targets[first_pair : first_pair + len(centres)] - centres
@@ -54,8 +56,8 @@ def test_each_pair_stops_by_itself_and_leaves_the_batch(polls):
 
     volume = Targets([24.0, 0.0, 1e6, 12.0, 96.0])
     gains = torch.arange(1.0, 6.0).view(5, 1, 1, 1)
-    batch = PairBatch(list(range(5)), torch.zeros(5, 2, 1, 1), torch.zeros(5, 1, 1, 1), [gains])
-    refine = Refinement(halve, volume, torch.zeros(1, 2, 1, 1))
+    batch = PairBatch(list(range(5)), torch.zeros(5, 2, 3, 4), torch.zeros(5, 1, 1, 1), [gains])
+    refine = Refinement(halve, volume, torch.zeros(1, 2, 3, 4))
     flow, hidden, counts = refine.run_until_converged(batch, 10, 1.0)
     assert counts == [5, 3, 10, 4, 7]
     iterations = torch.tensor(counts).view(5, 1, 1, 1)
@@ -64,16 +66,16 @@ def test_each_pair_stops_by_itself_and_leaves_the_batch(polls):
     assert polls in ([5, 5, 5, 4, 3, 2, 2, 1, 1, 1], [5, 4, 2, 1])
 
 
-@pytest.mark.parametrize("kind", KINDS)
-def test_a_volume_looks_up_any_of_its_pairs(kind):
-    torch.manual_seed(0)
-    frames = [
-        type("Frame", (), {"levels": [torch.randn(n, 8) for n in (64, 16)]}) for _ in range(4)
-    ]
-    volume = create_volume(kind, 3, (8, 8), 2, 1, frames[0].levels[0])
-    volume.fill(list(zip(frames, frames[1:], strict=False)))
-    centres = 7 * torch.rand(3, 2, 8, 8)
-    torch.testing.assert_close(volume.lookup(centres[1:], 1), volume.lookup(centres)[1:])
+def test_the_tolerance_is_in_pixels_of_the_frame(state, monkeypatch):
+    """Steps are 8, 4, 2, 1, 0.5... px, as the network works at an eighth of the size."""
+
+    def halve(self, flow, hidden, *_):
+        return (flow + torch.tensor([[[2.0]], [[0.0]]])) / 2, hidden
+
+    monkeypatch.setattr(StreamingRaft, "_run_iteration", halve)
+    engine = flows.create("raft_small", weights=state, tolerance=1)
+    (flow,) = engine.clip(made_clip(0, 2, 16, 24))
+    assert engine.tally.take() == (1, 5) and np.allclose(flow, (15.5, 0))
 
 
 @pytest.mark.slow

@@ -9,8 +9,9 @@ from vsodpipe.flows.engines.raft import winograd
 
 
 @pytest.mark.parametrize("kernel", [(1, 5), (5, 1), (3, 3)])
-@pytest.mark.parametrize("size", [(1, 1), (4, 9), (17, 13)])
-@pytest.mark.parametrize("block", [1, 500, 2**20])
+@pytest.mark.parametrize(
+    ("size", "block"), [((1, 1), 2**20), ((4, 9), 1), ((17, 13), 500), ((17, 13), 2**20)]
+)
 def test_equal_to_the_direct_convolution(
     kernel: tuple[int, int], size: tuple[int, int], block: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -57,7 +57,36 @@ FORMS: dict[str, Write] = {
 
 
 @pytest.mark.parametrize("name", FORMS)
-@pytest.mark.parametrize("count", [4, 3])
+def test_vectors_are_read_exactly(tmp_path, name):
+    flow = np.float32(np.random.default_rng(0).integers(-900, 900, (H, W, 2)) / 64)
+    FORMS[name](tmp_path / name.format(0), flow)
+    vectors, valid = vector_files.read_with_validity(tmp_path / name.format(0))
+    assert np.array_equal(vectors, flow) and valid.all()
+
+
+def test_a_vector_with_one_unknown_component_is_not_valid(tmp_path):
+    """With two rows, the components are still the last axis."""
+    rows = [[(1, 2), (1e9, 3), (4, np.nan)], [(-2e9, 5), (6, 7), (8, 9)]]
+    np.save(tmp_path / "a.npy", rows)
+    flow, valid = vector_files.read_with_validity(tmp_path / "a.npy")
+    assert valid.tolist() == [[True, False, False], [False, True, True]]
+    assert flow.tolist() == [[[1, 2], [0, 3], [4, 0]], [[0, 5], [6, 7], [8, 9]]]
+
+
+def test_padded_flow_images_are_cropped_without_loss(tmp_path):
+    folder = make_frames(tmp_path, count=2)
+    padded = np.random.default_rng(0).integers(0, 256, (2, H, W, 3), np.uint8)
+    cropped = padded[:, 1:-2, 1:-1]
+    for t in range(2):
+        write_bytes(folder.parent / f"RGB/{t:05d}.png", images.encode_png(cropped[t] // 2))
+        write_bytes(folder / f"{t:05d}.png", images.encode_png(padded[t]))
+    for _ in range(2):  # the second time with a copy missing
+        files = [tmp_path / frame.flow for frame in split_at(tmp_path).videos[0].frames]
+        np.testing.assert_array_equal([images.read_image(file) for file in files], cropped)
+        files[1].unlink()
+
+
+@pytest.mark.parametrize(("name", "count"), list(zip(FORMS, (4, 3, 3, 4, 3), strict=True)))
 def test_vectors_become_images(tmp_path: Path, name: str, count: int) -> None:
     folder = make_frames(tmp_path)
     for t in range(count):
@@ -65,11 +94,12 @@ def test_vectors_become_images(tmp_path: Path, name: str, count: int) -> None:
     made = split_at(tmp_path)
     assert made.flow is not None and made.flow["engine"] == {"engine": "unknown"}
     assert made.flow["made_from"] in (*given_flow.VECTOR_FORMATS.values(), given_flow.KITTI)
+    assert (made.flow["version"], made.flow["colour"]) == (1, "frame")
     assert made.flow.get("tail") == (None if count == 4 else "repeat")
     for t, frame in enumerate(made.videos[0].frames):
         assert frame.flow == f"S_train/v/FLOW_COLOUR/{min(t, count - 1):05d}.jpg"
         found = images.read_image(tmp_path / frame.flow).astype(int)
-        assert np.abs(found - flow_to_picture(motion(min(t, count - 1)))).mean() < 6
+        assert np.abs(found - flow_to_picture(motion(min(t, count - 1)))).mean() < 1
     picture = tmp_path / "S_train/v/FLOW_COLOUR/00000.jpg"
     before = picture.stat().st_mtime_ns
     assert split_at(tmp_path) == made and picture.stat().st_mtime_ns == before, "made again"

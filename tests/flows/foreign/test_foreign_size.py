@@ -41,3 +41,11 @@ def test_flo_may_have_float16_but_not_half_of_its_bytes(tmp_path: Path) -> None:
         file.write_bytes(whole[: file.stat().st_size])
         with pytest.raises(DataError, match="expected 4812 bytes"):
             read_vectors(file)
+
+
+@pytest.mark.parametrize("vector", [(0, 0), (-30, 0), (1, 30)])
+def test_float16_may_be_still_or_cross_the_whole_frame(tmp_path, vector):
+    flow = np.zeros((20, 30, 2), "<f2")
+    flow[3, 4] = vector
+    (tmp_path / "0.flo").write_bytes(b"PIEH" + np.array([30, 20], "<i4").tobytes() + flow.tobytes())
+    np.testing.assert_array_equal(read_vectors(tmp_path / "0.flo"), flow)

@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 from faults.world import differences, tree
+from helpers.slow import slow_except
 from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.flows import job as flow_job
@@ -77,9 +78,17 @@ def check_result(root: Path, options, seed=0):
     assert not list(root.rglob(".*"))
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("tail", ["backward", "repeat", "zero", "none"])
-@pytest.mark.parametrize(("direction", "gap"), [("forward", 1), ("backward", 2), ("both", 4)])
+@pytest.mark.parametrize(
+    ("direction", "gap", "tail"),
+    slow_except(
+        [("backward", 2, "backward")],
+        [
+            (direction, gap, tail)
+            for direction, gap in (("forward", 1), ("backward", 2), ("both", 4))
+            for tail in ("backward", "repeat", "zero", "none")
+        ],
+    ),
+)
 def test_every_format_direction_gap_and_tail_continues(tmp_path, direction, gap, tail):
     root = write_frames(tmp_path / "broken")
     options = replace(EVERYTHING, direction=direction, gap=gap, tail=tail)
@@ -155,7 +164,7 @@ def test_other_work_is_not_reused(tmp_path, change):
     root = write_frames(tmp_path / "broken")
     options = FlowOptions()
     with pytest.raises(KeyboardInterrupt):
-        compute(root, options, Counting(7, "other" if change == "engine" else "counting"))
+        compute(root, options, Counting(PAIRS + 1, "other" if change == "engine" else "counting"))
     seed = int(change == "frames")
     write_frames(root, seed)
     changes = {
