@@ -3,11 +3,9 @@
 import csv
 import io
 import json
-import math
 from collections.abc import Callable
 from pathlib import Path
 
-import numpy as np
 import pytest
 
 from helpers.map_sets import Columns, columns, make_source, write, write_maps
@@ -15,7 +13,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.score import curves, evaluate, match_maps, significance, tables
+from vsodpipe.score import curves, evaluate, match_maps, tables
 from vsodpipe.score import frames as score_frames
 from vsodpipe.score.evaluate import EvalOptions
 
@@ -262,21 +260,6 @@ def test_comparison(vsodpipe: Run, made: Source) -> None:
     assert j["p"] == 0.5, "expected 2 of the 4 patterns of signs"
     code, out, _ = vsodpipe(*call)
     assert code == 0 and "good_one vs bad" in out
-
-
-def test_sign_flips() -> None:
-    assert significance.compute_p_value(np.array([0.1, 0.2, 0.3, 0.4])) == 2 / 16
-    # 0.3 with 0.2, 0, 0 or -0.2 on top: 6 of the 8 sums are at least 0.3 away from 0
-    assert significance.compute_p_value(np.array([0.1, 0.3, -0.1])) == 6 / 8
-    assert significance.compute_p_value(np.zeros(5)) == 1
-    rng = np.random.default_rng(1)
-    many = rng.normal(0.3, 1, 30)
-    p = significance.compute_p_value(many)
-    z = abs(many.sum()) / math.sqrt((many**2).sum())
-    assert p == pytest.approx(math.erfc(z / math.sqrt(2)), abs=0.02), (
-        "far from the normal approximation"
-    )
-    assert p == significance.compute_p_value(many), "the result is not reproducible"
 
 
 INFO = """

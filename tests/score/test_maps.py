@@ -4,11 +4,14 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
+import numpy as np
 import pytest
+from PIL import Image
 
 from helpers.map_sets import columns, make_source, write, write_maps
 from vsodpipe.errors import DataError, few
 from vsodpipe.score import match_maps
+from vsodpipe.score.object_maps import are_of_objects
 
 DATA = {"DAVIS_test": {"car-shadow": [1, 2], "dog": [3]}, "DAVIS_train": {"bear": [1]}}
 FRAMES = {("car-shadow", "00000"), ("car-shadow", "00001"), ("dog", "00000")}
@@ -233,3 +236,94 @@ def test_maps_that_may_be_one_late(tmp_path: Path) -> None:
     assert match_maps.find_shifted_videos(
         match_maps.match_frames(tmp_path / "m", split), split
     ) == ["a"]
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        ("v/001/7.png", "v/002/7.png", True),
+        ("v/001/7.png", "w/002/7.png", False),
+        ("v/001/7.png", "v/best/7.png", False),
+        ("v/7_1.png", "v/7_2.png", True),
+        ("v/7_1.png", "v/7_1.jpg", False),
+        ("v/7_a1.png", "v/7_b2.png", False),
+        ("v/7_1.png", "v/7.png", False),
+    ],
+)
+def test_names_of_the_objects_of_one_frame(first, second, expected):
+    assert are_of_objects(Path(first), Path(second)) == expected
+
+
+def write_objects(pattern, texts):
+    """Write the masks of a frame in which each object fills the column of its position."""
+    for column, text in enumerate(texts):
+        file = Path(str(pattern).format(video="v", frame="00001", object=text))
+        write(file, columns(column + 1) - columns(column))
+
+
+def read_ids(matched):
+    assert list(matched.files) == [("v", "00001")]
+    return np.array(Image.open(matched.files["v", "00001"]))[0, :4].tolist()
+
+
+@pytest.mark.parametrize(
+    "pattern", ["{video}/{object}/{frame}.png", "{video}/{frame}_{object}.png"]
+)
+def test_files_of_objects_are_merged(tmp_path, pattern):
+    split = make_source(tmp_path, {"A_test": {"v": [1, 2], "w": [1]}}).split("A_test")
+    write_objects(tmp_path / "m" / pattern, ["003", "002", "012"])
+    assert read_ids(match_maps.match_frames(tmp_path / "m", split)) == [3, 2, 12, 0]
+
+
+@pytest.mark.parametrize(
+    ("known", "texts", "ids"),
+    [
+        ({"cat": 5, "dog": 2}, ["dog", "fox", "cat", "ant"], [2, 7, 5, 6]),
+        ({"0": 1, "1": 2}, ["1", "0", "7"], [2, 1, 3, 0]),
+        ({"0": 1, "1": 2}, ["1", "2"], [1, 2, 0, 0]),  # these are IDs already
+        ({"4": 1, "9": 2}, ["9", "4"], [2, 1, 0, 0]),
+        ({"4": 6, "cat": 2}, ["4", "fox"], [6, 7, 0, 0]),
+    ],
+)
+def test_objects_of_a_pattern_get_the_ids_of_the_ground_truth(
+    tmp_path, monkeypatch, known, texts, ids
+):
+    source = make_source(tmp_path, {"A_test": {"v": [1, 2]}})
+    monkeypatch.setattr(match_maps, "read_object_names", lambda dataset: {"v": known})
+    pattern = tmp_path / "m/{video}/{object}/{frame}.png"
+    write_objects(pattern, texts)
+    (folder,) = match_maps.find_folders([pattern], [source])
+    assert read_ids(folder.matched) == ids
+
+
+def test_each_pattern_finds_its_dataset(tmp_path):
+    source = make_source(tmp_path, {"A_test": {"v": [1, 2]}, "B_test": {"x": [1], "y": [2]}})
+    for name in ("one/1.png", "one/2.png", "one/7.png", "two/y.png", "two/z.png"):
+        write(tmp_path / name, columns(1))
+    patterns = [tmp_path / "one/{frame+1}.png", tmp_path / "two/{video}.png"]
+    one, two = match_maps.find_folders(patterns, [source])
+    assert [(f.method, f.dataset.name) for f in (one, two)] == [
+        ("one", "A_test"),
+        ("two", "B_test"),
+    ]
+    assert one.matched.files == {("v", f"0000{t}"): tmp_path / f"one/{t + 1}.png" for t in (0, 1)}
+    assert two.matched.files == {("y", "00000"): tmp_path / "two/y.png"}
+    assert (one.matched.extra, two.matched.extra) == (("7.png",), ("z.png",))
+
+
+def test_patterns_name_still_images_by_frame(tmp_path):
+    def rename_frames(split):
+        stills = (
+            video.model_copy(update={"frames": (replace(video.frames[0], name=video.name),)})
+            for video in split.videos
+        )
+        return {"videos": tuple(stills)}
+
+    source = make_source(tmp_path, {"A_test": {"x": [1], "y": [2]}})
+    source = replace(source, manifest=source.manifest.updated(rename_frames))
+    for name in ("x-a", "y-a", "x-b", "y-b"):
+        write(tmp_path / f"m/{name}.png", columns(1))
+    methods = ["{frame}-a.png", "{frame}-b.png"]
+    folders = match_maps.find_folders([tmp_path / "m" / name for name in methods], [source])
+    assert [folder.method for folder in folders] == methods
+    assert folders[1].matched.files == {(n, n): tmp_path / f"m/{n}-b.png" for n in "xy"}

@@ -19,11 +19,18 @@ from vsodpipe.score.metrics.boundary import (
     Statistics,
     boundary_f,
     davis_statistics,
+    dilate_boundary,
     region_similarity,
 )
-from vsodpipe.score.metrics.flow_error import end_point_error
+from vsodpipe.score.metrics.flow_error import end_point_error, measure_flow_error
 from vsodpipe.score.metrics.frame import ALL, FrameScores, frame_scores
-from vsodpipe.score.metrics.grey_levels import count_levels, f_values, mae, thresholds
+from vsodpipe.score.metrics.grey_levels import (
+    count_levels,
+    f_curve,
+    mae,
+    precision_curve,
+    recall_curve,
+)
 
 EXPECTED = json.loads((TESTS / "parity" / "expected_eval.json").read_text())
 MASKS = "davis/Annotations/480p"
@@ -220,7 +227,15 @@ def test_mae_and_curve_equal_the_plain_formulas() -> None:
         precision = (binary & gt).sum() / binary.sum()
         recall = (binary & gt).sum() / gt.sum()
         f = 1.3 * precision * recall / (0.3 * precision + recall)
-        assert f_values(thresholds(counts))[threshold] == pytest.approx(f, abs=1e-14)
+        curves = (f_curve(counts), precision_curve(counts), recall_curve(counts))
+        assert [curve[threshold] for curve in curves] == pytest.approx([f, precision, recall])
+
+
+def test_one_pixel_is_enough_for_full_precision_and_recall():
+    mask, prediction = EDGE_CASES["one_pixel_same"]
+    scores, counts = frame_scores(prediction, mask > 0), count_levels(prediction, mask > 0)
+    for curve in (scores.precision, scores.recall, precision_curve(counts), recall_curve(counts)):
+        assert curve[255] == 1
 
 
 def test_levels_are_counted_for_every_pixel_and_kept_for_constant_maps() -> None:
@@ -336,3 +351,27 @@ def test_masks_of_different_sizes_are_refused() -> None:
     for score in (region_similarity, boundary_f):
         with pytest.raises(DataError, match=r"\(4, 5\) and bool \(5, 4\)"):
             score(np.zeros((4, 5), bool), np.zeros((5, 4), bool))
+
+
+@pytest.mark.parametrize(("size", "radius"), [((75, 100), 1), ((76, 100), 2), ((480, 854), 8)])
+def test_the_tolerance_is_a_disk(size, radius):
+    y, x = np.mgrid[-10:11, -12:13]
+    near = dilate_boundary(np.uint8((y == 0) & (x == 0)), size)
+    np.testing.assert_array_equal(near, np.hypot(y, x) <= radius)
+
+
+@pytest.mark.parametrize(
+    ("motion", "error", "outliers"), [(1, 3, 0), (1, 3.25, 1), (80, 4, 0), (80, -4.25, 1)]
+)
+def test_an_outlier_is_more_than_3_px_and_5_percent_off(motion, error, outliers):
+    truth = np.float32([[(0, motion), (7, 2), (1, 1)]])
+    flow = truth + [(error, 0), (0, 0), (50, 50)]
+    measured = measure_flow_error(flow, truth, np.bool_([[1, 1, 0]]))
+    assert (measured.epe, measured.outliers, measured.pixels) == (abs(error) / 2, outliers, 2)
+
+
+def test_the_histogram_of_a_large_frame_is_counted_in_parts(monkeypatch):
+    monkeypatch.setattr("vsodpipe.score.metrics.grey_levels._MAX_EXACT_COUNT", 7)
+    levels = np.random.default_rng(0).integers(0, 256, (9, 13), np.uint8)
+    counts = count_levels(levels, levels % 3 == 0, stretched=False)
+    assert counts.foreground.tolist() == np.bincount(levels[levels % 3 == 0], None, 256).tolist()

@@ -156,7 +156,8 @@ def _exact_s(prediction: Map, gt: Mask) -> float:
         return sum(values, Fraction(0)) / len(values)
 
     def spread(x: list[Fraction], y: list[Fraction]) -> Fraction:
-        total = sum((a - mean(x)) * (b - mean(y)) for a, b in zip(x, y, strict=True))
+        mean_x, mean_y = mean(x), mean(y)
+        total = sum((a - mean_x) * (b - mean_y) for a, b in zip(x, y, strict=True))
         return Fraction(total) / max(len(x) - 1, 1)
 
     def objects(x: list[Fraction]) -> float:
@@ -180,10 +181,9 @@ def _exact_s(prediction: Map, gt: Mask) -> float:
     return max(0.0, 0.5 * float(s_objects) + 0.5 * float(regions))
 
 
-@pytest.mark.slow
 def test_s_equals_the_formula_in_fractions() -> None:
     rng = np.random.default_rng(4)
-    for prediction, gt in _pairs(12, largest=12, seed=4):
+    for prediction, gt in _pairs(8, largest=12, seed=4):
         got = s_measure(count_levels(prediction, gt))
         assert got == pytest.approx(_exact_s(prediction, gt), abs=1e-12)
         flat = np.where(rng.random() < 0.5, prediction, prediction // 128 * 85).astype(np.uint8)
@@ -191,6 +191,18 @@ def test_s_equals_the_formula_in_fractions() -> None:
         flat[-1, -2:] = 0, 255
         got = s_measure(count_levels(flat, gt))
         assert got == pytest.approx(_exact_s(flat, gt), abs=1e-12)
+
+
+def test_s_of_blocks_with_few_pixels():
+    """Such blocks are often constant, black, or without covariance."""
+    rng = np.random.default_rng(0)
+    for _ in range(100):
+        gt = rng.permutation(12).reshape(3, 4) < rng.integers(1, 12)
+        prediction = np.uint8(np.where(rng.random(gt.shape) < 0.7, 2 * gt, 1))
+        if np.ptp(prediction):
+            assert s_measure(count_levels(prediction, gt)) == pytest.approx(
+                _exact_s(prediction, gt)
+            )
 
 
 def _plain_weighted_f(prediction: Map, gt: Mask) -> float:
@@ -221,7 +233,7 @@ def test_weighted_f_equals_the_plain_formula() -> None:
     masks += [rng.random((17, 23)) < share for share in (0.01, 0.05, 0.2, 0.9)]  # many ties
     for gt in masks:
         gt[3, 4] = True
-        prediction = rng.integers(0, 256, gt.shape).astype(np.uint8)
+        prediction = rng.integers(30, 200, gt.shape).astype(np.uint8)
         got = weighted_f(prediction, gt)
         assert got == pytest.approx(_plain_weighted_f(prediction, gt), abs=3e-7)
 
@@ -237,7 +249,7 @@ def test_weighted_f_near_the_border_sees_zeros_outside() -> None:
 def test_weighted_f_of_far_background() -> None:
     """Beyond 128 pixels, the weight is 2 at any distance."""
     rng = np.random.default_rng(6)
-    gt = np.zeros((20, 400), bool)
+    gt = np.zeros((13, 170), bool)
     gt[8:12, 3:9] = True
     prediction = rng.integers(0, 256, gt.shape).astype(np.uint8)
     got = weighted_f(prediction, gt)

@@ -69,3 +69,36 @@ def test_objects_and_ids_that_do_not_count_are_named():
 def test_what_is_not_ids_is_refused(preds, target, error):
     with pytest.raises(DataError, match=error):
         evaluate("davis17-unsupervised", preds, target).compute()
+
+
+@pytest.mark.parametrize(("number", "proposal"), [(1, 1), (2, None), (20, None), (21, 21)])
+def test_skipped_ids_up_to_20_are_empty_proposals(number, proposal):
+    """An empty proposal is the best one for an object that only the first of 4 frames has."""
+    target = np.uint8(TRUTH == 1)
+    target[1:] = 0
+    row = evaluate("davis17-unsupervised", number * (TRUTH == 3), target).per_object()["v_1"]
+    assert (row["proposal"], row["jf"]) == (proposal, 0 if proposal else 3 / 4)
+
+
+@pytest.mark.parametrize("kept", [0, 3])
+def test_objects_may_outnumber_the_proposals(kept):
+    preds = np.uint8((TRUTH == kept) & (TRUTH > 0))
+    rows = evaluate("davis17-unsupervised", preds).per_object().values()
+    assert [(row["proposal"], row["jf"]) for row in rows] == [
+        (None, 0),
+        (1, 1) if kept else (None, 0),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("proposals", "objects", "j", "f"),
+    [
+        ([2, 2], [1, 1], 1, 1),
+        ([0, 0], [1, 1], 0, 1),
+        ([2, 2], [0, 0], 0, 1),
+        ([2, 2], [1, 0], 0.5, 0),
+    ],
+)
+def test_what_fills_the_frame_has_no_boundary(proposals, objects, j, f):
+    scores = measure_objects(np.uint8([proposals]), np.uint8([objects]), only_equal_ids=False)
+    assert scores.get_metrics(1, 2) == (j, f)

@@ -2,10 +2,12 @@
 
 import json
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import pytest
 
 from helpers.map_sets import Columns, columns, make_source, write, write_maps
@@ -14,6 +16,7 @@ from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score import evaluate, match_maps, protocols
+from vsodpipe.score import frames as score_frames
 from vsodpipe.score.evaluate import EvalOptions
 from vsodpipe.score.protocols import METRICS, PROTOCOLS
 
@@ -84,7 +87,6 @@ def test_a2s_takes_maps_as_they_are(tmp_path: Path) -> None:
     assert total["j_mean"] == pytest.approx(0.8)
 
 
-@pytest.mark.slow
 def test_a2s_takes_max_f_from_the_mean_precision_and_recall(tmp_path: Path) -> None:
     """All other protocols use the mean of the curves of the frames."""
     videos: Columns = {"one": [5, 1]}
@@ -115,7 +117,6 @@ def test_tmo_skips_empty_masks_and_videos_without_any_other(tmp_path: Path) -> N
 SHOTS: Columns = {"cat_0001_001": [1, 1], "cat_0001_002": [2], "dog_0007_001": [4, 4]}
 
 
-@pytest.mark.slow
 def test_ytobj_averages_over_classes_and_tmo_over_shots(tmp_path: Path) -> None:
     found = scored(tmp_path, SHOTS, "ytobj", "YouTube-Objects_test")
     assert found["classes"]["cat"]["j_mean"] == pytest.approx((0.2 + 0.4) / 2)
@@ -166,6 +167,7 @@ def test_every_card_names_an_existing_protocol() -> None:
 def test_names_are_checked() -> None:
     with pytest.raises(UsageError, match="Did you mean davsod"):
         protocols.get("davsd")
+    assert protocols.frames_rule("trim") == "trim"
     assert protocols.metric("max F").key == "max_f"
     with pytest.raises(UsageError, match="Did you mean max_f"):
         protocols.metric("maxf")
@@ -215,3 +217,46 @@ def test_a_private_card_names_protocol_folder_and_videos(
     write_bytes(file, LAB.format("tmmo").encode())
     code, _, err = vsodpipe("eval", "maps", *call)
     assert code == 2 and f"unknown protocol in {file}: 'tmmo'. Did you mean tmo" in err
+
+
+def test_partial_evaluates_the_maps_that_exist(tmp_path):
+    source = make_source(tmp_path / "data", {"DAVIS_test": VIDEOS})
+    write_maps(tmp_path / "maps/DAVIS", {"dog": [0, 1, 4]})
+    (folder,) = match_maps.find_folders([tmp_path / "maps"], [source])
+    options = EvalOptions("davsod", partial=True)
+    result = evaluate.by_folder([folder], options, Reporter(quiet=True))[folder.path]
+    assert result["total"]["j_mean"] == pytest.approx((0.2 + 0.8) / 2)
+    assert result["coverage"] == {"videos": 1, "of_videos": 2, "frames": 2, "of_frames": 5}
+    assert (result["card_protocol"], result["of_videos"]) == ("davis16", 20)
+
+
+@pytest.mark.parametrize("protocol", ["tmo", PROTOCOLS["tmo"]])
+def test_options_give_their_command_line(protocol):
+    assert EvalOptions().words == []
+    words = EvalOptions(protocol, "all", resize=True, partial=True).words
+    assert " ".join(words) == "--protocol tmo --frames all --resize --partial"
+
+
+def test_saliency_maps_are_one_object_from_level_128_on(tmp_path):
+    source = make_source(tmp_path / "data", {"A_test": {"v": [0] * 3}})
+    for t in range(3):
+        levels = np.tile(np.uint8([255, 200, 128, 127, 90, 60, 30, 9, 0, 0]), (10, 1))
+        levels[:, 5] += np.arange(10, dtype=np.uint8)
+        write(tmp_path / f"maps/A_test/v/{t:05d}.png", levels)
+    (folder,) = match_maps.find_folders([tmp_path / "maps"], [source])
+    result = evaluate.by_folder([folder], EvalOptions("davis17"), Reporter(quiet=True))[folder.path]
+    assert result["objects"]["v_1"]["j_mean"] == pytest.approx(3 / 5)
+    defined = {key for key, metric in METRICS.items() if PROTOCOLS["davis17"].defines(metric)}
+    assert defined == result["total"].keys() & METRICS.keys()
+
+
+def test_a_pool_keeps_the_order_of_the_frames(tmp_path, monkeypatch):
+    """Threads stand in for the processes, which take seconds to start."""
+    alone = scored(tmp_path, VIDEOS, "davis16")
+    monkeypatch.setattr(score_frames, "MIN_PARALLEL_FRAMES", 2)
+    monkeypatch.setattr(
+        score_frames, "ProcessPoolExecutor", lambda count, *_: ThreadPoolExecutor(count)
+    )
+    pooled = scored(tmp_path, VIDEOS, "davis16", workers=2)
+    for video, row in alone["videos"].items():
+        assert pooled["videos"][video] == pytest.approx(row)

@@ -286,3 +286,22 @@ def test_failed_requests_are_repeated(packed: Path, monkeypatch: pytest.MonkeyPa
     failures[0] = 10**6
     with pytest.raises(RemoteError, match="after 8 attempts: 503 busy"):
         opened.read(0, 0, "img")
+
+
+def test_a_chunk_is_verified_although_its_frame_was_read_before(packed):
+    store = reader.Store(str(packed))
+    store.read(0, 0, "img")
+    with open(packed / "img/c/0/0/0/0", "r+b") as shard:
+        shard.write(b"damage")
+    with pytest.raises(DataError, match="checksum mismatch"):
+        store.chunk(0, "img")
+
+
+def test_a_frame_is_verified_although_its_neighbours_were_read_before(packed):
+    store = reader.Store(str(packed))
+    store.read_clip(0, [0, 2], "img")
+    with open(packed / "img/c/0/0/0/0", "r+b") as shard:
+        shard.seek(len(store.chunk(0, "img")))
+        shard.write(b"damage")
+    with pytest.raises(DataError, match="checksum mismatch"):
+        store.read(0, 1, "img")

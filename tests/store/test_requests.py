@@ -10,7 +10,6 @@ from vsodpipe.io import remote
 from vsodpipe.store import read_ahead, reader
 from vsodpipe.store.read_ahead import ReadAhead
 from vsodpipe.store.reader import Store
-from vsodpipe.store.view import select_frames
 
 URL = "memory://bucket/clips.zarr"
 SIZE = (24, 32)
@@ -46,15 +45,6 @@ def test_reading_ahead_gives_the_same_frames(source, monkeypatch, rounds, compre
         for key, frames in expected.items():
             assert np.array_equal(ahead.read(index, key), frames[index])
     assert rounds == [4, 1, 1, 4, 2, 1, 1]
-
-
-def test_chunks_of_a_view(source, packed):
-    store = Store(str(packed))
-    split = source.split("TINY_train")
-    view = select_frames(store, split.model_copy(update={"videos": split.videos[1:]}))
-    first = int(store.offsets[1])
-    expected = {("img", index): store.chunk(first + index, "img") for index in (2, 0)}
-    assert view.read_chunks({"img": [2, 0]}) == expected
 
 
 @pytest.mark.slow

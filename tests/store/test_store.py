@@ -16,7 +16,7 @@ from helpers.stores import add_vectors, pack_train, use_small_shards
 from vsodpipe.errors import DataError
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Source
-from vsodpipe.store import jpeg_codec, reader
+from vsodpipe.store import jpeg_codec, reader, shards
 from vsodpipe.store import schema as store_schema
 
 
@@ -55,7 +55,14 @@ def test_the_codec_writes_what_it_reads(tmp_path: Path) -> None:
         tmp_path / "a.zarr", data=frame, serializer=jpeg_codec.JpegCodec(), compressors=None
     )
     assert np.abs(np.asarray(made[:]).astype(int) - frame).max() <= 2
+    assert (tmp_path / "a.zarr/c/0/0/0/0").read_bytes() == shards.encode(frame[0], "jpeg")
     assert isinstance(zarr.open_array(tmp_path / "a.zarr", mode="r")[:], np.ndarray)
+
+
+@pytest.mark.parametrize("configuration", [{}, {"level": 80, "subsampling": "444"}])
+def test_the_codec_keeps_its_configuration(configuration):
+    metadata = {"name": jpeg_codec.JPEG, "configuration": configuration}
+    assert jpeg_codec.JpegCodec.from_dict(metadata).to_dict() == metadata
 
 
 def write_foreign_jpeg(folder, image, **configuration):

@@ -52,3 +52,16 @@ def test_the_manifest_of_a_store_is_valid(packed):
     text = schema.dump(manifest)
     validated = schema.Manifest.model_validate(json.loads(text))
     assert validated.datasets == manifest.datasets and schema.dump(validated) == text
+
+
+def test_stored_frames_differ_by_video_names_and_files():
+    def make_frames(video="v", names=NAMES, **masks):
+        present = {kind: np.bool_(flags) for kind, flags in {"img": [1] * 4, **masks}.items()}
+        return StoredFrames(video, FrameNames(encode_names(names)), present)
+
+    plain, empty, sparse = make_frames(), make_frames(gt=[0] * 4), make_frames(gt=[0, 1, 0, 0])
+    assert plain == empty
+    for other in (sparse, make_frames("w"), make_frames(names=NAMES[::-1]), 4):
+        assert plain != other
+    assert (empty.list_kinds(), sparse.list_kinds()) == (("img",), ("img", "gt"))
+    assert sparse.select([3, 1]) == (sparse[3], sparse[1])

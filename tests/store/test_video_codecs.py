@@ -117,3 +117,25 @@ def test_a_wrong_chunk_is_an_error_and_the_next_one_decodes():
     for chunk in (b"", flow[:60], flow[:-30], image):
         with pytest.raises(ValueError):
             shards.decode_into(chunk, "bounded-flow", np.empty((2, 48, 64), np.int16))
+
+
+@pytest.mark.parametrize(
+    ("longest", "units_per_pixel"), [(0, 64), (4, 64), (3.9, 128), (0.3, 1024), (1e-6, 2**18)]
+)
+def test_slow_motion_gets_finer_units(longest, units_per_pixel):
+    """The longest vector has at least 256 of them."""
+    flow = np.zeros((2, 4, 6), np.float32)
+    flow[1, 2, 3] = longest
+    chunk = bounded_flow.encode_flow(flow, 0.25)
+    assert bounded_flow.decode_units(chunk, np.empty(flow.shape, np.int16)) == units_per_pixel
+
+
+@pytest.mark.parametrize(("longest", "bound"), [(0.4, 0.025), (30, 0.25), (100, 0.25)])
+def test_the_bound_is_used_and_few_vectors_need_a_correction(longest, bound):
+    """Corrections hide any fault of the H.264 frame, but take far more bytes."""
+    flow = make_flow(longest)
+    chunk = bounded_flow.encode_flow(flow, 0.25)
+    units = np.empty(flow.shape, np.int16)
+    units_per_pixel = bounded_flow.decode_units(chunk, units)
+    assert bound / 2 < np.hypot(*(units / units_per_pixel - flow)).max() <= bound
+    assert bounded_flow.split_chunk(chunk)[0].corrections < 0.05 * flow[0].size
