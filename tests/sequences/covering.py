@@ -17,7 +17,7 @@ TABU_STEPS = 5
 
 
 def read_combinations() -> list[dict[str, object]]:
-    """Return the combinations that the default tests run."""
+    """Return the combinations that the tests run."""
     return [json.loads(line) for line in FILE.read_text().splitlines()]
 
 

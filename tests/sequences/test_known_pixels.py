@@ -5,6 +5,7 @@ from itertools import combinations, product
 import numpy as np
 import pytest
 
+from helpers.slow import slow_except
 from sequences import reference_metrics
 from sequences.combinations import Choice, Table
 from sequences.covering import read_combinations, shrink_cover
@@ -13,9 +14,11 @@ from sequences.table import IMPORTED, TABLE
 from vsodpipe.score.metrics.table import METRICS
 
 COMBINATIONS = read_combinations()
+DEFAULT_COUNT = 45
+"""So many combinations run in the default tests; the others add pairs, but reach no more code."""
 
 
-@pytest.mark.parametrize("number", range(len(COMBINATIONS)))
+@pytest.mark.parametrize("number", slow_except(range(DEFAULT_COUNT), range(len(COMBINATIONS))))
 def test_from_files_to_metrics(number):
     travel(COMBINATIONS[number])
 
@@ -41,7 +44,8 @@ def list_pairs(rows):
 
 def test_the_combinations_have_every_value_and_every_pair():
     remedy = "table.py has changed. Run: python -m tests.sequences --pairs"
-    assert {value for row in COMBINATIONS for value in row.items()} == set(TABLE.values), remedy
+    default_rows = COMBINATIONS[:DEFAULT_COUNT]
+    assert {value for row in default_rows for value in row.items()} == set(TABLE.values), remedy
     possible = list_pairs(map(TABLE.name_values, TABLE.cover_pairs()))
     assert list_pairs(COMBINATIONS) == possible, remedy
     assert list_pairs(map(TABLE.sample, range(30))) <= possible
