@@ -291,18 +291,11 @@ def test_a_step_keeps_the_encoder_but_updates_its_statistics() -> None:
     assert int(after["encoder.bn1.num_batches_tracked"]) == 2, "expected one update per view"
 
 
-@pytest.mark.usefixtures("there")
-def test_the_loss_depends_on_the_epoch() -> None:
-    stage = replace(models.stages("a2s")["debug"], epochs=2)
-    net = models.load("a2s").build(stage.network)
-    sample = {"img": torch.rand(2, 3, 64, 96)}
-
-    def at(epoch: int) -> float:
-        torch.manual_seed(0)
-        with torch.no_grad():
-            return float(a2s.objective(net, sample, stage, epoch))
-
-    assert at(0) != at(1)
+def test_the_loss_gets_the_share_of_finished_epochs() -> None:
+    stage = replace(models.stages("a2s")["debug"], epochs=8, loss_weights={"boundary": 0.3})
+    logits, sample = views()
+    loss = a2s.objective(lambda img, features: logits, sample, stage, 3)
+    assert loss == a2s.loss(logits, sample, {"boundary": 0.3}, 3 / 8)
 
 
 def test_the_recipes_are_the_published_ones() -> None:
@@ -385,7 +378,6 @@ def test_another_file_than_moco_gives_one_line(change: str, tmp_path: Path) -> N
 # ---- published files
 
 
-@pytest.mark.slow
 def test_a_cleaned_file_loads(tmp_path: Path) -> None:
     """Unused weights may be missing, and keys may start with `model.` or `module.model.`"""
     net = models.load("a2s").build(models.stages("a2s")["debug"].network)

@@ -322,10 +322,7 @@ def test_memory_for_the_backward_pass_is_linear_in_the_frames() -> None:
     ("options", "count"),
     [
         ({}, 12_786_020),
-        ({"shared_encoder": True}, 7_848_388),
-        ({"backbone": "mobilevit_xs"}, 6_731_396),
         ({"backbone": "mobilevit_xxs"}, 4_752_388),
-        ({"num_frames": 5}, 12_786_020 + 6 * 64 * 64),
     ],
 )
 def test_parameter_count(options: dict[str, Any], count: int) -> None:

@@ -4,6 +4,7 @@ import pytest
 import torch
 from torch import nn
 
+from vsodpipe.models.networks._blocks import ASPP
 from vsodpipe.models.networks._layers import Layers, apply_fused, apply_mlp, attention, gelu_
 
 
@@ -40,3 +41,9 @@ def test_linear_layers_run_fused_or_with_activations():
     expected = nn.Sequential(first, nn.GELU(), second, nn.GELU(), third)(tokens)
     torch.testing.assert_close(apply_mlp(mlp, tokens, gelu_), expected)
     torch.testing.assert_close(apply_fused(mlp.proj_in, *mlp.layers, tokens), second(first(tokens)))
+
+
+def test_pyramid_pooling_looks_at_the_published_distances():
+    """Narrow networks on small images have no map that is wide enough to show them."""
+    branches = ASPP(2, 3).branches.values()
+    assert [branch[0].dilation for branch in branches] == [(1, 1), (6, 6), (12, 12), (18, 18)]

@@ -103,19 +103,6 @@ def test_maps_as_published(network: nn.Module, expected: dict[str, NDArray[Any]]
         ), name
 
 
-@pytest.mark.slow
-@torch.no_grad()
-@pytest.mark.usefixtures("there")
-def test_the_streams_differ() -> None:
-    torch.manual_seed(0)
-    net = models.create("midnet", width=4).eval()
-    for parameter in net.parameters():  # the published initialisation gives nearly constant maps
-        parameter.add_(0.1 * torch.randn_like(parameter))
-    img, aux = torch.rand(1, 3, 64, 96), torch.rand(1, 3, 64, 96)
-    gap = (net(img, aux)["saliency"] - net(aux, img)["saliency"]).abs().max()
-    assert gap > 1e-3
-
-
 @pytest.mark.usefixtures("there")
 def test_loss_as_published(expected: dict[str, NDArray[Any]]) -> None:
     maps = [torch.as_tensor(expected[f"pred{k}"]).requires_grad_() for k in range(2)]

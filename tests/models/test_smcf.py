@@ -18,6 +18,7 @@ from helpers.fill import (
     measure_gradient_errors,
     scale_tolerance,
 )
+from vsodpipe import models
 from vsodpipe.errors import UsageError
 from vsodpipe.models import checkpoint
 from vsodpipe.models.networks import smcf
@@ -155,10 +156,9 @@ def test_wrong_inputs_give_clear_errors(tiny: SMCF) -> None:
         smcf.Options(group=0)
 
 
-@pytest.mark.slow
-def test_finetuning_begins_with_both_pretrainings(tiny: SMCF) -> None:
+def test_finetuning_begins_with_both_pretrainings() -> None:
     """Intended: weights of flow with the trunk of RGB. Published: only those of RGB."""
-    rgb = {key: torch.zeros(1) for key in tiny.state_dict()}
+    rgb = {key: torch.zeros(1) for key in models.create("smcf", width=2).state_dict()}
     flow = {key: torch.ones(1) for key in rgb}
     meant = smcf.intended([rgb, flow], {})
     assert {key for key, value in meant.items() if not value.any()} == {

@@ -88,7 +88,6 @@ def test_the_state_of_other_data_or_another_order_is_refused() -> None:
             other.resume(state)
 
 
-@pytest.mark.slow
 def test_samples_equal_the_separate_steps() -> None:
     """The result is identical to load, augment, resize and to_float, applied one after another.
 

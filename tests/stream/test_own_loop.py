@@ -101,7 +101,6 @@ def test_weights_of_the_manifest_count(source, weight, count, kind):
     assert len(VideoDataset(write_mixture(source, weight, "val"))) == 14
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("model", ["dbsnet", "dpa"])
 def test_a_recipe_gives_the_batches_of_its_training(source, model):
     file = write_mixture(source, 1.6)
@@ -121,7 +120,6 @@ def test_a_recipe_gives_the_batches_of_its_training(source, model):
         VideoDataset.from_recipe(model, file, stage="fine")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("stored", [False, True])
 @pytest.mark.parametrize("keys", [None, ("img", "gt")])
 def test_labelled_and_unlabelled_data_mix(data_root, tmp_path, stored, keys):
@@ -162,7 +160,6 @@ class Twice(VideoDataset):
         return super().__getitem__(index // 2)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", [VideoLoader, DataLoader])
 def test_the_getitem_of_a_subclass_is_used(source, kind):
     (plain,) = kind(train(source), 9)
@@ -237,7 +234,6 @@ def test_a_launcher_without_a_process_group_is_noticed(source, monkeypatch, capl
     assert "torch.distributed is not initialised" in caplog.text
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("style", ["plain", "set_epoch", "set_epoch of the checkpoint"])
 @pytest.mark.parametrize("drop_last", [False, True])
 def test_resuming_at_any_batch_gives_the_rest(source, style, drop_last):

@@ -64,7 +64,6 @@ def test_normalize_leaves_flow_images_alone_and_says_so(root, caplog):
     assert caplog.text.count("normalize_flow=True") == 1
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_first", [False, True])
 def test_flow_images_are_normalised_like_frames_before_or_after_geometry(root, is_first):
     geometry = [v2.RandomHorizontalFlip(1), v2.Pad(2)]

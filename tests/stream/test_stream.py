@@ -172,7 +172,6 @@ def test_a_file_of_another_size_than_the_manifest_says(source: Source) -> None:
         reader.read(0, 0, "img")
 
 
-@pytest.mark.slow
 @given(
     count=st.integers(1, 30),
     length=st.integers(1, 8),

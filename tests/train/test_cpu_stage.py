@@ -100,7 +100,6 @@ def test_only_the_plain_command_on_a_cpu_leaves_the_recipe(options, device, expe
     assert train_options._choose_stage_names(chosen, "dbsnet", device, quiet) == expected
 
 
-@pytest.mark.slow
 def test_the_weights_are_small_and_never_saw_davis(monkeypatch):
     saved = checkpoint.read(Path("dbsnet"), "dbsnet")
     assert saved.file.stat().st_size < 5e6 and "davis" not in str(saved.provenance).lower()

@@ -84,7 +84,6 @@ def test_a_published_folder_stands_for_its_datasets():
     assert stage_data.list_lacking(wanted, ["TrainSet_Flow"]) == ()
 
 
-@pytest.mark.slow
 def test_another_class_loads_a_run_if_the_weights_fit(call, source, caplog):
     call(f"train net.py --manifest tiny --run run {TINY} --set network.width=3")
     models._registered.clear()

@@ -409,7 +409,6 @@ def test_nan_weights_are_not_saved(
     assert not (tmp_path / "r/checkpoints/debug.pt").exists()
 
 
-@pytest.mark.slow
 def test_an_objective_replaces_forward_and_loss(
     source: Source, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, device: str
 ) -> None:
@@ -429,7 +428,6 @@ def test_an_objective_replaces_forward_and_loss(
     assert seen[4:] == first, "random numbers are not reproducible"
 
 
-@pytest.mark.slow
 def test_loss_weights_clipping_and_unknown_heads(
     source: Source, tmp_path: Path, device: str
 ) -> None:

@@ -82,8 +82,8 @@ def test_the_weight_in_a_manifest_gives_more_steps(source, tmp_path):
 
 def test_multi_scale_training_scales_flow_vectors():
     (stage,) = small_job.stages("data.flow=vectors")
-    flow = resize_batch({"flow": torch.ones(1, 3, 2, 32, 32)}, (64, 96), stage)["flow"]
-    assert flow.mean((0, 1, 3, 4)).tolist() == pytest.approx([3, 2])
+    flow = resize_batch({"flow": torch.ones(1, 3, 2, 32, 24)}, (64, 96), stage)["flow"]
+    assert flow.mean((0, 1, 3, 4)).tolist() == pytest.approx([4, 2])
 
 
 @pytest.mark.slow

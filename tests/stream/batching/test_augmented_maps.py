@@ -74,3 +74,10 @@ def test_each_array_equals_that_of_torchvision(store, monkeypatch, changes, size
             assert errors.bool().float().mean() < 0.08, key
         else:
             assert errors.max() < 0.01, key
+
+
+def test_refined_labels_learn_which_samples_are_flipped(store):
+    data = Data(size=SIZE, inputs=("img",), sample="frame")
+    stage = Stage(name="s", network=None, data=data, augment=Augment(flip=0.5), relabel_from=0)
+    batch = Clips([store], stage).batch([(0, position, 0) for position in range(8)])
+    assert batch["flipped"].equal(batch["gt"][:, 0, 0, 0] == 0) and 0 < batch["flipped"].sum() < 8

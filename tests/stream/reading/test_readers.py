@@ -7,6 +7,7 @@ import pytest
 import torch
 from torch.utils.data import default_collate
 
+import vsodpipe as vp
 from helpers.stores import open_reader, pack_train
 from vsodpipe.errors import UsageError
 from vsodpipe.models.recipe import Data
@@ -15,7 +16,6 @@ from vsodpipe.stream.reading.readers import FileReader
 from vsodpipe.stream.sampling.shard_window import ShardWindow
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("soft", [False, True])
 def test_a_store_reads_the_images_and_masks_of_its_files(source, soft):
     pack_train(source, f"{source.root}/TINY_train.zarr", size=None)
@@ -30,7 +30,6 @@ def test_a_store_reads_the_images_and_masks_of_its_files(source, soft):
         store.check_flow("vectors")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "change",
     [
@@ -67,3 +66,8 @@ def test_a_sample_does_not_walk_through_its_video(source, monkeypatch):
     for method in ("annotated", "frames"):
         monkeypatch.setattr(FileReader, method, lambda *_: pytest.fail("lists all frames"))
     assert data[0]["gt"].equal(expected) and expected.any()
+
+
+def test_the_foreground_of_binary_masks_is_object_1(packed):
+    sample = vp.VideoDataset(packed, keys=("img", "gt", "object_ids"))[6]
+    assert sample["gt"].any() and sample["object_ids"].equal(sample["gt"].long())

@@ -159,7 +159,6 @@ def test_files_have_no_flow_vectors(source: Source) -> None:
         reader.load_clip(0, [0], ("img", "flow"), "vectors")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("zero_flow", [False, True])
 @pytest.mark.parametrize("kind", ["files", "store"])
 def test_still_images_in_a_mixture_have_no_motion(

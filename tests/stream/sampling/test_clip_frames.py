@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 from vsodpipe.stream.sampling import clip_samplers
 
 
-@pytest.mark.slow
 @given(count=st.integers(1, 40), length=st.integers(1, 7))
 def test_groups_cover_a_video_and_the_last_overlaps(count: int, length: int) -> None:
     annotated = [True] * count

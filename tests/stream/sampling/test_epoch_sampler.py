@@ -79,7 +79,6 @@ def test_each_video_gives_as_many_clips_and_each_clip_is_as_likely():
     assert sorted(counts) == list(range(12)) and all(70 < n < 130 for n in counts.values())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("reader", [Made((14,)), Made((14,), every=3), WithCut((14,))])
 @pytest.mark.parametrize("frame_step", [1, 2, 9])
 def test_distinct_clips_come_once(reader, frame_step):

@@ -20,7 +20,6 @@ WINDOWED = [2, 5, 4, 3, 0, 1, 7, 6, 10, 9, 8, 11]
 COUNTS = st.lists(st.integers(1, 30), min_size=1, max_size=3)
 
 
-@pytest.mark.slow
 @given(
     counts=COUNTS,
     weights=st.lists(st.floats(0.01, 4), min_size=3, max_size=3),
@@ -80,7 +79,6 @@ def test_the_order_is_pinned() -> None:
     )
 
 
-@pytest.mark.slow
 @given(
     samples=st.integers(1, 90),
     part=st.integers(1, 4),

@@ -40,7 +40,6 @@ def measure_errors(function, tensor, kind=None):
     return (ours.double() - theirs.double()).abs()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["brightness", "contrast", "saturation", "sharpness", "hue"])
 @QUICK
 @given(tensor=images((3, 3, 1)), share=st.floats(0, 1))
@@ -68,7 +67,6 @@ def test_bilinear_rotation(tensor, angle, fill, as_float):
     assert errors.max() <= (0.02 if as_float else 1)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", [fast_types.Image, fast_types.Mask])
 @QUICK
 @given(tensor=images((1, 2, 3), smallest=32), angle=ANGLES, fill=FILLS)

@@ -2,6 +2,7 @@
 
 import pickle
 import runpy
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -12,6 +13,7 @@ from torchvision.transforms import v2
 from torchvision.transforms.v2 import functional as F
 
 from helpers import ROOT
+from helpers.made_frames import Made
 from helpers.slow import slow_except
 from helpers.stores import add_vectors, pack_train
 from vsodpipe import models
@@ -20,6 +22,7 @@ from vsodpipe.flows.colour import flow_to_picture, turned
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.stream.dataset import VideoDataset
 from vsodpipe.stream.reading import clip_flow
+from vsodpipe.stream.reading.clip_flow import FlowComposer
 from vsodpipe.stream.reading.readers import FileReader
 from vsodpipe.stream.transforms import augmentation, clip_tensors
 from vsodpipe.stream.transforms.state import TransformState, use_state
@@ -195,7 +198,6 @@ def test_looked_up_colours_equal_the_formula(mirrored, angle):
     assert np.quantile(errors, 0.999) <= 3 and not errors[0, :3].any()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("size", [(48, 64), (30, 40), (64, 96)])
 @pytest.mark.parametrize("soft", [False, True])
 def test_augmentations_equal_those_of_torchvision(source, size, soft):
@@ -234,3 +236,40 @@ def test_rotating_a_stretched_frame_does_not_shear_it(stored, flip):
     for key, limit in (("img", 0.5), ("flow", 1), ("gt", 0.02), ("vectors", 0.01)):
         errors = (from_store[key].float() - from_files[key]).abs()
         assert F.center_crop(errors, [side // 2 for side in stored]).mean() < limit, key
+
+
+class Accelerating(Made):
+    """Flow that is the same at all pixels: frame t lies at x = t * t. There is a cut before 9."""
+
+    def __init__(self, gap):
+        super().__init__((14,))
+        self.gap = gap
+
+    @property
+    def packing(self):
+        return SimpleNamespace(flow_records={"vectors": {"gap": self.gap}})
+
+    def cuts(self, video):
+        return (9,)
+
+    def read_clips(self, clips, out, flow):
+        ((key, fields),) = out.items()
+        for frame, field in zip(clips[0][1], fields, strict=True):
+            field[...] = (frame + (self.gap if key == "flow" else -self.gap)) ** 2 - frame**2
+
+
+@pytest.mark.parametrize(
+    ("key", "gap", "frames", "expected"),
+    [
+        ("flow", 1, (0, 3, 6), [9 - 0, 36 - 9, (64 - 36) * 3 / 2]),
+        ("flow", 2, (1, 5), [25 - 1, (49 - 25) * 2]),
+        ("flow", 2, (1, 4), [(25 - 1) * 3 / 4, (64 - 16) * 3 / 4]),
+        ("flow_backward", 1, (10, 13), [(81 - 100) * 3, 100 - 169]),
+    ],
+)
+def test_flow_spans_a_step_and_is_extrapolated_at_a_cut(key, gap, frames, expected):
+    reader = Accelerating(gap)
+    flow = np.empty((len(frames), 2, *reader.shape), np.float32)
+    reader.read_clips([(0, frames)], {key: flow}, "vectors")
+    FlowComposer(reader, 0).compose_over_step(key, frames, frames[1] - frames[0], flow)
+    assert flow[:, 0, 3, 4].tolist() == pytest.approx(expected)

@@ -1,5 +1,6 @@
 """All stages of A2S-v2 on tiny synthetic data: second images, pseudo labels, scores."""
 
+import filecmp
 import json
 import shlex
 from collections.abc import Callable
@@ -117,7 +118,6 @@ def test_depth_belongs_to_its_frame_in_files_and_stores(mini: Source, quiet: Rep
             assert torch.equal(files, sample(mini, stored)[key]), key
 
 
-@pytest.mark.slow
 def test_a_missing_second_image_is_zero(mini: Source, quiet: Reporter) -> None:
     stage = stage_of(
         "RGBD-TR_train", "VT5000_train", inputs=("img",), aux_inputs=("depth", "flow", "thermal")
@@ -485,17 +485,31 @@ def test_a_chain_needs_its_own_folder_and_one_process(
     assert "runs in one process" in start("--task", "d")[2]
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("small")
-def test_the_options_of_pseudo_labels_reach_the_prediction(
+def test_pseudo_labels_pair_each_image_with_its_prediction(
     mini: Source, vsodpipe: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stage = models.stages("a2s")["debug"]
     checkpoint.save(Path("a2s.pt"), "a2s", stage, models.create("a2s"), {}, {})
-    predict = Mock(side_effect=KeyboardInterrupt)
+    predict = Mock(wraps=a2s_chain.predict_job.test)
     monkeypatch.setattr(a2s_chain.predict_job, "test", predict)
     files = ("--checkpoint", "a2s.pt", "--manifest", mini.file, "--out", "labels")
-    assert vsodpipe("pseudo-labels", *files, "--task", "t", "--batch=3", "--device=cpu")[0] == 130
+    assert vsodpipe("pseudo-labels", *files, "--task", "t", "--batch=3", "--device=cpu")[0] == 0
     options = predict.call_args.args[0]
     assert (options.crf, options.batch, options.device) == ("a2s", 3, "cpu")
     assert options.dataset == ["VT5000_train"]
+    pseudo = read_manifest(Path("labels/pseudo.json"))
+    pairs = zip(
+        mini.split("VT5000_train").videos, pseudo.split("VT5000_pseudo").videos, strict=True
+    )
+    for original, video in pairs:
+        (frame,) = original.frames
+        expected = {kind: mini.path(frame.get_file(kind)) for kind in ("img", "thermal")}
+        expected["gt"] = f"labels/labels/VT5000_train/{video.name}/{frame.name}.png"
+        for kind, file in expected.items():
+            assert filecmp.cmp(file, pseudo.path(video.frames[0].get_file(kind)), shallow=False)
+    again = ("pseudo-labels", *files, "--dataset", "VT5000_train")
+    assert vsodpipe(*again)[0] == 0 and predict.call_count == 1
+    checkpoint.save(Path("a2s.pt"), "a2s", stage, models.create("a2s"), {}, {})
+    assert vsodpipe(*again)[0] == 2
+    assert vsodpipe(*again, "--force")[0] == 0 and predict.call_count == 2

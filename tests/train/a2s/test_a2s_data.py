@@ -82,7 +82,6 @@ def stage_of(stage: Stage, **data: Any) -> Stage:
     return replace(stage, data=replace(stage.data, size=(64, 64), **data), batch=1)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["files", "store"])
 @pytest.mark.parametrize("flip", [False, True])
 @pytest.mark.parametrize("dataset", ["DUTS_train", "RGBD-TR_train"])

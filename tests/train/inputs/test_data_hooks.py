@@ -6,8 +6,12 @@ from torch import nn
 from torchvision.transforms import v2
 
 import vsodpipe as vp
+from helpers.made_frames import Made
 from vsodpipe.errors import UsageError
 from vsodpipe.models import checkpoint
+from vsodpipe.models.data_hooks import DataHooks
+from vsodpipe.models.recipe import Data, Stage
+from vsodpipe.stream.loader import Clips
 from vsodpipe.train import epoch_loop
 
 NORMALISATION = {"data.mean": (0.5, 0.5, 0.5), "data.std": (0.25, 0.25, 0.25)}
@@ -104,3 +108,19 @@ def test_a_normalisation_that_test_would_lack_gets_a_warning(fit, caplog):
     steps = [v2.ToDtype(torch.float32, scale=True), v2.Normalize([0.5] * 3, [0.1] * 3)]
     fit(make_network([], sample_transform=v2.Compose(steps)), epochs=1)
     assert caplog.text.count("data.mean and data.std") == 1
+
+
+def test_each_reference_has_its_own_random_numbers_and_masks_stay_soft():
+    def fill_randomly(sample):
+        return {**sample, "img": torch.rand(()).expand(sample["img"].shape)}
+
+    data = Data(size=(6, 8), sample="frame", references=3, masks="soft", inputs=("img", "ref_img"))
+    stage = Stage(name="s", network=None, data=data)
+    readers, items = [Made((5, 7))], [(0, 0, 1), (0, 1, 8)]
+    clips = Clips(readers, stage, hooks=DataHooks(sample_transform=fill_randomly))
+    batch = clips.batch(items)
+    assert len(torch.cat([batch["img"].unique(), batch["ref_img"].unique()]).unique()) == 2 * 4
+    assert clips.batch(items[1:])["ref_img"].equal(batch["ref_img"][1:])
+    plain = Clips(readers, stage).batch(items)
+    torch.testing.assert_close(batch["gt"], plain["gt"])
+    assert batch["key"] == plain["key"]

@@ -116,7 +116,6 @@ def test_a_network_without_blocks_cannot_be_forced(train):
     assert "checkpoint_blocks" in train(LINEAR, "run", "gradient_checkpointing=true", code=2)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("ranks", [1, pytest.param(2, marks=pytest.mark.slow)])
 def test_splitting_keeps_the_loss_of_sparse_masks(train, data_root, tmp_path, request, ranks):
     for mask in sorted((data_root / "TINY_train/ball/GT").iterdir())[1:4]:

@@ -86,6 +86,25 @@ def test_scaled_sizes_are_multiples_of_32(scale, size):
     assert step.scale_size((20, 500), scale) == size
 
 
+def test_a_crop_is_scaled_by_the_ratio_of_its_step_and_labels_stay_exact():
+    stage = make_state("data.size=[96,128]", 'data.aux_inputs=["object_ids","ignore"]').stage
+    labels = torch.randint(2, (2, 1, 32, 64))
+    crop = {"img": torch.rand(2, 3, 32, 64), "object_ids": 7 * labels, "ignore": labels.float()}
+    scaled = step.scale_batch(crop, (192, 256), stage)
+    torch.testing.assert_close(
+        scaled["img"], F.interpolate(crop["img"], (64, 128), mode="bilinear")
+    )
+    for key in ("object_ids", "ignore"):
+        assert scaled[key].equal(crop[key].repeat_interleave(2, -1).repeat_interleave(2, -2))
+
+
+@pytest.mark.parametrize(("epoch", "count"), [(1, 0), (2, 4)])
+def test_labels_are_refined_from_their_epoch_on(batch, epoch, count):
+    state = make_state("relabel_from=2")
+    step.train_step(JOB, state, batch, Position(epoch=epoch))
+    assert len(state.labels) == count
+
+
 @pytest.mark.parametrize("are_probabilities", [False, True])
 def test_the_loss_knows_probabilities_from_logits(batch, are_probabilities):
     state = make_state()

@@ -63,7 +63,6 @@ def change_split(source, name, **changes):
     return replace(source, manifest=manifest)
 
 
-@pytest.mark.slow
 def test_checkpoints_events_and_logs_follow_the_progress(interrupted, monkeypatch, capsys):
     job = interrupted
     unfinished = {"epochs": 2, "following": ["second"], "ended": False}
@@ -91,7 +90,6 @@ def test_checkpoints_events_and_logs_follow_the_progress(interrupted, monkeypatc
     assert [(bar["done"], bar["total"]) for bar in (bars[0], bars[-1])] == [(3, 4), (4, 4)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "seconds, expected",
     [
