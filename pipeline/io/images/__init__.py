@@ -189,10 +189,12 @@ def deep_pixels(
             colours = cv2.imdecode(np.frombuffer(data, np.uint8), cv2.IMREAD_UNCHANGED)
         if colours is None:
             raise _make_damage_error(path, ValueError("its colours do not decode"))
-        transpose = _TRANSPOSES.get(picture.getexif().get(_ORIENTATION_TAG, 1))
+        # TIFF has no EXIF block here, and OpenCV has rotated it already
+        transpose = _parse_orientation(picture.info.get("exif"))
         planes = [Image.fromarray(plane) for plane in np.atleast_3d(colours).transpose(2, 0, 1)]
         upright = [
-            np.array(plane.transpose(transpose) if transpose else plane) for plane in planes[:3]
+            np.array(plane if transpose is None else plane.transpose(transpose))
+            for plane in planes[:3]
         ]
         return np.stack(upright[::-1], 2)
     raise DataError(
@@ -209,7 +211,7 @@ def _find_level_range(path: str | Path, deep: NDArray[Any]) -> LevelRange:
     folder_range = _estimate_folder_range(folder, folder.stat().st_mtime_ns)
     if folder_range is None:
         folder_range = LevelRange.estimate([deep])
-    if not folder_range.black and deep.max(initial=0) > folder_range.white:
+    if not folder_range.is_stretched and deep.max(initial=0) > folder_range.white:
         raise DataError(
             f"{path}: has levels up to {deep.max()}, but the other images of its folder "
             f"{folder_range}. Convert all of them to 8 bits with one range."

@@ -36,13 +36,18 @@ class LevelRange:
         is_narrow = 0 < high - low < (white + 1) / NARROW_RANGE_DIVISOR
         return cls(low, high) if is_narrow else cls(0, white)
 
+    @property
+    def is_stretched(self) -> bool:
+        """Whether the range is narrower than that of a sensor, so that outliers are clipped."""
+        return self.black > 0 or all(self.white != 2**bits - 1 for bits in BIT_DEPTHS)
+
     def __str__(self) -> str:
-        bits = "" if self.black else f"use {self.white.bit_length()} of 16 bits: "
+        bits = "" if self.is_stretched else f"use {self.white.bit_length()} of 16 bits: "
         return f"{bits}{self.black} is black and {self.white} is white"
 
     def to_8_bits(self, image: NDArray[Any]) -> NDArray[np.uint8]:
         """Return the image with levels from 0 to 255; those outside of the range are clipped."""
         levels = np.clip(image.astype(np.int32), self.black, self.white)
-        if not self.black:  # the upper 8 bits
+        if not self.is_stretched:  # the upper 8 bits
             return (levels >> (self.white.bit_length() - 8)).astype(np.uint8)
         return ((levels - self.black) * 255 // (self.white - self.black)).astype(np.uint8)

@@ -5,7 +5,7 @@ from pathlib import Path
 import cv2
 import numpy as np
 import pytest
-from PIL import Image, ImageOps
+from PIL import ExifTags, Image, ImageOps, TiffImagePlugin
 
 from vsodpipe.datasets.masks import mask_decoding, mask_survey
 from vsodpipe.io import images
@@ -28,7 +28,6 @@ def save(file: Path, picture: Image.Image, orientation: int) -> Path:
     return file
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".jpg", ".png", ".webp", ".tif"])
 @pytest.mark.parametrize("orientation", range(1, 9))
 def test_frames_are_upright(tmp_path: Path, suffix: str, orientation: int) -> None:
@@ -70,3 +69,29 @@ def test_damaged_exif_is_ignored(tmp_path: Path) -> None:
     Image.fromarray(PICTURE).save(file, exif=b"Exif\0\0no such thing")
     assert images.read_image(file).shape == PICTURE.shape
     assert images.image_size(file) == SHAPE
+
+
+@pytest.mark.parametrize("orientation", range(1, 9))
+def test_colours_of_16_bits_are_upright(tmp_path: Path, orientation: int) -> None:
+    file = save(tmp_path / "a.png", Image.fromarray(PICTURE), orientation)
+    with Image.open(file) as image:
+        deep = cv2.imencode(".png", np.uint16(image)[..., ::-1] * 257)[1].tobytes()
+    # Only OpenCV writes such colours, so the EXIF chunk is copied behind its header of 33 bytes.
+    tagged = file.read_bytes()
+    file.write_bytes(deep[:33] + tagged[33 : tagged.index(b"IDAT") - 4] + deep[33:])
+    np.testing.assert_array_equal(images.read_image(file), PICTURE)
+
+
+@pytest.mark.parametrize("orientation", range(1, 9))
+def test_a_tiff_with_colours_of_16_bits_is_turned_once(tmp_path: Path, orientation: int) -> None:
+    with Image.open(save(tmp_path / "a.png", Image.fromarray(PICTURE), orientation)) as image:
+        pixels = (np.uint16(image) * 257).tobytes()
+    tags = TiffImagePlugin.ImageFileDirectory_v2()
+    values = dict(ImageWidth=image.width, ImageLength=image.height, Orientation=orientation)
+    values |= dict(BitsPerSample=(16,) * 3, SamplesPerPixel=3, PhotometricInterpretation=2)
+    values |= dict(StripOffsets=0, StripByteCounts=len(pixels))
+    tags.update({ExifTags.Base[name]: value for name, value in values.items()})
+    with open(tmp_path / "a.tif", "wb") as file:
+        tags.save(file)
+        file.write(pixels)
+    np.testing.assert_array_equal(images.read_image(tmp_path / "a.tif"), PICTURE)
