@@ -44,7 +44,7 @@ def read_yolo(
         if file.stem not in footage.videos_by_frame and (rows is None or not (rows or is_numbered)):
             continue  # another text, such as the list of classes
         folder = name.rpartition("/")[0]
-        if size := footage.find_size(file.stem, [*file.parts, folder]):
+        if size := footage.find_size(file.stem, [*file.parts, *folder.split("/")]):
             files_by_video.setdefault((folder, size), {})[file] = name
         elif rows:
             review.unread_files[file] = "named like no frame or video that is imported"
