@@ -13,9 +13,10 @@ from vsodpipe.io.files import write_bytes
 H, W = 40, 64
 FIRST = np.zeros((H, W), bool)
 FIRST[10:20, 8:16] = True
-SECOND = np.roll(FIRST, 32, axis=1)
+SECOND = np.zeros((H, W), bool)
+SECOND[15:22, 40:53] = True
 IDS = FIRST + 2 * SECOND
-POLYGONS = [[x, 10, x + 8, 10, x + 8, 20, x, 20] for x in (8, 40)]
+POLYGONS = [[8, 10, 16, 10, 16, 20, 8, 20], [40, 15, 53, 15, 53, 22, 40, 22]]
 
 
 def write_mask(path: str, mask: np.ndarray) -> None:

@@ -1,4 +1,4 @@
-"""Tiny videos with known masks, and what `import` and `pack` make of them."""
+"""Tiny videos of uneven speed with known masks, and what `import` and `pack` make of them."""
 
 from pathlib import Path
 from typing import NamedTuple
@@ -7,7 +7,7 @@ import cv2
 import numpy as np
 
 from helpers.moving_discs import save_image
-from helpers.videos import write_file
+from helpers.videos import measure_motion, write_file
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.masks import objects
 from vsodpipe.io import images
@@ -21,14 +21,15 @@ VIDEOS = ("cat", "dog")
 
 def render_frame(video: int, number: int) -> np.ndarray:
     cells = np.random.default_rng(video).integers(60, 250, (4, 6, 3), dtype=np.uint8)
-    return np.roll(cv2.resize(cells, (W, H), interpolation=cv2.INTER_CUBIC), 2 * number, axis=1)
+    texture = cv2.resize(cells, (W, H), interpolation=cv2.INTER_CUBIC)
+    return np.roll(texture, measure_motion(video, video + number), axis=1)
 
 
 def render_mask(video: int, number: int, part: int = 0) -> np.ndarray:
     """Return a rectangle that tells video and frame; `part` 1 is a small one inside it."""
     mask = np.zeros((H, W), bool)
     top = 4 + 4 * video + 4 * part
-    left = 4 + 2 * number + 4 * part
+    left = 4 + measure_motion(video, video + number) + 4 * part
     mask[top : top + 16 - 8 * part, left : left + 20 - 8 * part] = True
     return mask
 

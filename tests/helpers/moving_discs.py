@@ -5,6 +5,7 @@ from pathlib import Path
 import cv2
 import numpy as np
 
+from helpers.videos import measure_motion
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -24,16 +25,18 @@ class KeptLines(Reporter):
 def render_discs(
     seed: int, count: int = 16, size: tuple[int, int] = (100, 160)
 ) -> list[tuple[np.ndarray, np.ndarray]]:
-    """Return pairs of a frame and its mask; each seed has another path and background."""
+    """Return pairs of a frame and its mask; each seed has another path, pace and background."""
     height, width = size
     cells = np.random.default_rng(seed).integers(0, 160, (6, 9, 3), dtype=np.uint8)
-    ground = cv2.resize(cells, (width + count, height), interpolation=cv2.INTER_CUBIC)
+    distance = measure_motion(seed, seed + count)
+    ground = cv2.resize(cells, (width + distance // 2, height), interpolation=cv2.INTER_CUBIC)
     pairs = []
     for n in range(count):
-        x = width // 5 + n * width // 2 // count
+        moved = measure_motion(seed, seed + n)
+        x = width // 5 + moved * width // 2 // distance
         centre = (width - x if seed % 2 else x, height // 4 + seed % 3 * height // 4)
         mask = cv2.circle(np.zeros(size, np.uint8), centre, height // 6, 255, -1)
-        frame = ground[:, n : n + width].copy()
+        frame = ground[:, moved // 2 : moved // 2 + width].copy()
         frame[mask > 0] = (250, 240, 230)
         pairs.append((frame, mask))
     return pairs

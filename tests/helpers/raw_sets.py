@@ -32,14 +32,15 @@ class Raw:
     """Other images: depth, thermal, and files that must not be imported."""
 
     def write(self, base: Path) -> None:
-        mask = grey(box(1, 4))
-        for frame in self.frames:
+        """Write the files. Each mask or other image is a column wider than the one before."""
+        for number, frame in enumerate(self.frames):
             write_bytes(base / self.img.format(frame), picture(self.img))
             for path in self.extra:
-                write_bytes(base / path.format(frame), mask)
-        for stem in self.masked or self.frames:
+                write_bytes(base / path.format(frame), grey(box(5 - number, 6)))
+        for number, stem in enumerate(self.masked or self.frames):
+            mask = box(1, 2 + number)
             path = self.gt.format(stem)
-            write_bytes(base / path, mask if path.endswith(".png") else as_jpeg(box(1, 4)))
+            write_bytes(base / path, grey(mask) if path.endswith(".png") else as_jpeg(mask))
 
 
 def box(left: int, right: int, size: tuple[int, int] = SIZE) -> np.ndarray:

@@ -118,14 +118,12 @@ def test_a_part_never_replaces_the_flow_of_the_whole(run, columns):
     assert "skips frames of cat, dog" in run("pack part.txt --engine dis --dry-run")
 
 
-@pytest.mark.parametrize("fault", ["video", "frame", "file"])
+@pytest.mark.parametrize("fault", ["video", "frame"])
 def test_flow_that_does_not_fit_is_not_used(run, fault):
     write_list(DAVIS)
     run("flow train.txt --engine dis --preset fast" + " --video cat" * (fault == "video"))
     if fault == "frame":
         save("pets/JPEGImages/480p/dog/00001.jpg", render_shot(4, 1)[0])
-    elif fault == "file":
-        Path("pets/JPEGFlows/480p/dog/00001.jpg").unlink()
     said = run("manifest train.txt")
     assert "is not used" in said and read_split("manifests/train.json").flow is None
     run(said.partition("Next: ")[2])
@@ -162,6 +160,10 @@ def test_flow_of_another_program_is_found():
     write_list({**DAVIS, "flow": "pets/JPEGFlows/480p/{v}/{n}.png"}, "three.txt")
     write_list(DAVIS)
     assert read_split().videos == read_split("three.txt").videos
+    Path("pets/JPEGFlows/480p/dog/00003.png").unlink()
+    split = read_split()
+    assert [int(Path(frame.flow).stem) for frame in split.videos[1].frames] == [0, 1, 2, 2]
+    assert split.flow["tail"] == "repeat"
 
 
 def test_no_list_is_overwritten(run):
@@ -240,3 +242,13 @@ def test_images_of_many_sizes_are_still_images():
         save(name, render_shot(0, 1)[0, number:])
     Path("train.txt").write_text("\n".join(names))
     assert [video.size[0] for video in read_split().videos] == list(range(SIZE[0], 40, -1))
+
+
+@pytest.mark.parametrize(("options", "count"), [("", 4), ("--tail none --gap 2", 2)])
+def test_only_the_tail_may_lack_flow(run, options, count):
+    write_list(DAVIS)
+    run(f"flow train.txt --engine dis {options}")
+    flows = [frame.flow for frame in read_split().videos[1].frames]
+    assert flows == [f"JPEGFlows/480p/dog/{n:05d}.jpg" if n < count else None for n in range(4)]
+    Path("pets", flows[count - 1]).unlink()
+    assert read_split().flow is None

@@ -27,6 +27,13 @@ from vsodpipe.manifest.schema import Source, read_manifest, schema
 from vsodpipe.runtime.progress import Reporter
 
 
+@pytest.fixture
+def file(manifest_once, tmp_path: Path) -> Path:
+    """A manifest without the data that it lists."""
+    (tmp_path / "tiny.json").write_text(manifest_once.model_dump_json(exclude_none=True))
+    return tmp_path / "tiny.json"
+
+
 def test_splits_of_a_dataset_share_a_manifest(source: Source, with_flow: Path) -> None:
     assert source.manifest.name == "tiny"
     assert [(s.dataset, s.split, s.frames) for s in source.manifest.datasets] == [
@@ -219,12 +226,12 @@ OUTSIDE = [
 
 @pytest.mark.parametrize("path", OUTSIDE)
 @pytest.mark.parametrize("key", ["img", "gt", "flow"])
-def test_paths_cannot_leave_the_root(source: Source, key: str, path: str) -> None:
-    values = json.loads(source.file.read_text())
+def test_paths_cannot_leave_the_root(file: Path, key: str, path: str) -> None:
+    values = json.loads(file.read_text())
     values["datasets"][0]["videos"][0]["frames"][1][key] = path
-    source.file.write_text(json.dumps(values))
+    file.write_text(json.dumps(values))
     with pytest.raises(DataError, match=f"videos.0.frames.1.{key}.*leaves the manifest's root"):
-        read_manifest(source.file)
+        read_manifest(file)
 
 
 NAMES = ["a/b", "a\\b", "..", ".", "", "/", "a\0", "\ud800"]
@@ -232,8 +239,8 @@ NAMES = ["a/b", "a\\b", "..", ".", "", "/", "a\0", "\ud800"]
 
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize("level", ["dataset", "video", "frame"])
-def test_names_are_one_part_of_a_path(source: Source, level: str, name: str) -> None:
-    values = json.loads(source.file.read_text())
+def test_names_are_one_part_of_a_path(file: Path, level: str, name: str) -> None:
+    values = json.loads(file.read_text())
     split = values["datasets"][0]
     items = {
         "dataset": split,
@@ -241,14 +248,14 @@ def test_names_are_one_part_of_a_path(source: Source, level: str, name: str) -> 
         "frame": split["videos"][0]["frames"][0],
     }
     items[level]["dataset" if level == "dataset" else "name"] = name
-    source.file.write_text(json.dumps(values))
+    file.write_text(json.dumps(values))
     with pytest.raises(DataError, match="is not (one part of a path|UTF-8 text)"):
-        read_manifest(source.file)
+        read_manifest(file)
 
 
 @pytest.mark.parametrize("level", ["dataset", "video", "frame"])
-def test_names_are_unique(source: Source, level: str) -> None:
-    values = json.loads(source.file.read_text())
+def test_names_are_unique(file: Path, level: str) -> None:
+    values = json.loads(file.read_text())
     splits: list[Any] = values["datasets"]
     lists = {
         "dataset": splits,
@@ -256,9 +263,9 @@ def test_names_are_unique(source: Source, level: str) -> None:
         "frame": splits[0]["videos"][1]["frames"],
     }
     lists[level].append(lists[level][0])
-    source.file.write_text(json.dumps(values))
+    file.write_text(json.dumps(values))
     with pytest.raises(DataError, match="appears 2 times"):
-        read_manifest(source.file)
+        read_manifest(file)
 
 
 @pytest.mark.parametrize(

@@ -157,7 +157,6 @@ def test_roots_without_a_common_parent(other: str) -> None:
         join([Source(one, "a", "https://host/a"), Source(two, "b", other)], "mix")
 
 
-@pytest.mark.slow
 def test_videos_by_name_and_glob(source: Source) -> None:
     whole = source.manifest
     with pytest.raises(UsageError, match="unknown video"):  # only a dataset begins like this

@@ -6,8 +6,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 import fsspec
+import numpy as np
 import pytest
 
+from helpers.moving_discs import save_image
 from vsodpipe.errors import DataError
 from vsodpipe.manifest import txt as manifest_txt
 from vsodpipe.manifest.schema import Source, Split, read_manifest
@@ -123,9 +125,8 @@ def test_data_beside_the_txt_are_preferred_to_the_working_folder(
         ("own_test/RGB/00000.jpg", "own_test"),
     ],
 )
-def test_names_of_videos(source: Source, tmp_path: Path, place: str, video: str) -> None:
-    (tmp_path / "x" / place).parent.mkdir(parents=True)
-    (tmp_path / "x" / place).write_bytes(Path(rows_of(source, "TINY_test")[0][0]).read_bytes())
+def test_names_of_videos(tmp_path: Path, place: str, video: str) -> None:
+    save_image(tmp_path / "x" / place, np.zeros((6, 8, 3), np.uint8))
     (tmp_path / "x" / "own_test.txt").write_text(f"{place} -\n")
     (split,) = open_source(tmp_path / "x" / "own_test.txt").manifest.datasets
     assert [v.name for v in split.videos] == [video]

@@ -113,6 +113,23 @@ def test_import_refuses_a_frame_option_that_it_cannot_apply(name):
         ImportSettings(**{name: FRAME_CASES[name][0]})
 
 
+def test_candidates_are_timed_from_the_first_frame_and_ticks_from_the_first_candidate(monkeypatch):
+    def list_late_frames(_, times):
+        return [number for number, time in enumerate(times) if time > 1]
+
+    monkeypatch.setattr(FrameSelection, "_list_candidates", list_late_frames)
+    times = [5, 5.9, 6.2, 6.6, 6.7, 7.1, 9]
+    assert FrameSelection(fps=2.0).select_frames(times, "") == [2, 4, 6]
+    assert FrameSelection(stride=3).select_frames(times, "") == [2, 5]
+
+
+def test_either_rate_replaces_both_in_a_store():
+    assert FrameSelection().frame_overrides == {}
+    assert FrameSelection(stride=1).frame_overrides == {"stride": None, "fps": None}
+    assert FrameSelection(stride=2).frame_overrides == {"stride": 2, "fps": None}
+    assert FrameSelection(fps=1.0).frame_overrides == {"stride": None, "fps": 1}
+
+
 def test_a_selection_without_frames_is_refused(monkeypatch):
     monkeypatch.setattr(FrameSelection, "_list_candidates", lambda *_: [])
     with pytest.raises(DataError, match="a.mp4: --fps 2 keeps none of its 2 frames"):

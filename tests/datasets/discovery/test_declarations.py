@@ -64,8 +64,9 @@ def test_a_corrected_pattern_gives_what_a_new_store_gives(run, masks, offsets):
     assert Store("updated.zarr").fingerprint == Store("s.zarr").fingerprint
 
 
-@BOTH
-@pytest.mark.parametrize("names", [("0", "1"), ("ball", "kid")])
+@pytest.mark.parametrize(
+    ("command", "names"), [(IMPORT, ("0", "1")), (IMPORT, ("ball", "kid")), (PACK, ("ball", "kid"))]
+)
 def test_an_object_has_one_id_in_all_videos_and_in_predictions(run, command, names):
     write_videos("in/{v}/{n}.png")
     for n in range(LENGTH):

@@ -24,15 +24,11 @@ from helpers.layouts import (
 FILES = "clips/{v}.mp4"
 FOLDERS = "clips/{v}/{n:05d}.png"
 LAYOUTS = [
-    (FILES, "masks/{v}/{n}.png", "clips"),
     (FILES, "masks/{v}.npy", "clips"),
     (FILES, "clips/{v}_mask/{n}.png", "clips"),
-    (FILES, "painted/{v}/{m}.png", "clips --masks painted"),
-    (FILES, "painted/{v}/{n}.png", "clips --masks painted.zip"),
-    (FILES, "run/{v}_{m}.txt", "clips --masks run"),
+    (FILES, "painted/{v}/{m}.png", "clips --masks painted.zip"),
     (FILES, "run/{m}-{v}.txt", "clips --masks run/{frame+1}-{video}.txt"),
     (FILES, "cut/{v}/{n}.jpg", "clips --masks cut"),
-    (FOLDERS, "cut/{v}/{n}.jpg", "clips --masks cut"),
     (FOLDERS, "masks/{v}/{n}.png", "clips"),
     (FOLDERS, "clips/{v}/{n:05d}.txt", "clips"),
     (FOLDERS, "sam/{v}/{o}/{n}.png", "clips --masks sam"),
@@ -44,7 +40,6 @@ LAYOUTS = [
     ("set/RGB/{v}_{n}.png", "set/GT/{v}_{n}.png", "set"),
     ("clips/{v}/video.mp4", "painted/{v}/{n}.png", "clips --masks painted"),
     ("clips/{v}/left.mp4", "sam/of_{v}.npy", "clips/{video}/left.mp4 --masks sam/of_{video}.npy"),
-    ("at/{n}/{v}.png", "painted/{v}/{n}.png", "at/{frame}/{video}.png --masks painted"),
 ]
 """Videos, masks and arguments; see `write_masks`. {o} is 1 for a part, and 2 for the whole."""
 

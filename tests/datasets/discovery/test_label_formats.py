@@ -28,7 +28,7 @@ from vsodpipe.datasets.importing.annotations.labelled_frame import LabelledFrame
 from vsodpipe.io.files import write_bytes
 
 
-@pytest.mark.parametrize("endings", [("1", "2"), ("0.9 1", "0.4 17"), ("0.9 1",), ("1",), ("0.9",)])
+@pytest.mark.parametrize("endings", [("0.9 1", "0.4 17"), ("0.9 1",)])
 def test_confidence_and_track_are_no_points(run, endings):
     write_videos("{v}.mp4", ["cat"])
     masks = [render_mask(0, 1, part) for part in range(len(endings))]

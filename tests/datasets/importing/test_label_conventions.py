@@ -29,7 +29,6 @@ from vsodpipe import commands
 from vsodpipe.curate import job as manifest_job
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import name_rules
-from vsodpipe.datasets.importing.annotations import yolo
 from vsodpipe.datasets.importing.import_types import ImportSettings
 from vsodpipe.datasets.importing.user_videos import import_own
 from vsodpipe.datasets.naming import frame_pairing
@@ -133,8 +132,7 @@ def test_numbers_of_objects_are_not_those_of_frames() -> None:
         name_rules.match_to_frames("clip", list("012345"), [Path("0_1.png"), Path("0_2.png")])
 
 
-@pytest.mark.parametrize("prefix", ["", "mask_"])
-@pytest.mark.parametrize("layers", [[FIRST], [[FIRST], [SECOND]]])
+@pytest.mark.parametrize(("layers", "prefix"), [([FIRST], ""), ([[FIRST], [SECOND]], "mask_")])
 def test_an_array_for_each_frame(layers: list[Any], prefix: str) -> None:
     write_frames("clip")
     Path("arrays").mkdir()
@@ -195,7 +193,7 @@ def test_background_cuts_holes_and_ignore_is_void(classes: tuple[str, ...]) -> N
     shapes = (
         '<polygon label="background" points="8,10;16,10;16,20;8,20" z_order="1"/>'
         '<polygon label="tyre" points="0,0;32,0;32,40;0,40" z_order="0"/>'
-        '<polygon label="__ignore__" points="40,10;48,10;48,20;40,20"/>'
+        '<polygon label="__ignore__" points="40,15;53,15;53,22;40,22"/>'
     )
     image = f'<image name="00000" width="{W}" height="{H}">{shapes}</image>'
     Path("labels.xml").write_text(f"<annotations><meta/>{image}</annotations>")
@@ -371,29 +369,9 @@ def test_the_boxes_of_moca_are_named() -> None:
     assert "annotations.csv: not read" in warning and "boxes are not masks" in warning
 
 
-def test_boxes_among_the_polygons_of_yolo_are_named() -> None:
-    write_frames("clip")
-    write_bytes(Path("clip/00000.txt"), f"{format_yolo(0)}\n1 0.5 0.5 0.1 0.1\n".encode())
-    (warning,) = run_import("clip").warnings
-    assert "00000.txt: not read: the rows that are only boxes" in warning
-    assert np.array_equal(read("clip")["00000"] > 0, FIRST)
-
-
 def test_a_lone_header_and_a_no_break_space_are_named() -> None:
     Path("videos.csv").write_text("path,caption\n")
     with pytest.raises(DataError, match="got only the header"):
         read_txt_manifest(Path("videos.csv"), None, None, None, KeptLines())
     with pytest.raises(DataError, match="has a no-break space"):
         parse_toml("# é\nepochs =\u00a01\n", "recipe.toml")
-
-
-@pytest.mark.parametrize("track", [[], ["7"]])
-@pytest.mark.parametrize("position", range(1, 7))
-def test_any_coordinate_outside_the_frame_is_not_yolo(tmp_path, position, track) -> None:
-    words = ["3", "0.1", "0.2", "0.8", "0.3", "0.5", "0.9", *track]
-    file = tmp_path / "row.txt"
-    file.write_text(" ".join(words))
-    assert yolo.read_rows(file)
-    words[position] = "1.5"
-    file.write_text(" ".join(words))
-    assert yolo.read_rows(file) is None

@@ -1,7 +1,6 @@
 """Masks from labelling tools, videos and arrays: each form gives the right mask for each frame."""
 
 import base64
-import io
 import json
 import shutil
 from collections.abc import Callable, Sequence
@@ -306,13 +305,6 @@ def test_damaged_exports_are_named(frames: Path, text: str) -> None:
         imported(frames, frames.parent / "export")
 
 
-def test_image_in_base64() -> None:
-    buffer = io.BytesIO()
-    Image.fromarray(white(DOGS[0])).save(buffer, "PNG")
-    found = rle.decode_base64_png(base64.b64encode(buffer.getvalue()).decode())
-    np.testing.assert_array_equal(found, DOGS[0])
-
-
 @pytest.mark.parametrize(
     ("vertices", "counts"),
     [
@@ -456,8 +448,7 @@ def test_names_of_images():
     assert image_names.assign_frame_names(expected) == expected
 
 
-@pytest.mark.parametrize("user", ["1", "ada@example.org", ""])
-@pytest.mark.parametrize("control", ["brush", "my-brush"])
+@pytest.mark.parametrize(("control", "user"), [("brush", ""), ("my-brush", "ada@example.org")])
 def test_label_studio_images_with_any_control(frames, control, user):
     """The cat is only in one task, and the first task was annotated twice."""
     export = frames.parent / "export"

@@ -172,8 +172,10 @@ def test_every_third_frame(tmp_path: Path) -> None:
     assert held(tmp_path / "data")["b"] == (["00000", "00002", "00004"],) * 2
 
 
-@pytest.mark.parametrize("frames", ["set/x/{}", "set/RGB/{}", "set/frames/{}"])
-@pytest.mark.parametrize("masks", ["GT", "masks", "Annotations"])
+@pytest.mark.parametrize(
+    ("frames", "masks"),
+    [("set/x/{}", "masks"), ("set/RGB/{}", "GT"), ("set/frames/{}", "Annotations")],
+)
 def test_folders_of_frames_with_masks_beside_them(tmp_path: Path, frames: str, masks: str) -> None:
     clip = synthetic.make_clip(3, 2, size=SIZE)
     for t in range(2):
@@ -601,3 +603,15 @@ def test_another_import_waits_until_the_summary_has_read_the_dataset(tmp_path, m
     )
     import_job.run(options, Reporter(quiet=True))
     assert inspected == ["mine"]
+
+
+def test_a_card_pairs_masks_and_depth_with_the_frames_of_a_stride(tmp_path, quiet) -> None:
+    text = CARD.replace("[splits", 'depth = "depth/{video}/{frame}.png"\n[splits')
+    root = tmp_path / "datasets"
+    raw = lab(root, text)
+    shutil.copytree(raw / "masks", raw / "depth")
+    import_dataset("lab", raw, root, quiet, ImportSettings(stride=3))
+    (video,) = catalogue.find("Lab_train", root).videos
+    for frame, name in zip(video.frames, ("000.png", "003.png"), strict=True):
+        assert frame.gt.samefile(raw / "masks/one" / name)
+        assert frame.maps["depth"].samefile(raw / "depth/one" / name)

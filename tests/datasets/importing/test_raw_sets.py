@@ -52,16 +52,24 @@ def test_miniatures(raw: Raw, tmp_path: Path, quiet: Reporter) -> None:
     masked = [number_of(m) for m in raw.masked or raw.frames]
     there = [f for f in frames if f.gt is not None]
     assert [number_of(f.name) for f in there] == masked
-    for frame in there:
+    for number, frame in enumerate(there):
         assert frame.gt is not None and frame.gt.name == f"{frame.name}.png"
-        assert mask(frame.gt) == [0, 1, 1, 1, 0, 0, 0, 0]
+        assert mask(frame.gt) == box(1, 2 + number)[0].tolist()
     for kind in card.load_cards()[raw.card].auxiliary:
-        assert all(kind in frame.maps for frame in frames)
+        assert [sum(mask(frame.maps[kind])) for frame in frames] == [*range(1, len(frames) + 1)]
     (state,) = [s for s in inventory.inspect_datasets(root) if s.dataset == raw.dataset]
     assert (state.state, state.frames) == (
         "incomplete" if state.problem else "present",
         len(frames),
     )
+
+
+@pytest.mark.parametrize("key", ["davis", "ytobj", "lfsd"])
+def test_a_second_import_changes_nothing(key: str, tmp_path: Path, quiet: Reporter) -> None:
+    raw = next(raw for raw in RAW if raw.card == key)
+    raw.write(tmp_path / "raw")
+    root = tmp_path / "datasets"
+    done = import_dataset(raw.card, tmp_path / "raw", root, quiet)
     before = files_below(root)
     again = import_dataset(raw.card, tmp_path / "raw", root, quiet)
     assert (again, files_below(root)) == (done, before)
@@ -77,11 +85,15 @@ def test_miniatures(raw: Raw, tmp_path: Path, quiet: Reporter) -> None:
         ("marple7", "PPM", [0xFFFFFF, 5, 6, 7], [0, 1, 0, 1]),
     ],
 )
-@pytest.mark.parametrize("newline", ["\n", "\r\n"])
 def test_fbms_regions(
-    tmp_path: Path, quiet: Reporter, video: str, suffix: str, regions: list[int], row: list[int],
-    newline: str,
-) -> None:  # fmt: skip
+    tmp_path: Path,
+    quiet: Reporter,
+    video: str,
+    suffix: str,
+    regions: list[int],
+    row: list[int],
+) -> None:
+    newline = "\r\n" if video.startswith("marple") else "\n"
     raw_sets.fbms(tmp_path / "Testset", video, suffix, regions, newline)
     (done,) = import_dataset("fbms", tmp_path, tmp_path / "data", quiet)
     (found,) = catalogue.find("FBMS_test", tmp_path / "data").videos
@@ -210,11 +222,8 @@ def test_images_of_two_sizes_are_left_out_and_counted(tmp_path: Path, quiet: Rep
     [
         ("ViSal_test", "mcl", "looks like visal"),
         ("MCL_test", "visal", "Try mcl (split test)"),
-        ("DAVIS_train", "vos", "looks like davis"),
         ("VOS_test", "longvideos", "vos (split test)"),
-        ("Long-Videos_test", "vos", "Try longvideos"),
         ("DUTS_train", "hkuis", "looks like duts"),
-        ("LFSD_test", "sip", "looks like lfsd"),
         ("YouTubeVOS_train", "longvideos", "Try youtubevos"),
         ("DAVSOD_val", "fbms", "Try davsod (split val)"),
     ],

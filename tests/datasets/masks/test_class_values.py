@@ -176,3 +176,20 @@ def test_a_benchmark_of_still_images_keeps_its_classes():
     for options in ({"class_": 24}, {}):
         commands.import_("duts", "DUTS", **options)
         assert list_foreground("DUTS_train") == [[24]]
+
+
+def test_the_limits_of_numbers_and_colours():
+    assert class_values.parse_classes(["65535", "9", "10", "09"]).classes == (9, 10, 65535)
+    assert class_values.parse_classes(["255,1,2", "0,0,3"]).classes == (3, 0xFF0102)
+    for value in "65536", "0,256,0":
+        with pytest.raises(UsageError):
+            class_values.parse_classes([value])
+
+
+def test_an_update_needs_only_one_of_the_values():
+    files = [save("0.png", LABELS), save("1.png", LABELS // 2)]
+    class_values.require_values(["24", "13"], files)
+    for classes, count in (["25", "13"], 0), (["25", "14"], 1):
+        warnings = []
+        class_values.require_values(classes, files, warn=warnings.append)
+        assert len(warnings) == count

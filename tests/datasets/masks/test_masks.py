@@ -366,14 +366,15 @@ def test_cut_outs_are_masks(tmp_path: Path, kind: str, ground: int) -> None:
 
 
 @pytest.mark.parametrize(
-    "command",
+    ("command", "choice"),
     [
-        ("manifest", "road"),
-        ("import", "--own", "mine", "datasets/road"),
-        ("pack", "road", "--stride", "1", "--size", "16"),
+        ("manifest road", ""),
+        ("manifest road", "--masks-as white"),
+        ("import --own mine datasets/road", ""),
+        ("import --own mine datasets/road", "--masks-as objects"),
+        ("pack road --stride 1 --size 16", ""),
     ],
 )
-@pytest.mark.parametrize("choice", [(), ("--masks-as", "white"), ("--masks-as", "objects")])
 def test_greys_that_may_be_no_objects_are_named_once(vsodpipe, command, choice):
     levels = np.zeros((H, W), np.uint8)
     levels[:8] = 85
@@ -383,7 +384,7 @@ def test_greys_that_may_be_no_objects_are_named_once(vsodpipe, command, choice):
         Path("datasets/road", folder).mkdir(parents=True)
         for number in range(2):
             Image.fromarray(levels).save(f"datasets/road/{folder}/{number}.png")
-    code, _, err = vsodpipe(*command, *choice)
+    code, _, err = vsodpipe(*command.split(), *choice.split())
     assert code == 0, err
     assert " ".join(err.split()).count("count as foreground: 50, 85.") == (not choice)
 

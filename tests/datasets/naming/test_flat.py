@@ -113,8 +113,9 @@ def test_a_file_of_no_frame_is_named(root, stray):
         catalogue.find("flat_train", root)
 
 
-@pytest.mark.parametrize("name", ["OF_FlowNet2", "flow_raft"])
-@pytest.mark.parametrize("dataset", ["flat_train", "nested_train"])
+@pytest.mark.parametrize(
+    ("dataset", "name"), [("flat_train", "OF_FlowNet2"), ("nested_train", "flow_raft")]
+)
 def test_flow_with_another_name_is_used_or_named(root, vsodpipe, dataset, name):
     compute_flow(root, dataset)
     for folder in list((root / dataset).rglob("FLOW")):

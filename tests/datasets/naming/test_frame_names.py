@@ -127,3 +127,103 @@ def test_files_that_do_not_match_are_named() -> None:
         frame_pairing.pair_files(frames, [Path("00001.png"), Path("00001.bmp")], "mask")
     with pytest.raises(DataError, match="frame 1 appears twice"):
         frame_names.sort_frames([Path("left_1.png"), Path("right_1.png"), Path("left_2.png")])
+
+
+@pytest.mark.parametrize(
+    ("name", "day"),
+    [
+        ("20251231", "20251231"),
+        ("31122025", "20251231"),
+        ("12312025", "20251231"),
+        ("29.02.32", "20320229"),
+        ("31 December 2099", "20991231"),
+        ("Jan 13 1970", "19700113"),
+        ("10-11-12 at 2025-1-31", "20250131"),
+        ("1969-12-31", ""),
+        ("2100-01-31", ""),
+        ("2025-02-30", ""),
+        ("001-02-25", ""),
+    ],
+)
+def test_a_sort_key_starts_with_the_date(name, day):
+    key = frame_names.make_sortable([name])[name]
+    assert key.startswith(day) if day else key == name
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {"12.05 AM": "00.05", "1.05 am": "01.05", "12.05 PM": "12.05", "11.59 pm": "23.59"},
+        {"1.05 PM to 2.05 PM": "13.05 to 2.05 PM"},
+        {"午前9.30": "09.30", "午後9.30": "21.30"},
+        *({name: name, "1.05 PM": "1.05 PM"} for name in ("0.05 AM", "13.05 PM", "3 pm", "7")),
+        {"2025-12-31": "2025-12-31", "7": "7"},
+    ],
+)
+def test_times_are_rewritten_only_if_all_names_have_one(keys):
+    assert frame_names.make_sortable(list(keys)) == keys
+
+
+@pytest.mark.parametrize(
+    "numbers",
+    [
+        {"1_9": 109, "1_10": 110, "2_0": 200},
+        {"2.11": 11, "2.9": 90},
+        {"2.9": 9, "2.10": 10},
+        {"2": 0, "2.10": 10, "2.9": 90},
+        {"01-02-2025": 20250201, "02-02-2025": 20250202},
+        {"02-01-2025": 20250201, "02-02-2025": 20250202},
+        {"c3_7_a9f": 7, "c3_8_b1e": 8},
+        {"a9f_7_c3": 7, "b1e_8_c3": 8},
+        {"a9f-7": 7, "b1f-8": 8},
+        {"7-9a": 7, "8-1b": 8},
+        {"a7x": 7, "b8y": 8},
+    ],
+)
+def test_the_numbers_of_decimals_dates_and_names_with_random_text(numbers):
+    assert frame_names.parse_frame_numbers(numbers) == numbers
+
+
+@pytest.mark.parametrize(
+    ("names", "step", "gaps"),
+    [
+        ("3 8 13 14", 5, [("13", "14")]),
+        ("1 5 7", 2, [("1", "5")]),
+        ("4", 9, []),
+        ("1 2 cover", 9, []),
+        ("999999998 1000000000", 9, []),
+    ],
+)
+def test_the_step_is_the_most_frequent_distance(names, step, gaps):
+    assert frame_names.find_step_and_gaps(names.split(), usual=9) == (step, gaps)
+
+
+def test_a_stride_counts_from_the_first_frame():
+    assert frame_names.subsample_frames(["10", "1", "2", "4", "5"], 3) == ["1", "4", "10"]
+
+
+@pytest.mark.parametrize(
+    ("frames", "names", "expected"),
+    [
+        ("a b c", "x y m_c_s m_a_s m_b_t n_b_s", "- - c a - -"),
+        ("1 2 3", "m11 m12", "- -"),
+        ("1 2 3", "10m 20m", "- -"),
+        ("f7_c1 f8_c1 f9_c1", "m08 m07", "f8_c1 f7_c1"),
+        ("f1_5_c3 f2_0_c3 f2_5_c3", "2-05 1-05", "f2_5_c3 f1_5_c3"),
+        ("f1_5 f2_0 f2_5", "9-2-0-7 9-1-5-7", "f2_0 f1_5"),
+        ("a1 b1 c2", "m2", "-"),
+        ("8 9 10 11", "08 10", "8 10"),
+        ("8 9 10", "8 08", "8 -"),
+        ("f01 f02 f03", "m03_1", "f03"),
+        ("f01 f02 f03", "m03_1 m03_2", "f03 f03"),
+        ("f01 f02", "m01_1 m01_2", "f01 f02"),
+        ("0", "1", "-"),
+        ("0 1", "1 2", "0 1"),
+        ("0 1", "2 3", "- -"),
+        ("0 1 2", "1 2 4", "1 2 -"),
+        ("1_5 2_5 2_7", "16 26 28", "- - -"),
+    ],
+)
+def test_the_frame_of_each_name(frames, names, expected):
+    match = frame_pairing.match_names(frames.split(), names.split())
+    assert [match.frames.get(name, "-") for name in names.split()] == expected.split()

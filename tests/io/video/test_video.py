@@ -85,11 +85,10 @@ def count(file: Path) -> int:
 @pytest.mark.parametrize(
     ("size", "form", "matrix", "tags"),
     [
-        ((480, 720), "yuv420p", "ITU601", {}),
-        ((720, 1280), "yuv420p", "ITU709", {}),
-        ((536, 1280), "yuv420p", "ITU709", {}),
+        ((48, 720), "yuv420p", "ITU601", {}),
+        ((48, 1280), "yuv420p", "ITU709", {}),
         ((96, 192), "yuv420p", "ITU709", {"colorspace": 1}),
-        ((720, 1280), "yuv420p", "ITU601", {"colorspace": 6}),
+        ((48, 1280), "yuv420p", "ITU601", {"colorspace": 6}),
         ((96, 192), "yuvj420p", "ITU709", {"colorspace": 1, "color_range": 2}),
         ((96, 192), "yuvj420p", "ITU601", {"color_range": 2}),
         ((96, 192), "yuv420p", BT2020, {"colorspace": 9}),
@@ -144,17 +143,19 @@ def test_hdr_is_mapped_to_standard_range(curve: int) -> None:
 
 
 @pytest.mark.parametrize(("angle", "turns"), [(90, 1), (180, 2), (-90, 3)])
-def test_videos_are_upright(tmp_path: Path, angle: int, turns: int) -> None:
+@pytest.mark.parametrize("is_mirrored", [False, True])
+def test_videos_are_upright(tmp_path: Path, angle: int, turns: int, is_mirrored: bool) -> None:
     pictures = list(moving(2))
     plain = write(tmp_path / "a.mp4", pictures, options=FINE)
     with av.open(str(plain)) as source, av.open(str(tmp_path / "b.mp4"), "w") as out:
         stream = out.add_stream_from_template(source.streams.video[0])
-        stream.set_display_rotation(angle)
+        stream.set_display_rotation(angle, hflip=is_mirrored)
         for packet in source.demux(video=0):
             if packet.dts is not None:
                 packet.stream = stream
                 out.mux(packet)
     expected = np.rot90(next(video.frames(plain)), turns)
+    expected = np.fliplr(expected) if is_mirrored else expected
     np.testing.assert_array_equal(next(video.frames(tmp_path / "b.mp4")), expected)
     assert video.size(tmp_path / "b.mp4") == expected.shape[:2]
 

@@ -4,6 +4,7 @@ import fsspec
 import numpy as np
 import pytest
 
+from helpers.slow import slow_except
 from helpers.videos import render_shot, write_file
 from vsodpipe.errors import DataError
 from vsodpipe.io import video
@@ -78,8 +79,7 @@ def decoded(monkeypatch):
     video_index._open_decoders.trim()
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(("overlap", "stride"), [(0, 1), (1, 1), (2, 3)])
+@pytest.mark.parametrize(("overlap", "stride"), slow_except([(2, 3)], [(0, 1), (1, 1), (2, 3)]))
 def test_a_video_without_seek_points_is_decoded_once(tmp_path, decoded, overlap, stride):
     file = write_file(tmp_path / "a.h264", render_shot(0, 61))
     frames = list(video.frames(file))
@@ -126,3 +126,36 @@ def test_too_many_and_too_few_frames_are_refused(tmp_path):
         video_index.index_video(file, THUMBNAIL, 11)
     with pytest.raises(DataError, match="has no frame 12"):
         list(video_index.read_frames(file, [11, 12], None))
+
+
+@pytest.mark.parametrize(
+    ("stamps", "times"),
+    [
+        ([3, 3, 7], [3, 3, 7]),
+        ([1, 4, 2, 3, 7, 5], [1, 2, 3, 4, 5, 7]),
+        ([1, 1, 4, 2], [1, 1, 2, 4]),
+        ([5, 7, 9, 16, 5, 7], [5, 7, 9, 16, 18, 20]),
+        ([7, 9, 4, 8, 6, 1, 3], [7, 9, 11, 13, 15, 17, 19]),
+        ([9, 6], [9, 12]),
+        ([*range(40), 8], range(41)),
+        ([*range(40), 9], sorted([*range(40), 9])),
+        ([3, 1, np.nan], [3, 1, np.nan]),
+    ],
+)
+def test_near_timestamps_are_sorted_and_a_new_clock_continues_the_old(stamps, times):
+    np.testing.assert_array_equal(video_index.order_times(stamps), times)
+
+
+@pytest.mark.parametrize(("distance", "numbers"), [(8, [8, 16, 24]), (9, [16])])
+def test_the_index_has_size_times_and_spaced_seek_points(tmp_path, monkeypatch, distance, numbers):
+    monkeypatch.setattr(video_index, "MIN_SEEK_DISTANCE", distance)
+    file = write_file(tmp_path / "a.mp4", render_shot(0, 26), sc_threshold="0")
+    index = video_index.index_video(file, THUMBNAIL, 100)
+    assert [point.frame for point in index.seek_points] == numbers and index.size == (48, 64)
+    assert index.times == pytest.approx(np.arange(26) / 24)
+    timed = (
+        (time, frame.copy) for time, frame in zip(index.times, video.frames(file), strict=True)
+    )
+    of_images = video_index.index_images(timed, THUMBNAIL)
+    assert (of_images.size, of_images.times) == (index.size, index.times)
+    np.testing.assert_allclose(index.changes, of_images.changes, rtol=0.25)

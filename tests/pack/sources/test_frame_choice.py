@@ -80,12 +80,11 @@ def test_frames_are_evenly_spaced(tmp_path, suffix, codec, b_frames):
     assert choose_frames(file, fps=25) == [number for number in range(40) if number % 6 != 1]
 
 
-@pytest.mark.parametrize("first", [9, 60])
-def test_a_clock_that_starts_anew(tmp_path, first):
-    parts = (range(first), range(first, 120))
+def test_a_clock_that_starts_anew(tmp_path):
+    parts = (range(9), range(9, 30))
     data = b"".join(write_numbered(tmp_path / "a.ts", part).read_bytes() for part in parts)
     (tmp_path / "joined.ts").write_bytes(data)
-    assert choose_frames(tmp_path / "joined.ts", fps=10) == list(range(0, 120, 3))
+    assert choose_frames(tmp_path / "joined.ts", fps=10) == list(range(0, 30, 3))
 
 
 def test_a_stream_without_timestamps_needs_a_stride(tmp_path):

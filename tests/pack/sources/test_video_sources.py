@@ -5,9 +5,7 @@ import os
 import shutil
 from pathlib import Path
 
-import cv2
 import fsspec
-import numpy as np
 import pytest
 
 from helpers.systems import needs_posix
@@ -104,18 +102,6 @@ def test_namesakes_never_share_masks(pack):
     assert read_masks() == {"take": {0: 0}, "tuesday-take": {}}
 
 
-def test_masks_of_objects_are_combined(pack):
-    write_video("a.mp4", 0)
-    Path("truth").mkdir()
-    for frame in range(4):
-        for number in (1, 2):
-            mask = np.zeros(SIZE, np.uint8)
-            mask[4:12, 10 * number : 10 * number + 4] = 255
-            cv2.imwrite(f"truth/{frame:05d}_obj{number}.png", mask)
-    assert "2 masks per frame are combined" in pack("a.mp4", "--masks", "truth")
-    assert Store("s.zarr").read(0, 3, "gt").sum() == 2 * 8 * 4
-
-
 @pytest.mark.slow
 def test_another_folder_adds_masks_and_force_keeps_them(pack):
     write_video("clips/a.mp4", 0)
@@ -153,7 +139,8 @@ def test_masks_of_skipped_frames_are_counted_or_refused(pack):
     write_masks("renumbered", range(4), SIZE)
     words = ("a.mp4", "--stride", "3", "--masks")
     assert "seem to count the 4 frames" in pack(*words, "renumbered", code=2)
-    assert "2 masks left out" in pack(*words, "sparse")
+    said = pack(*words, "sparse")
+    assert "2 masks left out" in said and "gets no flow" in said
     assert read_masks() == {"a": {0: 0, 6: 6}}
 
 

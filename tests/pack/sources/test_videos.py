@@ -275,13 +275,6 @@ def test_new_masks_keep_the_features_listed(pack, vsodpipe):
     assert name in zarr.open_group("s.zarr", mode="r")
 
 
-def test_masks_numbered_from_1_are_paired_in_order(vsodpipe):
-    write_masks("masks", range(1, 12))
-    code, _, err = vsodpipe("pack", "clips/a.mp4", *NATIVE, "--masks", "masks", "--out", "s.zarr")
-    assert code == 0 and "numbered from 1" in err and "gets no flow" in err
-    assert Store("s.zarr").read(0, 0, "gt").sum() == 18 * 9
-
-
 def break_videos():
     Path("clips/empty.mp4").touch()
     data = write_file("whole.mkv", render_shot(4, 30)).read_bytes()

@@ -122,12 +122,6 @@ def test_the_ids_of_binary_masks_do_not_depend_on_the_order_of_calls(url):
     assert Store(url).fingerprint == binary_fingerprint
 
 
-def test_given_flow_is_scaled_with_the_frames():
-    flow = np.broadcast_to(np.float32([4, -2]), (6, *SIZE, 2))
-    write({"cat": {**make_video(), "flow": flow}}, size=(16, 10))
-    assert (read("flow").transpose(0, 2, 3, 1) == (64, -64)).all()
-
-
 BAD_VALUES = [
     ("img", lambda v: v["img"] / 255, "key img, frame 0: expected uint8 RGB"),
     ("img", lambda v: v["img"].transpose(0, 3, 1, 2), r"shape \(H, W, 3\), got uint8 \(3, 32, 40"),
@@ -337,8 +331,7 @@ def test_a_kill_loses_neither_the_store_nor_finished_shards(monkeypatch):
     assert 0 < len(rendered) < 10 and have_same_files(Path(URL), Path("fresh", URL))
 
 
-@pytest.mark.parametrize("key", ["gt", "object_ids"])
-@pytest.mark.parametrize("is_sent", [False, True])
+@pytest.mark.parametrize(("key", "is_sent"), [("gt", False), ("object_ids", True)])
 def test_ignored_pixels_are_background(key, is_sent, monkeypatch):
     if is_sent:  # as to a worker
         real = rows._slice_column

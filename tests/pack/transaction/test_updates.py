@@ -112,6 +112,11 @@ def project(request, vsodpipe, tmp_path, monkeypatch):
         fsspec.filesystem("memory").rm(bucket, recursive=True)
 
 
+EACH_SOURCE = pytest.mark.parametrize(
+    "project", [("files", "disk"), ("videos", "bucket")], indirect=True, ids="-".join
+)
+
+
 def interrupt_after(monkeypatch, method, count, pattern=""):
     """Interrupt the job after it has written or moved `count` files with `pattern` in the name."""
     real = getattr(OutputFolder, method)
@@ -260,6 +265,7 @@ def test_readers_name_an_interrupted_update_and_how_to_finish_it(project, monkey
     project.assert_fresh()
 
 
+@EACH_SOURCE
 def test_an_interrupted_removal_is_finished_by_the_same_command(project, monkeypatch):
     project.create()
     with monkeypatch.context() as patch:
@@ -303,6 +309,7 @@ def test_an_update_continues_from_every_step(project, monkeypatch, method):
     assert count > 10
 
 
+@EACH_SOURCE
 def test_a_bad_video_is_skipped_on_request(project):
     project.add("c", 3)
     file = Path("clips/c.mp4" if project.source == "videos" else "datasets/clips/c/RGB/00001.png")
@@ -314,6 +321,7 @@ def test_a_bad_video_is_skipped_on_request(project):
     assert project.pack("--skip-bad", "--dry-run")["seconds"] > 0
 
 
+@EACH_SOURCE
 def test_the_short_side_keeps_the_aspect_ratio(project):
     words = ("pack", "clips", "--out", project.url)
     err = project.vsodpipe(*words, "--size", "16")[2]

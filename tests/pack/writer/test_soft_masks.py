@@ -3,6 +3,7 @@
 import json
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -12,6 +13,7 @@ from PIL import Image
 from helpers import write_video
 from helpers.slow import slow_except
 from helpers.stores import SIZE, have_same_files, use_small_shards
+from vsodpipe.pack.writer.rows import list_copied_arrays
 from vsodpipe.store.reader import Store
 from vsodpipe.stream.reading.store_reader import StoreReader
 
@@ -89,6 +91,12 @@ def test_updates_give_the_store_of_a_fresh_project(run):
         assert Store("s.zarr").attributes["schema"]["version"] == (1 if number == 3 else 4)
 
 
+def test_soft_masks_are_copied_with_their_masks_and_with_nothing_else():
+    store = SimpleNamespace(arrays=("img", "gt", "gt.soft"))
+    assert list_copied_arrays(store, ["gt"]) == ("gt", "gt.soft")
+    assert list_copied_arrays(store, ["img"]) == ("img",)
+
+
 def test_copies_removals_and_unpacking_keep_soft_masks(run):
     run("pack", "S_train", *NATIVE, "--out", "s.zarr")
     assert zarr.open_group("s.zarr", mode="r")["gt.soft"][6, 8, 9] == 90
@@ -98,6 +106,7 @@ def test_copies_removals_and_unpacking_keep_soft_masks(run):
         run("pack", "s.zarr", "--compression", "video", "--out", "copy.zarr")
         check_masks("copy.zarr")
     run("pack", "s.zarr", "--remove", "ant")
+    check_masks("s.zarr")
     shutil.rmtree(DATASET)
     run("unpack", "s.zarr", "--out", "datasets")
     assert np.array(Image.open(DATASET / "bee/GT/00001.png"))[8, 9] == 91

@@ -1,0 +1,70 @@
+"""The rows of a list become videos with the right names, frames and flow folders."""
+
+import numpy as np
+import pytest
+
+from helpers.moving_discs import KeptLines, save_image
+from vsodpipe.datasets.lists.videos import read_list
+from vsodpipe.io.files import write_bytes
+
+
+@pytest.fixture
+def read(tmp_path):
+    def read_stems(text, name="pets"):
+        """Read a list of empty files. Blanks separate its rows, and commas its columns."""
+        rows = [[f"{stem}.png" for stem in row.split(",")] for row in text.split()]
+        for file in (tmp_path / cell for row in rows for cell in row):
+            if not file.exists():
+                write_bytes(file, b"")
+        (tmp_path / f"{name}.txt").write_text("\n".join(map(" ".join, rows)))
+        return read_list(tmp_path / f"{name}.txt", None, KeptLines())
+
+    return read_stems
+
+
+def spell_videos(dataset):
+    return ", ".join(" ".join([f"{v.name}:", *(f.name for f in v.frames)]) for v in dataset.videos)
+
+
+@pytest.mark.parametrize(
+    ("rows", "expected"),
+    [
+        ("dog/10 cat/1 dog/9", "dog: 9 10, cat: 1"),
+        ("cat/b10 cat/b9 cat/a", "cat: a b9 b10"),
+        ("cat/0.5 cat/0.25", "cat: 0.25 0.5"),
+        ("x/b_1 cat/1 x/a_2 x/a_1 x/b_2", "b: b_1 b_2, cat: 1, a: a_1 a_2"),
+        ("pets/x/b_1 pets/x/a_7", "b: b_1, a: a_7"),
+        ("pets/x/b_1 pets/x/b_2", "x: b_1 b_2"),
+        ("pets/x/b_1 pets/x/a_7 pets/x/c", "x: a_7 b_1 c"),
+        ("cat/left/1 dog/left/1", "cat: 1, dog: 1"),
+        ("cat/left/1,cat/truth/1", "cat: 1"),
+        ("cat/left/1,cat/left/m1", "left: 1"),
+        ("cat/left/1,truth/left/1", "left: 1"),
+        ("cat/left/1,cat/a/1 cat/right/1,cat/b/1", "left: 1, right: 1"),
+    ],
+)
+def test_videos_come_as_listed_and_their_frames_in_order(read, rows, expected):
+    assert spell_videos(read(rows).make_listed_dataset()) == expected
+
+
+def test_flow_is_computed_for_the_unlisted_frames_of_a_video_too(read, tmp_path):
+    read("x/a_0 x/c_0 cat/0")
+    listed = read("x/a_1,gt/a1 x/a_2,gt/a2 x/b_1,gt/b1 x/b_2,gt/b2 cat/1,gt/1")
+    assert spell_videos(listed.make_whole_dataset()) == "a: a_0 a_1 a_2, b: b_1 b_2, cat: 0 1"
+    flat, _, cat = listed.make_listed_dataset().videos
+    assert (flat.is_flat, cat.is_flat, cat.frames[0].gt) == (True, False, tmp_path / "gt/1.png")
+    assert listed.make_whole_dataset().videos[0].flow_folder == tmp_path / "x_FLOW/a"
+
+
+def test_still_images_stay_alone(read, tmp_path):
+    stills = read("x/RGB/2 x/RGB/1 y/3", "duts_train").make_whole_dataset()
+    assert spell_videos(stills) == "2: 2, 1: 1, 3: 3"
+    folders = [tmp_path / name for name in ("x/FLOW/2", "x/FLOW/1", "y_FLOW/3")]
+    assert [video.flow_folder for video in stills.videos] == folders
+
+
+@pytest.mark.parametrize(("widths", "count"), [((1, 2, 2), 2), ((1, 2, 3), 5)])
+def test_three_sizes_in_the_longest_video_mean_still_images(read, tmp_path, widths, count):
+    for number, width in enumerate(widths):
+        save_image(tmp_path / f"x/b_{number}.png", np.zeros((1, width), np.uint8))
+    assert len(read("x/a_0 x/a_1 x/b_0 x/b_1 x/b_2").videos) == count
