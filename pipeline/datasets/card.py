@@ -285,7 +285,7 @@ def _differs_from_built_in(key: str, text: str) -> bool:
     """Return whether `text` says something else than a built-in card; comments do not count."""
     _, built_in_text = _load_built_in_cards()[key]
     try:
-        return tomllib.loads(text) != tomllib.loads(built_in_text)
+        return text != built_in_text and tomllib.loads(text) != tomllib.loads(built_in_text)
     except tomllib.TOMLDecodeError:
         return True
 
