@@ -162,7 +162,7 @@ def test_checkpoints_and_manifests_from_elsewhere(
     call = ("test", "dbsnet", "--manifest", source.file, "--out", "maps", "--checkpoint")
     refused(vsodpipe(*call, "other.pt"), "other.pt: a bare state dict")
     refused(vsodpipe(*call, "none.pt"), "no such checkpoint")
-    text = source.file.read_text().replace("TINY_test/dice/RGB/00001.jpg", "../../secret.jpg")
+    text = source.file.read_text().replace("TINY_test/dice/RGB/00001.png", "../../secret.jpg")
     source.file.write_text(text)
     refused(vsodpipe("train", "dbsnet", "--manifest", source.file), "leaves the manifest's root")
     assert not (tmp_path / "maps").exists() and not (tmp_path / "runs").exists()

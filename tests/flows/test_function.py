@@ -32,7 +32,7 @@ def still(frame: np.ndarray, following: np.ndarray) -> np.ndarray:
 def test_frames_of_every_source_are_the_same(data_root: Path) -> None:
     folder = data_root / "TINY_test/dice/RGB"
     frames = list(read_frames(folder))
-    assert len(frames) == 5 and frames[0].shape == (48, 64, 3) and frames[0].dtype == np.uint8
+    assert len(frames) == 5 and frames[0].shape == (40, 56, 3) and frames[0].dtype == np.uint8
     np.testing.assert_array_equal([*read_frames(folder.parent)], frames)  # the video's folder
     tensors = [torch.from_numpy(frame).permute(2, 0, 1) for frame in frames]
     kinds: list[Any] = [frames, np.stack(frames), torch.stack(tensors)]
@@ -60,12 +60,12 @@ def test_engines_by_name_and_by_function(data_root: Path) -> None:
     np.testing.assert_array_equal(np.stack(found), np.stack(want))
     (both,) = optical_flow(folder, still, direction="both", gap=4)
     assert len(both) == 2 and not both[0].any()
-    assert next(optical_flow(folder, still, max_side=32)).shape == (48, 64, 2)
+    assert next(optical_flow(folder, still, max_side=32)).shape == (40, 56, 2)
     with pytest.raises(UsageError, match="engine: expected a name, a file or a function"):
         optical_flow(folder, None)
     with pytest.raises(UsageError, match="function option 'preset'"):
         optical_flow(folder, still, preset="fast")
-    with pytest.raises(DataError, match=r"expected flow \(H, W, 2\) = \(48, 64, 2\), got \(3, 3\)"):
+    with pytest.raises(DataError, match=r"expected flow \(H, W, 2\) = \(40, 56, 2\), got \(3, 3\)"):
         next(optical_flow(folder, lambda a, b: np.zeros((3, 3))))
 
 

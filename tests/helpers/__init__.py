@@ -36,20 +36,32 @@ def require_sample(name: str) -> Path:
     return (_START / _REAL_DATA / name).resolve()
 
 
-def write_video(folder: Path, seed: int, frames: int, size: tuple[int, int] = (48, 64)) -> None:
-    """Write a synthetic clip as `folder`/RGB and `folder`/GT."""
-    for t, (frame, mask) in enumerate(_encoded(seed, frames, size)):
-        write_bytes(folder / "RGB" / f"{t:05d}.jpg", frame)
-        write_bytes(folder / "GT" / f"{t:05d}.png", mask)
+def write_video(
+    folder: Path,
+    seed: int,
+    frames: int,
+    size: tuple[int, int] = (48, 64),
+    *,
+    first: int = 0,
+    pattern: str = "{:05d}.jpg",
+) -> None:
+    """Write a synthetic clip as `folder`/RGB and `folder`/GT, with numbers from `first` on."""
+    files = _encode_clip(seed, frames, size, Path(pattern).suffix)
+    for number, (frame, mask) in enumerate(files, first):
+        name = Path(pattern.format(number))
+        write_bytes(folder / "RGB" / name, frame)
+        write_bytes(folder / "GT" / name.with_suffix(".png"), mask)
 
 
 @cache
-def _encoded(seed: int, frames: int, size: tuple[int, int]) -> list[tuple[bytes, bytes]]:
-    """Return the frames and masks of a synthetic clip as files; many tests use the same ones."""
-    clip = synthetic.make_clip(seed, frames, size=size)
-    masks = clip.gt.astype(np.uint8) * 255
-    pairs = zip(clip.img, masks, strict=True)
-    return [(images.encode_jpeg(frame), images.encode_png(mask)) for frame, mask in pairs]
+def _encode_clip(
+    seed: int, frames: int, size: tuple[int, int], suffix: str
+) -> list[tuple[bytes, bytes]]:
+    """Return the files of frames and masks. Every third frame is skipped, for an uneven speed."""
+    times = [frame + frame // 2 for frame in range(frames)]
+    clip = synthetic.make_clip(seed, times[-1] + 1, size=size)
+    encode = images.encode_png if suffix == ".png" else images.encode_jpeg
+    return [(encode(clip.img[t]), images.encode_png(clip.gt[t] * np.uint8(255))) for t in times]
 
 
 def number_of(frame: str) -> int:

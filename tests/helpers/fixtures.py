@@ -173,9 +173,10 @@ def data_root(tmp_path: Path) -> Path:
 
 
 def _write_tiny(root: Path) -> None:
+    """Write videos that differ in size and file format. The names 8 to 11 do not sort as text."""
     write_video(root / "TINY_train" / "ball", 1, 5)
-    write_video(root / "TINY_train" / "cube", 2, 4)
-    write_video(root / "TINY_test" / "dice", 3, 5)
+    write_video(root / "TINY_train" / "cube", 2, 4, first=8, pattern="{}.jpg")
+    write_video(root / "TINY_test" / "dice", 3, 5, (40, 56), pattern="{:05d}.png")
 
 
 @pytest.fixture(scope="session")
@@ -256,8 +257,7 @@ def vsodpipe(
 def one_store(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A data root with the store of TINY_train: 9 frames at 32x40, in shards of 4."""
     root = tmp_path_factory.mktemp("packed")
-    write_video(root / "TINY_train" / "ball", 1, 5)
-    write_video(root / "TINY_train" / "cube", 2, 4)
+    _write_tiny(root)
     quiet = Reporter(quiet=True)
     split = build_folder_split(catalogue.find("TINY_train", root), root, quiet)
     with pytest.MonkeyPatch.context() as patch:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -76,7 +77,7 @@ def test_missing(source: Source, key: str, quick: bool) -> None:
     with pytest.raises(FileNotFoundError) as missing:
         file.stat()
     line = the_one(checked(source, quick=quick), "missing")
-    assert f"TINY_train/cube/00002: {file.as_posix()}: {missing.value.strerror}" in line
+    assert f"TINY_train/cube/10: {file.as_posix()}: {missing.value.strerror}" in line
 
 
 @needs_posix("named pipes among files")
@@ -159,8 +160,10 @@ def test_gt_of_another_frame(source: Source) -> None:
 
 
 def test_flow_of_another_video(source: Source) -> None:
+    shutil.copytree(source.path("TINY_train/ball"), source.path("OTHER/coin"))
+
     def other(frame: Frame) -> Frame:
-        return replace(frame, flow=str(frame.flow).replace("TINY_train/ball", "TINY_test/dice"))
+        return replace(frame, flow=str(frame.flow).replace("TINY_train/ball", "OTHER/coin"))
 
     assert "belongs to another video" in the_one(checked(changed(source, 1, other)), "alignment")
 
@@ -212,8 +215,8 @@ def test_flow_of_another_kind(source: Source) -> None:
 
 
 def test_flow_of_other_frames(source: Source) -> None:
-    frame = Path(source.path("TINY_train/cube/RGB/00001.jpg"))
-    frame.write_bytes(frame.with_name("00002.jpg").read_bytes())
+    frame = Path(source.path("TINY_train/cube/RGB/9.jpg"))
+    frame.write_bytes(frame.with_name("10.jpg").read_bytes())
     line = the_one(checked(source, quick=True), "outdated")
     assert "the flow of TINY_train/cube was made from other frames. Run: vsodpipe flow" in line
 
@@ -224,11 +227,16 @@ def test_flow_on_some_frames(source: Source) -> None:
 
 
 def test_an_image_of_train_in_test(source: Source) -> None:
-    train, test = source.manifest.datasets
-    copied = Path(source.path(test.videos[0].frames[4].img))
+    whole, test = source.manifest.datasets
+    train = whole.model_copy(update={"videos": whole.videos[:1], "files": None})
+    test = test.model_copy(update={"videos": whole.videos[1:], "files": None})
+    source = replace(
+        source, manifest=source.manifest.model_copy(update={"datasets": (train, test)})
+    )
+    copied = Path(source.path(test.videos[0].frames[3].img))
     replace_frame(copied, Path(source.path(train.videos[0].frames[0].img)))
     line = the_one(checked(source), "leak")
-    assert line.startswith("leak: TINY_test/dice: frame 00004 = TINY_train/ball, frame 00000.")
+    assert line.startswith("leak: TINY_test/cube: frame 11 = TINY_train/ball, frame 00000.")
     assert checked(source, quick=True).ok
     # in separate manifests, in the other order
     apart = [
@@ -292,11 +300,11 @@ def test_the_command(source: Source, vsodpipe: Callable[..., tuple[int, str, str
     code, out, err = vsodpipe("manifest", "--check")
     assert (code, out) == (0, "") and "14 frames of TINY_train, TINY_test" in err
     assert "14 frames" in vsodpipe("manifest", "tiny", "--check")[2]
-    Path(source.path("TINY_train/cube/GT/00001.png")).unlink()
+    Path(source.path("TINY_train/cube/GT/9.png")).unlink()
     code, out, err = vsodpipe("manifest", source.file, "--check", "--quick", "--json")
     verdict = json.loads(out)
     assert code == 2 and verdict["ok"] is False and verdict["problems"] == {"missing": 1}
-    assert verdict["first"][0]["file"].endswith("cube/GT/00001.png")
+    assert verdict["first"][0]["file"].endswith("cube/GT/9.png")
     assert verdict["first"][0]["remedy"] == PROBLEMS["missing"]
     assert err.splitlines()[-1].startswith(f"error: {Path(source.file).as_posix()}: 14 frames")
     assert vsodpipe("manifest", "--quick")[0] == 2

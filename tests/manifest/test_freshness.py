@@ -66,7 +66,7 @@ def test_added_and_deleted_files(source: Source, vsodpipe: Run, change: str) -> 
     elif change == "lost mask":
         (folder / "GT/00002.png").unlink()
     elif change == "new frame":
-        shutil.copy(folder / "RGB/00001.jpg", folder / "RGB/00005.jpg")
+        shutil.copy(folder / "RGB/00001.png", folder / "RGB/00005.png")
     else:
         shutil.copytree(folder, folder.with_name("coin"))
     with pytest.raises(DataError, match=r"of TINY_test were added.*Run: vsodpipe manifest tiny"):
@@ -120,7 +120,7 @@ def test_the_remedy_for_a_mixture_names_its_command(source: Source, vsodpipe: Ru
     assert vsodpipe("manifest", source.file, "--name", "mix", "--video", "cube")[0] == 0
     mixed = read_manifest(Path(source.file).with_name("mix.json"))
     freshness.check_up_to_date(mixed)
-    Path(source.path("TINY_train/cube/GT/00001.png")).unlink()
+    Path(source.path("TINY_train/cube/GT/9.png")).unlink()
     with pytest.raises(DataError, match=r"Run: vsodpipe manifest .*--name mix --video cube"):
         freshness.check_up_to_date(mixed)
 

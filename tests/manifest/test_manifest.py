@@ -42,8 +42,8 @@ def test_splits_of_a_dataset_share_a_manifest(source: Source, with_flow: Path) -
     ]
     assert Path(source.root) == with_flow.resolve()
     frame = source.split("TINY_test").videos[0].frames[2]
-    assert frame.img == "TINY_test/dice/RGB/00002.jpg"
-    assert images.read_image(source.path(frame.img)).shape == (48, 64, 3)
+    assert frame.img == "TINY_test/dice/RGB/00002.png"
+    assert images.read_image(source.path(frame.img)).shape == (40, 56, 3)
     assert source.split("TINY_train").videos[0].size == (48, 64)
 
 
@@ -83,7 +83,7 @@ def test_txt_rows(source: Source, with_flow: Path) -> None:
     assert len(rows) == 5
     paths = [Path(word) for word in rows[4].split(" ")]
     assert [p.relative_to(with_flow / "TINY_test" / "dice").as_posix() for p in paths] == [
-        "RGB/00004.jpg",
+        "RGB/00004.png",
         "GT/00004.png",
         "FLOW/00004.jpg",
     ]
@@ -151,8 +151,8 @@ def test_without_flow_of_the_last_frame(data_root: Path, tmp_path: Path, quiet: 
     for video in split.videos:
         assert [f.flow is None for f in video.frames] == [False] * (len(video.frames) - 1) + [True]
     assert split.flow is not None and split.flow["tail"] == "none"
-    (data_root / "TINY_train/cube/FLOW/00002.jpg").unlink()
-    with pytest.raises(DataError, match="cube: frame 00002 has no flow"):
+    (data_root / "TINY_train/cube/FLOW/10.jpg").unlink()
+    with pytest.raises(DataError, match="cube: frame 10 has no flow"):
         build_manifests(["TINY_train"], data_root, tmp_path, quiet)
 
 
@@ -168,7 +168,7 @@ def test_datasets_outside_the_root_have_no_manifest(
     monkeypatch.chdir(tmp_path)
     inside = catalogue.find(str(data_root / "TINY_test"), Path("datasets"))
     split = build_folder_split(inside, Path("datasets"), quiet)
-    assert split.videos[0].frames[0].img == "TINY_test/dice/RGB/00000.jpg"
+    assert split.videos[0].frames[0].img == "TINY_test/dice/RGB/00000.png"
 
 
 @needs_posix("names that are bytes")
@@ -186,7 +186,7 @@ def test_names_that_are_not_utf8(data_root: Path, tmp_path: Path, quiet: Reporte
 
 
 def test_mask_of_another_size(with_flow: Path, tmp_path: Path, quiet: Reporter) -> None:
-    mask = with_flow / "TINY_train/cube/GT/00002.png"
+    mask = with_flow / "TINY_train/cube/GT/10.png"
     mask.write_bytes(images.encode_png(np.zeros((48, 63), np.uint8)))
     with pytest.raises(DataError, match="expected 64x48.*got 63x48") as error:
         build_manifests([], with_flow, tmp_path, quiet)
@@ -194,8 +194,8 @@ def test_mask_of_another_size(with_flow: Path, tmp_path: Path, quiet: Reporter) 
 
 
 def test_missing_flow_is_named(with_flow: Path, tmp_path: Path, quiet: Reporter) -> None:
-    (with_flow / "TINY_train/cube/FLOW/00002.jpg").unlink()
-    with pytest.raises(DataError, match="cube: frame 00002 has no flow"):
+    (with_flow / "TINY_train/cube/FLOW/10.jpg").unlink()
+    with pytest.raises(DataError, match="cube: frame 10 has no flow"):
         build_manifests([], with_flow, tmp_path, quiet)
     shutil.rmtree(with_flow / "TINY_train/cube/FLOW")
     with pytest.raises(DataError, match=r"1 of 2 videos have no flow \(first: cube\)"):

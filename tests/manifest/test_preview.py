@@ -32,7 +32,7 @@ def test_frames_are_evenly_spaced(source: Source) -> None:
     assert [(video, frame.name) for video, frame in chosen] == [
         ("ball", "00001"),
         ("ball", "00004"),
-        ("cube", "00002"),
+        ("cube", "10"),
     ]
     assert len(_select_frames(split, 50)) == 9
 

@@ -89,7 +89,7 @@ def test_relative_paths(
         monkeypatch.chdir(tmp_path / "manifests")
     read = open_source(file, start=base if where == "root" else None)
     assert Path(read.root) == base / "TINY_test/dice"
-    assert read.manifest.datasets[0].videos[0].frames[1].img == "RGB/00001.jpg"
+    assert read.manifest.datasets[0].videos[0].frames[1].img == "RGB/00001.png"
     if where == "root":
         with pytest.raises(
             DataError,
@@ -106,7 +106,7 @@ def test_data_beside_the_txt_are_preferred_to_the_working_folder(
         shutil.copytree(source.root, tmp_path / name / "datasets")
     (tmp_path / "copy/lists").mkdir()
     row = "datasets/TINY_test/dice/{0}/00000.{1}"
-    rows = f"{row.format('RGB', 'jpg')} {row.format('GT', 'png')}"
+    rows = f"{row.format('RGB', 'png')} {row.format('GT', 'png')}"
     (tmp_path / "copy/lists/list.txt").write_text(rows)
     monkeypatch.chdir(tmp_path / "mine")
     read = open_source(Path("../copy/lists/list.txt"))

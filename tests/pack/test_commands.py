@@ -39,10 +39,10 @@ def test_pack_show_check_unpack(vsodpipe: Command, source: Source, tmp_path: Pat
     opened = reader.Store(path)
     folder = tmp_path / "again" / "TINY_train" / "cube"
     np.testing.assert_array_equal(
-        images.read_image(folder / "RGB" / "00003.png"), opened.read(1, 3, "img")
+        images.read_image(folder / "RGB" / "11.png"), opened.read(1, 3, "img")
     )
     np.testing.assert_array_equal(
-        mask_decoding.read_mask(folder / "GT" / "00003.png", WHITE_ON_BLACK),
+        mask_decoding.read_mask(folder / "GT" / "11.png", WHITE_ON_BLACK),
         opened.read(1, 3, "gt") == 1,
     )
     code, _, err = vsodpipe("unpack", path, "--out", "again")
@@ -66,11 +66,11 @@ def test_a_check_names_what_has_changed(vsodpipe: Command, source: Source, tmp_p
     root = Path(source.root)
     path = pack_train(source, tmp_path / "t.zarr").path
     for kind, name, words in (
-        ("GT", "png", "TINY_train/cube/00003: gt has changed since packing"),
+        ("GT", "png", "TINY_train/cube/11: gt has changed since packing"),
         ("RGB", "jpg", "the flow of TINY_train/cube was made from other frames"),
     ):
         folder = root / "TINY_train/cube" / kind
-        (folder / f"00003.{name}").write_bytes((folder / f"00002.{name}").read_bytes())
+        (folder / f"11.{name}").write_bytes((folder / f"10.{name}").read_bytes())
         code, _, err = vsodpipe("store", path, "--check", "--data", root, "-q")
         assert code == 2 and words in err
     shard = tmp_path / "t.zarr/img/c/0/0/0/0"

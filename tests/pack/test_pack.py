@@ -57,7 +57,7 @@ def test_jpeg_keeps_the_bytes_of_frames_that_fit(source: Source, tmp_path: Path)
     opened = reader.Store(
         pack_train(source, tmp_path / "n.zarr", compression="jpeg", size=None).path
     )
-    file = Path(source.root) / "TINY_train/cube/RGB/00003.jpg"
+    file = Path(source.root) / "TINY_train/cube/RGB/11.jpg"
     assert opened.chunk(8, "img") == file.read_bytes()
     np.testing.assert_array_equal(opened.read(1, 3, "img"), images.read_image(file))
     raw = reader.Store(pack_train(source, tmp_path / "r.zarr").path)
@@ -143,7 +143,7 @@ def test_a_folder_at_a_url_that_is_no_store_stays(source: Source) -> None:
 
 
 def test_a_damaged_file_leaves_no_store(source: Source, tmp_path: Path) -> None:
-    frame = Path(source.root) / "TINY_train/cube/RGB/00003.jpg"
+    frame = Path(source.root) / "TINY_train/cube/RGB/11.jpg"
     frame.write_bytes(frame.read_bytes()[:-40])
     before = files_below(tmp_path)
     for compression, size in (("raw", SIZE), ("jpeg", None)):
@@ -167,7 +167,7 @@ def test_sparse_masks_depth_and_thermal(source: Source, tmp_path: Path) -> None:
     opened = reader.Store(done.path)
     assert opened.arrays == ("img", "gt", "depth", "thermal")
     assert opened.annotated(0) == [True, False, True, True, True]
-    out = np.full((2, 48, 64), 9, np.uint8)
+    out = np.full((2, 40, 56), 9, np.uint8)
     opened.read_into([1, 2], "gt", out)
     assert not out[0].any() and out[1].any()
     assert opened.chunk(1, "gt") is None

@@ -185,8 +185,8 @@ def test_missing_and_wrong_maps_are_named(source: Source, tmp_path: Path, quiet:
     maps = tmp_path / "maps"
     write_maps(source, maps)
     file = maps / "TINY_test/dice/00002.png"
-    file.write_bytes(images.encode_png(np.zeros((48, 60), np.uint8)))
-    with pytest.raises(DataError, match="expected 64x48 pixels like its mask, got 60x48"):
+    file.write_bytes(images.encode_png(np.zeros((40, 60), np.uint8)))
+    with pytest.raises(DataError, match="expected 56x40 pixels like its mask, got 60x40"):
         scored(maps, source, quiet)
     file.unlink()
     with pytest.raises(DataError, match="1 of 3 maps are missing: dice/00002"):

@@ -260,7 +260,7 @@ def test_an_error_on_one_device_ends_the_others(
     frame = source.split("TINY_train").videos[1].frames[2]
     Path(source.path(frame.img)).write_bytes(b"\xff\xd8\xff damaged")
     forget_flow(source)
-    with pytest.raises(VsodpipeError, match=r"cube/RGB/00002.jpg: damaged image"):
+    with pytest.raises(VsodpipeError, match=r"cube/RGB/10.jpg: damaged image"):
         manifest_maps.predict(saved, source, ["TINY_train"], tmp_path / "maps", "cpu,cpu", quiet)
     assert not [name for name in files_below(tmp_path / "maps") if "cube" in name]
 
@@ -445,7 +445,7 @@ def test_a_manifest_without_flow_and_a_damaged_frame(
     forget_flow(source)
     code, out, err = vsodpipe(*run, "--manifest", source.file, "--dataset", "TINY_train")
     assert code == 2 and out == "" and len(err.splitlines()) == 1, err
-    assert "cube/RGB/00002.jpg: damaged image" in err and "Restore the file" in err
+    assert "cube/RGB/10.jpg: damaged image" in err and "Restore the file" in err
     folder = maps / "TINY_train"
     assert sorted(p.name for p in folder.iterdir()) == ["ball"], "expected finished videos only"
     text = json.loads(source.file.read_text())

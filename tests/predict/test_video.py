@@ -176,7 +176,7 @@ def test_maps_are_those_of_flow_manifest_and_test(
     expected = maps_of(tmp_path / "new/maps/TINY_test/dice")
     found = maps_of(tmp_path / "dice_maps")
     assert list(found) == list(expected) == [f"{i:05d}" for i in range(5)]
-    assert all(image.shape == (48, 64) for image in found.values())
+    assert all(image.shape == (40, 56) for image in found.values())
     assert max(np.ptp(image) for image in expected.values()) > 25, "the maps are nearly constant"
     for name, image in expected.items():
         np.testing.assert_array_equal(found[name], image)

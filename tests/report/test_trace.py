@@ -76,7 +76,7 @@ def test_every_result_leads_back_to_its_frames(
     assert "newer than the maps" in str(steps("moved/run/maps")["weights"])
     frame = np.full((48, 64, 3), 9, np.uint8)
     for place in (tmp_path / "moved/datasets", root):
-        write_bytes(place / "TINY_test/dice/RGB/00002.jpg", images.encode_jpeg(frame))
+        write_bytes(place / "TINY_test/dice/RGB/00002.png", images.encode_jpeg(frame))
     found = steps("moved/run/maps")
     assert "dice have changed" in str(found["maps"])
     assert "made from other frames" in str(found["manifest"])

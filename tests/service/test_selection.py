@@ -57,12 +57,12 @@ def test_a_selection_has_the_frames_of_its_manifest(get, name):
     videos = vp.commands.stats(name, quiet=True)["videos"]
     statistics = get("statistics", name)
     assert statistics["videos"] == videos
-    text = "(video == 'ball' or frame > 1) and p20 < motion"
+    text = "(video == 'ball' or frame > 9) and p20 < motion"
     selection = get("selection", name, where=text, version=statistics["version"])
     vp.commands.manifest(name, where=text, name="chosen", quiet=True)
     (split,) = read_manifest("manifests/chosen.json").manifest.datasets
     saved = [(video.name, int(frame.name)) for video in split.videos for frame in video.frames]
-    rows = [(video["video"], frame) for video in videos for frame in range(video["frames"])]
+    rows = [("ball", frame) for frame in range(5)] + [("cube", frame) for frame in range(8, 12)]
     bits = np.unpackbits(np.frombuffer(base64.b64decode(selection["bits"]), np.uint8))
     assert [row for row, bit in zip(rows, bits, strict=False) if bit] == saved
     assert selection["frames"] == sum(selection["kept"]) == sum(selection["counts"]["motion"])
@@ -90,7 +90,7 @@ def test_statistics_of_other_frames_are_never_used(get, data_root, monkeypatch):
     with pytest.raises(HTTPException, match="has changed"):
         get("selection", version=version)
     masks = data_root / NAME / "box/GT"
-    shutil.copy(masks / "00003.png", masks / "00000.png")
+    shutil.copy(masks / "11.png", masks / "8.png")
     assert get("statistics") == {"version": None}
     with pytest.raises(HTTPException, match="no such dataset"):
         get("statistics", "..")

@@ -65,7 +65,7 @@ def test_datasets(
     root = settings.data
     packed = pack_train(source, root / "TINY_train.zarr")
     (root / "HALF.zarr").mkdir()
-    (root / "TINY_test" / "dice" / "RGB" / "00004.jpg").unlink()
+    (root / "TINY_test" / "dice" / "RGB" / "00004.png").unlink()
     (root / "no data").mkdir()
     found = rows(client)
     assert list(found) == ["TINY_test", "TINY_train"]
@@ -95,7 +95,7 @@ def test_datasets(
 
 def test_a_store_without_a_folder_is_counted_and_shown(client, settings, source) -> None:
     pack_train(source, settings.data / "alone.zarr")
-    mask = images.read_map(settings.data / "TINY_train" / "cube" / "GT" / "00001.png")
+    mask = images.read_map(settings.data / "TINY_train" / "cube" / "GT" / "9.png")
     shutil.rmtree(settings.data / "TINY_train")
     row = rows(client)["alone"]
     assert (row["form"], row["videos"], row["frames"], row["masks"]) == ("store", 2, 9, 9)
@@ -128,7 +128,7 @@ def test_a_flat_dataset_is_counted_and_shown(client, settings) -> None:
     row = rows(client)["FLAT_train"]
     assert (row["videos"], row["frames"], row["masks"], row["problem"]) == (2, 9, 9, None)
     frames = client.get("/api/data/FLAT_train/frames?video=cube").json()["frames"]
-    assert frames[3]["gt"] == "/data/FLAT_train/GT/cube_00003.png"
+    assert frames[3]["gt"] == "/data/FLAT_train/GT/cube_11.png"
 
 
 def test_the_curves_of_a_run_grow(client, settings) -> None:

@@ -22,7 +22,7 @@ def test_sheet_of_every_array(source: Source, tmp_path: Path) -> None:
     opened = reader.Store(pack_train(source, tmp_path / "t.zarr", flow="both").path)
     label, by_title = store_inspect._make_preview_row(opened, 1, 2)
     cells = list(by_title.values())
-    assert label == "TINY_train\ncube\n00002"
+    assert label == "TINY_train\ncube\n10"
     shapes = [(cell.shape, str(cell.dtype)) for cell in cells]
     image = ((*SIZE, 3), "uint8")
     assert shapes == [image, (SIZE, "bool"), image, image, image]

@@ -94,7 +94,7 @@ def test_samplers_and_subsets(source: Source) -> None:
     (batch,) = DataLoader(data, batch_size=6, sampler=sampler)
     assert set(batch["video"]) == {"TINY_train/cube"}
     (batch,) = DataLoader(Subset(data, [0, 8]), batch_size=2)
-    assert batch["frame"] == ["00000", "00003"]
+    assert batch["frame"] == ["00000", "11"]
     names = {
         (video, frame)
         for batch in DataLoader(data, batch_size=2, shuffle=True)

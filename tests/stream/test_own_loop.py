@@ -51,7 +51,7 @@ def write_mixture(source: Source, weight, split="train"):
 def test_an_outdated_manifest_is_refused(source, change):
     folder = Path(source.root, "TINY_train")
     if change == "replaced frame":
-        shutil.copy(folder / "cube/RGB/00001.jpg", folder / "ball/RGB/00001.jpg")
+        shutil.copy(folder / "cube/RGB/9.jpg", folder / "ball/RGB/00001.jpg")
         assert len(train(source, keys=("img", "gt"))) == 9, "old flow matters only if it is read"
         with pytest.raises(DataError, match="made from other frames"):
             VideoDataset(folder)
@@ -89,7 +89,7 @@ def test_a_manifest_without_training_data_proposes_its_first_split(source):
 @pytest.mark.parametrize("kind", [VideoLoader, DataLoader])
 def test_weights_of_the_manifest_count(source, weight, count, kind):
     file = write_mixture(source, weight)
-    batches = kind(VideoDataset(file, keys="gt"), 4, shuffle=True)
+    batches = kind(VideoDataset(file, keys="gt", size=8), 4, shuffle=True)
     frames = set()
     for _ in range(16):
         samples = name_samples(batches)

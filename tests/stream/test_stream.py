@@ -139,7 +139,7 @@ def test_frames_without_a_mask_are_not_valid(source: Source) -> None:
     sparse = [
         v.model_copy(
             update={
-                "frames": tuple(f if f.name == "00002" else replace(f, gt=None) for f in v.frames)
+                "frames": tuple(f if f == v.frames[2] else replace(f, gt=None) for f in v.frames)
             }
         )
         for v in split.videos

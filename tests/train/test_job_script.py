@@ -13,6 +13,7 @@ from safetensors.torch import save_file, save_model
 from torch import nn
 
 import vsodpipe as vp
+from helpers import write_video
 from vsodpipe import models
 from vsodpipe.io import torch_file
 from vsodpipe.models import checkpoint, own_file
@@ -260,10 +261,11 @@ def test_frames_shared_with_the_training_are_noticed(
     if is_deferred:
         monkeypatch.setattr("vsodpipe.train.leaks.MAX_FRAMES_AT_START", 0)
     root = Path(source.root)
+    shutil.rmtree(root / "TINY_test/dice")
+    write_video(root / "TINY_test/dice", 3, 5)
     for number, frame in enumerate(copied):  # under other names
         target = root / f"TINY_test/dice/RGB/{number:05d}.jpg"
         shutil.copy(root / f"TINY_train/ball/RGB/{frame:05d}.jpg", target)
-    shutil.rmtree(root / "TINY_test/dice/FLOW")
     assert vsodpipe("manifest", "--data", root)[0] == 0
     err = train("--run", "run", "--set", "validate.split=TINY_test")
     assert "1 of 1 video of TINY_test have frames that are also training data" in err

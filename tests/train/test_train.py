@@ -314,7 +314,7 @@ def test_a_last_frame_without_flow(data_root: Path, tmp_path: Path, source: Sour
     changed = Source(
         source.manifest.model_copy(update={"datasets": (bare,)}), source.file, source.root
     )
-    with pytest.raises(DataError, match="frame 00003 has no flow .tail none.*--tail backward"):
+    with pytest.raises(DataError, match="frame 11 has no flow .tail none.*--tail backward"):
         train_job.train(job(changed, tmp_path / "r"), Reporter(quiet=True))
     assert not (tmp_path / "r").exists()
 

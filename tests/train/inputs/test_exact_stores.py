@@ -26,7 +26,7 @@ def blur_mask(file):
 @pytest.fixture
 def train(vsodpipe, with_flow, monkeypatch):
     """Train; return the messages, and the batches that the network has seen."""
-    blur_mask(with_flow / "TINY_train/cube/GT/00002.png")
+    blur_mask(with_flow / "TINY_train/cube/GT/10.png")
     train_step = epoch_loop.train_step
     numbers = count()
 
@@ -70,7 +70,7 @@ def test_jpeg_files_are_copied(train, name):
     assert stores == {"TINY_train": "original size"}
 
 
-@pytest.mark.parametrize("file", ["ball/RGB/00000.jpg", "cube/RGB/00003.jpg"])
+@pytest.mark.parametrize("file", ["ball/RGB/00000.jpg", "cube/RGB/11.jpg"])
 def test_any_frame_that_cannot_be_copied_turns_the_store_lossless(source, with_flow, file):
     (dataset,) = list_datasets(source, ["TINY_train"])
     assert make_settings_exact(PackSettings((8, 12)), dataset).compression == "jpeg"
@@ -96,7 +96,7 @@ def test_png_frames_turn_the_store_lossless(train, vsodpipe):
 def test_still_images_of_many_sizes_among_videos(train, vsodpipe, network):
     for number, name in enumerate("abcd"):
         for source, folder, suffix in (("RGB", "Image", "jpg"), ("GT", "Mask", "png")):
-            image = cv2.imread(f"datasets/TINY_test/dice/{source}/{number:05d}.{suffix}")
+            image = cv2.imread(f"datasets/TINY_test/dice/{source}/{number:05d}.png")
             file = Path(f"download/DUTS-TR/DUTS-TR-{folder}/{name}.{suffix}")
             file.parent.mkdir(parents=True, exist_ok=True)
             cv2.imwrite(str(file), cv2.resize(image, (70, 50 + 9 * (number % 3))))
