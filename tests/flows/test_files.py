@@ -115,6 +115,15 @@ def test_kitti_channels_are_in_the_devkits_order(tmp_path: Path) -> None:
     assert valid.tolist() == [[False, True]] and flow.tolist() == [[[0, 0], [0.5, 0]]]
 
 
+def test_kitti_is_read_up_to_the_limit_of_pixels(tmp_path: Path, monkeypatch) -> None:
+    write_kitti(tmp_path / "a.png", made_flow(5, 300))
+    monkeypatch.setattr("vsodpipe.flows.files.MAX_PIXELS", 1500)
+    assert read_kitti(tmp_path / "a.png")[1].size == 1500
+    monkeypatch.setattr("vsodpipe.flows.files.MAX_PIXELS", 1499)
+    with pytest.raises(DataError):
+        read_kitti(tmp_path / "a.png")
+
+
 def test_other_files_than_kitti_png_are_named(tmp_path: Path) -> None:
     file = tmp_path / "a.png"
     for image in (np.zeros((2, 3, 3), np.uint8), np.zeros((2, 3), np.uint16)):

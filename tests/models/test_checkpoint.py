@@ -84,6 +84,30 @@ def test_endless_wrappers_and_other_contents(tmp_path: Path) -> None:
     torch.save(endless, tmp_path / "x.pt")
     with pytest.raises(WeightsError, match="expected a state dict"):
         identify.identify_weights(tmp_path / "x.pt")
+    with pytest.raises(WeightsError, match="expected a checkpoint of vsodpipe train or published"):
+        checkpoint.read(tmp_path / "x.pt", None)
+
+
+@pytest.mark.parametrize(
+    ("keys", "expected"),
+    [("abc", "dpa_pretrain"), ("ab", "dpa_pretrain"), ("abcd", "dpa"), ("ad", None)],
+)
+def test_a_file_belongs_to_the_smallest_network_with_most_of_its_keys(
+    monkeypatch, tmp_path, keys, expected
+):
+    tables = {
+        name: {key: (key.upper(), (2,)) for key in published_keys}
+        for name, published_keys in {"dpa": "abcd", "dpa_pretrain": "abc"}.items()
+    }
+    monkeypatch.setattr(checkpoint, "published_names", tables.get)
+    state = {key: torch.randn(2) for key in keys}
+    assert getattr(checkpoint.examine_published(state), "model", None) == expected
+    if len(keys) > 2:
+        torch.save(state, tmp_path / "x.pth")
+        for names in ([None], [expected], ["dpa", ["dpa_pretrain"]]):
+            saved = checkpoint.read(tmp_path / "x.pth", *names)
+            assert (saved.model, saved.stage.name) == (expected, models.load(expected).CHAIN[-1])
+            torch.testing.assert_close(saved.state_dict, {k.upper(): v for k, v in state.items()})
 
 
 @pytest.mark.slow

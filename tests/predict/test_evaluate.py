@@ -73,7 +73,7 @@ def test_every_frame_is_written_once_at_native_size(
     for file, frame in zip(written, frames, strict=True):
         found = images.read_map(file)
         resized = cv2.resize(images.read_image(source.path(frame.img)), (32, 32))
-        assert found.shape == (48, 64) and found.std() == 0
+        assert found.shape == (40, 56) and found.std() == 0
         assert abs(int(found[0, 0]) - resized[..., 0].mean()) < 3
     assert set(fake.shown) == {min(3, count)}, "the clips were not complete"
 

@@ -70,7 +70,7 @@ def video_of(source: Source, count: int) -> Source:
     frames = []
     for i in range(count):
         path = Path(source.path(f"{first.img}.{i}.png"))
-        path.write_bytes(images.encode_png(np.full((48, 64, 3), 8 * (i + 1), np.uint8)))
+        path.write_bytes(images.encode_png(np.full((40, 56, 3), 8 * (i + 1), np.uint8)))
         frames.append(replace(first, name=f"{i:02}", img=f"{first.img}.{i}.png"))
     video = split.videos[0].model_copy(update={"frames": tuple(frames)})
     only = split.model_copy(update={"videos": (video,), "files": None})
@@ -100,7 +100,7 @@ def shown(
         changed, source, ["TINY_test"], out, "cpu", Reporter(quiet=True), batch=batch
     )
     maps = {file.stem: images.read_map(file) for file in sorted(out.rglob("*.png"))}
-    assert all(image.shape == (48, 64) and image.std() == 0 for image in maps.values())
+    assert all(image.shape == (40, 56) and image.std() == 0 for image in maps.values())
     return fake, {name: int(image[0, 0]) / 255 for name, image in maps.items()}
 
 

@@ -63,7 +63,7 @@ def test_maps_are_those_of_vsodpipe_test(
         maps = list(predict(video))
         assert len(maps) == len(written) == 5
         for saliency, image in zip(maps, written, strict=True):
-            assert saliency.dtype == np.float32 and saliency.shape == (48, 64)
+            assert saliency.dtype == np.float32 and saliency.shape == (40, 56)
             assert np.array_equal(np.rint(saliency * 255).astype(np.uint8), image)
 
 

@@ -315,14 +315,22 @@ def test_vectors_turn_as_the_image_turns() -> None:
     assert abs(40 + u - x) < 1 and abs(40 + v - y) < 1
 
 
-def test_a_cropped_reference_does_not_depend_on_the_others(monkeypatch) -> None:
-    data = Data(size=(20, 28), sample="frame", clip=1, references=2, inputs=("img", "ref_img"))
-    cropped = clip_tensors.NO_CHANGE._replace(crop=(2, 4), angle=10.0)
+@pytest.mark.parametrize("size", [(12, 16), (20, 28), (6, 10)])
+def test_each_reference_gets_its_own_augmentation(monkeypatch, size) -> None:
+    data = Data(size=size, sample="frame", clip=1, references=3, inputs=("img", "ref_img"))
+    changes = [
+        clip_tensors.NO_CHANGE._replace(crop=(2, 4), angle=10.0),
+        clip_tensors.NO_CHANGE._replace(flip=True),
+        clip_tensors.NO_CHANGE._replace(factors=(0.5, 1.0, 1.0, 1.0)),
+    ]
 
-    def load_first_reference(second):
-        changes = itertools.cycle([cropped, cropped, second])  # of the frame and its references
-        monkeypatch.setattr(clip_tensors, "sample_change", lambda *_: next(changes))
-        found = loader.Clips([Made((1,))], replace(STAGE, data=data, batch=1))
-        return taken(found, 0)[0]["ref_img"][0, 0]
+    def load_references(*changes):
+        draws = iter([clip_tensors.NO_CHANGE, *changes])  # of the frame and its references
+        monkeypatch.setattr(clip_tensors, "sample_change", lambda *_: next(draws))
+        return loader.Clips([Made((7,))], replace(STAGE, data=data)).sample((0, 0, 0))["ref_img"]
 
-    assert torch.equal(load_first_reference(cropped), load_first_reference(clip_tensors.NO_CHANGE))
+    mixed = load_references(*changes)
+    for number, change in enumerate(changes):
+        alike = load_references(change, change, change)
+        rounding = 1.5 / 255 if change.flip else 0  # flips alone are resized by torch, not OpenCV
+        torch.testing.assert_close(mixed[number], alike[number], atol=rounding, rtol=0)

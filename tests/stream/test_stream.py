@@ -233,7 +233,16 @@ def test_a_clip_is_augmented_as_a_whole() -> None:
     assert all(torch.equal(flip[key], clip[key].flip(-1)) for key in clip)
 
 
+@pytest.mark.parametrize(
+    "option",
+    [{"crop": 1}, {"flip": 0.1}, {"rotate": 2}, {"contrast": (1, 2)}, {"sharpness": (0, 1)}],
+)
+def test_each_option_alone_is_an_augmentation(option) -> None:
+    assert clip_tensors.has_augmentation(Augment(**option))
+
+
 def test_no_augmentation_changes_nothing() -> None:
+    assert not clip_tensors.has_augmentation(Augment(rotate=5, rotate_probability=0))
     clip = {"img": torch.randint(0, 256, (2, 3, 8, 9), dtype=torch.uint8)}
     assert sample_change(Augment(), 0) == clip_tensors.NO_CHANGE
     out = augmentation.augment(clip, clip_tensors.NO_CHANGE, (8, 9))

@@ -154,7 +154,6 @@ def test_flops_name_the_layers_that_they_leave_out():
     assert recurrent in ((0, ("lstm",)), (512, ()))  # depends on torch's kernels
 
 
-@pytest.mark.slow
 def test_still_images_get_zero_vectors_in_training_validation_and_test(source, tmp_path):
     class Vectors(nn.Conv2d):
         def __init__(self):

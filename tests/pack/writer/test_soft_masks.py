@@ -138,3 +138,11 @@ def test_store_says_whether_it_is_exact(run, vsodpipe):
     frame = DATASET / "ant/RGB/00003.jpg"
     Image.open(frame).convert("L").save(frame)  # one file that has to be encoded again
     assert not is_exact("S_train", "jpeg.zarr")
+
+
+def test_binary_masks_leave_no_files_of_soft_ones_in_an_update(vsodpipe, monkeypatch):
+    use_small_shards(monkeypatch)
+    for seed, video in enumerate("ab"):
+        write_video(Path("datasets/BINARY_train", video), seed, 4 + seed, SIZE)
+        assert vsodpipe("pack", "BINARY_train", *NATIVE)[0] == 0
+        assert not Path("datasets/BINARY_train.zarr/gt.soft").exists()
