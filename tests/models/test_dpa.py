@@ -12,6 +12,7 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor, nn
 
+from helpers import backbone
 from helpers.fill import (
     count_parameters,
     generate_weights,
@@ -332,6 +333,17 @@ def test_unrounded_values_are_available() -> None:
     sum(v.sum() for _, v in kept.values()).backward()  # type: ignore[union-attr]
     assert net.flow.ifa.value.weight.grad is not None and net.flow.ifa.key.weight.grad is None
     assert all(p.grad is None for p in net.rgb.vgg.parameters()), "references trained the encoder"
+
+
+@torch.no_grad()
+def test_each_reference_takes_its_own_cached_features(monkeypatch: pytest.MonkeyPatch) -> None:
+    backbone.use(monkeypatch)
+    network = models.create("dpa", width=4, encoder="dinov2").eval()
+    img, flow = torch.rand(2, 1, 3, 3, 32, 64)
+    features = network.dinov2(img[0])[None]
+    expected = network.remember(img, flow)
+    torch.testing.assert_close(network.remember(img, flow, features), expected)
+    assert not network.remember(img, flow, features.flip(1))["rgb"][0].equal(expected["rgb"][0])
 
 
 # ---- initial weights

@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 import vsodpipe as vp
+from helpers.slow import slow_except
 from vsodpipe import commands
 from vsodpipe.datasets import catalogue
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
@@ -137,8 +138,7 @@ def test_given_flow_is_scaled_corrected_and_remembered(source, capsys):
         assert read_u("s.zarr", key=key)[1] == 18
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("suffix", ["flo", "npy", "npz", "pfm", "png"])
+@pytest.mark.parametrize("suffix", slow_except(["npy"], ["flo", "npy", "npz", "pfm", "png"]))
 def test_every_format_is_read_from_a_folder_at_another_size(suffix):
     for frame in range(3):
         save(f"raft/a/{frame}.{suffix}", move(frame, frame + 1, (24, 32)) / 2)
@@ -181,7 +181,6 @@ def test_files_in_a_flow_folder_are_vectors(frames, flows, source):
     assert find_earliest_change(Store("images.zarr")) is not None
 
 
-@pytest.mark.slow
 def test_unpacked_files_keep_all_given_flow():
     commands.pack("clips", size="native", map=ALL_MAPS, out="given.zarr")
     commands.unpack("given.zarr", out="datasets")

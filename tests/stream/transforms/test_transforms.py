@@ -247,7 +247,8 @@ class Accelerating(Made):
 
     @property
     def packing(self):
-        return SimpleNamespace(flow_records={"vectors": {"gap": self.gap}})
+        record = {"gap": abs(self.gap), "direction": "forward" if self.gap > 0 else "backward"}
+        return SimpleNamespace(flow_records={"vectors": record})
 
     def cuts(self, video):
         return (9,)
@@ -264,6 +265,7 @@ class Accelerating(Made):
         ("flow", 1, (0, 3, 6), [9 - 0, 36 - 9, (64 - 36) * 3 / 2]),
         ("flow", 2, (1, 5), [25 - 1, (49 - 25) * 2]),
         ("flow", 2, (1, 4), [(25 - 1) * 3 / 4, (64 - 16) * 3 / 4]),
+        ("flow", -1, (2, 4), [0 - 4, 4 - 16]),
         ("flow_backward", 1, (10, 13), [(81 - 100) * 3, 100 - 169]),
     ],
 )
