@@ -150,3 +150,15 @@ def test_motion_beyond_16_bits_is_refused(tmp_path: Path, motion: float) -> None
     with pytest.raises(DataError, match=r"expected flow \(H, W, 2\)"):
         quantise_flow(flow[0], "frame 7")
     assert not list(tmp_path.iterdir())
+
+
+def test_float16_is_read_only_on_request_and_with_its_exact_size(tmp_path: Path) -> None:
+    file = tmp_path / "a.flo"
+    flow = np.full((3, 5, 2), (1.5, -2), np.float32)
+    write_flo(file, flow)
+    half = file.read_bytes()[:12] + flow.astype("<f2").tobytes()
+    for content, allow_half in ((half + b"00", True), (half, False)):
+        file.write_bytes(content)
+        with pytest.raises(DataError):
+            read_flo(file, allow_half=allow_half)
+    np.testing.assert_array_equal(read_flo(file, allow_half=True), flow)

@@ -3,6 +3,7 @@
 Child processes are not traced, so a line that only they run counts as not reached.
 """
 
+import ast
 import json
 import os
 from collections import defaultdict
@@ -18,6 +19,7 @@ IMPORT = ""
 """The context of lines that run while modules are imported."""
 
 
+@pytest.hookimpl(tryfirst=True)  # before the fixtures import the source
 def pytest_configure(config):
     if hasattr(config, "workerinput"):
         config.pluginmanager.register(Recorder(config.rootpath))
@@ -67,15 +69,30 @@ class Recorder:
         Path(self.root, FOLDER, f"{os.getpid()}.json").write_text(json.dumps(record))
 
 
+def _list_deciding_lines(root, mutant):
+    """Return the lines of a mutant; in a cached function, which runs once, also of its callers."""
+    lines = list(range(mutant.span[0], mutant.span[2] + 1))
+    nodes = list(ast.walk(ast.parse(Path(root, mutant.file).read_bytes())))
+    cached = {
+        node.name
+        for node in nodes
+        if isinstance(node, ast.FunctionDef)
+        and node.lineno <= lines[0] <= node.end_lineno
+        and any("cache" in ast.unparse(decorator) for decorator in node.decorator_list)
+    }
+    return lines + [n.lineno for n in nodes if isinstance(n, ast.Name) and n.id in cached]
+
+
 def find_tests(root, mutants):
     """Return the passing tests that reach each mutant, with their durations in seconds."""
     records = [json.loads(file.read_text()) for file in Path(root, FOLDER).iterdir()]
     found = []
     for mutant in mutants:
+        lines = _list_deciding_lines(root, mutant)
         contexts = {
             context
             for record in records
-            for line in range(mutant.span[0], mutant.span[2] + 1)
+            for line in lines
             for context in record["lines"][mutant.file].get(str(line), ())
         }
         found.append(

@@ -97,6 +97,13 @@ def test_a_frame_keeps_its_mask_whatever_the_order_of_the_earlier_folders():
     assert scan(None, stored) == stored
 
 
+def test_a_kept_mask_follows_its_renamed_file():
+    stored = scan(write_masks("a", 0, 3))
+    os.rename("a/3.png", "a/03.png")
+    updated = scan(write_masks("b", 0), stored)
+    assert list_masks(updated) == [(0, "b/0", 0), (3, "a/03", 0)]
+
+
 def test_what_was_assumed_about_the_numbers_is_recorded():
     assert "numbered from 1" in scan(write_masks("a", 2, LENGTH)).labels.note
     assert "is taken as frame 1" in scan(write_masks("b", 1)).labels.doubt
