@@ -6,7 +6,7 @@
     python benchmarks/eval_command.py objects RESULTS [--videos 30] [--workers 1] [--rounds 3]
 
 DAVIS is the unpacked download of DAVIS-2016. MASKS has the binary masks of a method for its
-validation set, as VIDEO/FRAME.png; see leaderboard.py.
+validation set, as VIDEO/FRAME.png; see leaderboard.py. vos-benchmark needs the values 0 and 255.
 
 RESULTS is the folder `results` of davisvideochallenge/davis2017-evaluation. The masks of OSVOS
 stand in for the ground truth. For `davis17`, each frame is predicted by the mask before it; for
