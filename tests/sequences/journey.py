@@ -693,8 +693,11 @@ class Journey:
             *("--checkpoint", RUN, "--network", NETWORK, "--engine", ENGINE, "--device", "cpu"),
             *(("--batch", INFERENCE_BATCH) if choices.inference == "--batch" else ()),
         )
+        tail = choices.tail or "backward"
+        if choices.origin == "given to import" and choices.copy == "export" and not choices.mixture:
+            tail = "backward"  # an export has flow for every frame, and does not mark a repeat
         frames = reference.record_video(video, ("img",))
-        frames = reference.add_flow(video, frames, choices.gap or 1, choices.tail or "backward")
+        frames = reference.add_flow(video, frames, choices.gap or 1, tail)
         frames = reference.add_flow_images(frames, choices.colour or "frame")
         self.check_batch_size(Expected({"new": frames}))
         is_unpacked_as_jpeg = choices.copy == "unpack" and choices.compression == "jpeg"
