@@ -30,7 +30,7 @@ class MemoryPlan:
 
     Args:
         batch: The pairs that are computed at once.
-        volume: How the correlation volume is stored: `full`, `half`, `on demand`, or `none`.
+        volume: How the correlation volume is stored: `full`, `on demand`, or `none`.
         bytes: The approximate peak working memory, without the weights of a network.
 
     Examples:

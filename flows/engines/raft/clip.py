@@ -67,7 +67,8 @@ class PairProcessor:
                     sources, volume, self.iterations, self.tolerance
                 )
                 self.tally.add(counts)
-                arrays = flows.permute(0, 2, 3, 1).cpu().numpy()
+                # reordered on the device, which would idle while the host does that
+                arrays = flows.permute(0, 2, 3, 1).contiguous().cpu().numpy()
                 flows_by_direction.append([crop_flow(flow, self.window) for flow in arrays])
         if self.direction == "both":
             return list(zip(*flows_by_direction, strict=True))

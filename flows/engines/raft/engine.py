@@ -95,8 +95,7 @@ class Raft:
         self._iterations = updates
         self._tolerance = None if tolerance is None else float(tolerance)
         self.tally = IterationTally()
-        # Device, torch version and memory plan are left out: they only change rounding. (A float16
-        # volume changes the flow by thousandths of a pixel, see `volume`.)
+        # Device, torch version and memory plan are left out: they only change rounding.
         self.fingerprint: dict[str, object] = {
             "engine": name,
             "weights": identity,

@@ -1,7 +1,7 @@
 """Estimate the peak memory of RAFT, and list the settings to try until it fits.
 
-The order: the requested batch size, half of it, and so on down to 1 pair; then a float16
-correlation volume; then correlation on demand (see `volume`).
+The order: the requested batch size, half of it, and so on down to 1 pair; then correlation on
+demand (see `volume`). For large frames, a CPU starts with that, because it is faster there.
 """
 
 from collections.abc import Iterator
@@ -11,8 +11,8 @@ from dataclasses import dataclass
 import torch
 
 from vsodpipe.errors import UsageError
+from vsodpipe.flows.engines.raft.cells import GPU_BLOCK_BYTES
 from vsodpipe.flows.engines.raft.free_memory import measure_free_bytes
-from vsodpipe.flows.engines.raft.volume import KINDS, get_block_bytes
 from vsodpipe.runtime.devices import is_out_of_memory
 
 GIB = 2**30
@@ -30,13 +30,24 @@ class _NetworkSizes:
     """Feature channels."""
     context: int
     """Context channels: the hidden state and the precomputed part of each recurrent unit."""
+    windows: int
+    """The lookup windows of a feature pixel on all levels, which a CPU keeps."""
+    products: int
+    """A GPU's lookup on demand per feature pixel: products with patches, indices and windows."""
 
 
 _NETWORKS = {
     "raft_large": _NetworkSizes(
-        encoder=230, update=10_000, features=256, context=128 + 2 * 3 * 128
+        encoder=230,
+        update=10_000,
+        features=256,
+        context=128 + 2 * 3 * 128,
+        windows=1600,
+        products=14_000,
     ),
-    "raft_small": _NetworkSizes(encoder=120, update=6_000, features=128, context=96 + 3 * 96),
+    "raft_small": _NetworkSizes(
+        encoder=120, update=6_000, features=128, context=96 + 3 * 96, windows=1024, products=10_000
+    ),
 }
 
 _ALLOCATOR_BYTES = 100_000_000
@@ -46,13 +57,13 @@ _USABLE_SHARE = 0.9
 """Usable share of the free memory, leaving room for other programs and fragmentation."""
 
 
-def list_fallbacks(batch: int) -> list[tuple[int, str]]:
-    """Return the settings (batch size, kind of volume), from the fastest to the smallest."""
-    options = [(batch, KINDS[0])]
+def list_fallbacks(batch: int, volume: str) -> list[tuple[int, str]]:
+    """Return the settings (batch size, kind of volume), from these to the smallest."""
+    options = [(batch, volume)]
     while batch > 1:
         batch //= 2
-        options.append((batch, KINDS[0]))
-    return options + [(1, kind) for kind in KINDS[1:]]
+        options.append((batch, volume))
+    return options if volume == "on demand" else [*options, (1, "on demand")]
 
 
 def estimate_peak_bytes(
@@ -78,23 +89,20 @@ def estimate_peak_bytes(
     # features and their three pooled levels, in float32; the context replaces the smaller image
     frame_bytes = feature_pixels * (sizes.features * 4 * 4 // 3 + sizes.context * item_bytes)
     frames = (batch + gap) * frame_bytes
-    correlation = (
-        {"full": 4, "half": 2, "on demand": 0}[volume]
-        * batch
-        * feature_pixels
-        * feature_pixels
-        * 4
-        // 3
-    )
+    # On demand, the features of the last source stay while the next frame is encoded.
+    values_per_pixel = feature_pixels * 4 // 3 if volume == "full" else sizes.features
+    correlation = batch * feature_pixels * values_per_pixel * 4
     activations = (
         max(threads * pixels * sizes.encoder, batch * feature_pixels * sizes.update)
         * item_bytes
         // 4
     )
-    # blocks of products for a float16 volume; lookup windows with their indices
-    blocks = {"full": 0, "half": 10, "on demand": 3}[volume] * get_block_bytes(torch.device(device))
+    if torch.device(device).type == "cpu":
+        correlation += batch * feature_pixels * sizes.windows
+    elif volume == "on demand":
+        activations = max(activations, feature_pixels * sizes.products + GPU_BLOCK_BYTES)
     overhead = min(threads * _ALLOCATOR_BYTES, 2 * activations)
-    return frames + correlation + activations + blocks + overhead
+    return frames + correlation + activations + overhead
 
 
 def get_memory_budget(device: str, memory: float | None) -> int:

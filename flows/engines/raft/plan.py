@@ -1,4 +1,4 @@
-"""Choose how many pairs RAFT processes at once, and with how many threads.
+"""Choose how many pairs RAFT processes at once, with how many threads and which correlation.
 
 A GPU processes a batch of pairs. A CPU processes one pair per thread if there is enough memory,
 which is faster than sharing convolutions. Otherwise all threads work on one pair.
@@ -21,8 +21,10 @@ from vsodpipe.runtime.devices import quote_ambiguous_error
 
 _GPU_BATCH_SIZE = 4
 """Default number of pairs that a GPU processes at once."""
-_DEFAULT_CPU_SHARE = 0.25
+_DEFAULT_CPU_SHARE = 0.5
 """Share of the usable memory that a CPU may take by default for one pair per thread."""
+_MAX_CPU_VOLUME_PIXELS = 300_000
+"""Pixels of a frame above which a CPU is faster with correlation on demand than in full."""
 
 Size = tuple[int, int]
 """Height and width of the padded frames."""
@@ -48,8 +50,8 @@ class MemoryPlanner:
         self._name = name
         self._device = device
         self._item_bytes = item_bytes
-        is_gpu = torch.device(device).type != "cpu"
-        self._batch = _GPU_BATCH_SIZE if batch is None and is_gpu else batch
+        self._is_gpu = torch.device(device).type != "cpu"
+        self._batch = _GPU_BATCH_SIZE if batch is None and self._is_gpu else batch
         self._memory = memory
         self._prefers_threads = prefers_threads
         self._said: set[tuple[Size, str]] = set()
@@ -63,9 +65,7 @@ class MemoryPlanner:
         Raises VsodpipeError if none does.
         """
         limit = get_memory_budget(self._device, self._memory)
-        for batch, volume in self._remaining.get(
-            size, list_fallbacks(self._choose_batch_size(size, gap))
-        ):
+        for batch, volume in self._remaining.get(size, self._list_steps(size, gap)):
             peak_bytes = self._estimate_bytes(size, gap, batch, volume)
             if peak_bytes <= limit:
                 return MemoryPlan(batch, volume, peak_bytes)
@@ -86,20 +86,25 @@ class MemoryPlanner:
         After memory has run out, each clip tries one step more again: the shortage may be over.
         """
         if remaining := self._remaining.pop(size, None):
-            steps = list_fallbacks(self._choose_batch_size(size, gap))
+            steps = self._list_steps(size, gap)
             if len(remaining) + 1 < len(steps):
                 self._remaining[size] = steps[-len(remaining) - 1 :]
         plan = self.choose_plan(size, gap)
-        preferred = self._choose_batch_size(size, gap)
-        if (plan.batch, plan.volume) != (preferred, "full"):
-            preferred_gib = self._estimate_bytes(size, gap, preferred, "full") / GIB
-            because = f"because {preferred} with a full volume would take {preferred_gib:.1f} GiB"
-            self._say_once(size, f"{_describe_plan(plan)}, {because}")
+        batch, volume = self._list_steps(size, gap)[0]
+        if (plan.batch, plan.volume) != (batch, volume):
+            preferred_gib = self._estimate_bytes(size, gap, batch, volume) / GIB
+            preferred = f"{batch} with a full volume" if volume == "full" else batch
+            message = (
+                f"{_describe_plan(plan)}, because {preferred} would take {preferred_gib:.1f} GiB"
+            )
+            if plan.volume != volume:
+                message += ". The flow is the same; smaller frames (--max-side N) are faster."
+            self._say_once(size, message)
         return plan
 
     def reduce_plan(self, size: Size, gap: int, plan: MemoryPlan, error: Exception) -> MemoryPlan:
         """Return the next smaller plan after `error`, and print a message."""
-        options = self._remaining.get(size, list_fallbacks(self._choose_batch_size(size, gap)))
+        options = self._remaining.get(size, self._list_steps(size, gap))
         smaller_plans = options[options.index((plan.batch, plan.volume)) + 1 :]
         if not smaller_plans:
             raise VsodpipeError(
@@ -116,13 +121,19 @@ class MemoryPlanner:
         )
         return new_plan
 
-    def _choose_batch_size(self, size: Size, gap: int) -> int:
+    def _list_steps(self, size: Size, gap: int) -> list[tuple[int, str]]:
+        """Return the settings (batch size, kind of volume), from the fastest to the smallest."""
+        is_full_faster = self._is_gpu or size[0] * size[1] <= _MAX_CPU_VOLUME_PIXELS
+        volume = "full" if is_full_faster else "on demand"
+        return list_fallbacks(self._choose_batch_size(size, gap, volume), volume)
+
+    def _choose_batch_size(self, size: Size, gap: int, volume: str) -> int:
         """Return how many pairs to process at once if there is enough memory."""
         if self._batch is not None:
             return self._batch
         threads = torch.get_num_threads() if self._prefers_threads else 1
         limit = _DEFAULT_CPU_SHARE * get_memory_budget(self._device, self._memory)
-        return threads if self._estimate_bytes(size, gap, threads, "full") <= limit else 1
+        return threads if self._estimate_bytes(size, gap, threads, volume) <= limit else 1
 
     def _estimate_bytes(self, size: Size, gap: int, batch: int, volume: str) -> int:
         threads = self.count_threads(batch)

@@ -1,31 +1,36 @@
-"""RAFT's all-pairs correlation volume, stored in one of three ways.
+"""RAFT's all-pairs correlation volume, stored in full or computed on demand.
 
     volume = create_volume("full", pairs=2, size=(60, 107), levels=4, radius=4, like=features)
     volume.fill([(source, target), ...])
     windows = volume.lookup(centres)
 
 `full`: float32, (B, n, n) and its three pooled levels: 220 MB per pair at 480p, 5.6 GB at 1080p.
-`half`: the same, stored in float16. The flow of the test clips (up to 11 px) changes by at most
-0.0013 px with raft_large and 0.0039 px with raft_small.
-`on demand`: nothing is stored; each lookup computes the products it needs. Equal to `full` up to
-rounding (1e-5 px on the same clips).
+`on demand`: lookups compute the products that they need; see `cells`. Equal to `full` up to
+rounding.
+
+Each kind has a class for GPUs, whose lookups never wait for the device, and one for CPUs, which
+skips the windows that it already has.
 
 See `stream` for the notation of shapes.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from itertools import product
 from typing import Protocol
 
 import torch
 import torch.nn.functional as F
 from torch import Tensor
 
-KINDS = ("full", "half", "on demand")
+from vsodpipe.flows.engines.raft.cells import CellGrid
+
+KINDS = ("full", "on demand")
 
 _MAX_GRID_SAMPLE_BATCH = 2**16 - 1
 """Batch limit of cuDNN's grid_sample (pytorch issue 88380): two pairs at 1080p."""
 
-_FLOAT16_MAX = torch.finfo(torch.float16).max
+_CPU_BLOCK_WINDOWS = 4096
+"""Windows that a CPU reads or interpolates at once, so that they stay in its cache."""
 
 
 class Features(Protocol):
@@ -58,11 +63,12 @@ def create_volume(
     kind: str, pairs: int, size: tuple[int, int], levels: int, radius: int, like: Tensor
 ) -> CorrelationVolume:
     """Allocate a volume of one of `KINDS` for `pairs` pairs with features of `size` (h, w)."""
+    is_cpu = like.device.type == "cpu"
     if kind == "on demand":
-        return OnDemandVolume(size, levels, radius)
-    if kind == "half":
-        return HalfVolume(pairs, size, levels, radius, like)
-    if like.device.type == "cpu":
+        if is_cpu:
+            return CachedOnDemandVolume(pairs, size, levels, radius, like)
+        return OnDemandVolume(size, levels, radius, like)
+    if is_cpu:
         return CachedVolume(pairs, size, levels, radius, like)
     return FullVolume(pairs, size, levels, radius, like)
 
@@ -70,18 +76,16 @@ def create_volume(
 class _StoredVolume:
     """A volume in memory: one buffer for a whole clip."""
 
-    def __init__(
-        self, pairs: int, size: tuple[int, int], levels: int, like: Tensor, dtype: torch.dtype
-    ) -> None:
+    def __init__(self, pairs: int, size: tuple[int, int], levels: int, like: Tensor) -> None:
         self._sizes = _list_pyramid_sizes(size, levels)
         n = size[0] * size[1]
-        self._levels = [like.new_empty(pairs, n, h * w, dtype=dtype) for h, w in self._sizes]
+        self._levels = [like.new_empty(pairs, n, h * w) for h, w in self._sizes]
 
     def fill(self, pairs: Sequence[tuple[Features, Features]]) -> None:
         """See `CorrelationVolume`."""
         for number, (source, target) in enumerate(pairs):
             for level, features in zip(self._levels, target.levels, strict=True):
-                _correlate(source.levels[0], features, level[number])
+                torch.mm(source.levels[0], features.t(), out=level[number])
 
     def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
         """See `CorrelationVolume`."""
@@ -91,16 +95,16 @@ class _StoredVolume:
         for number, (source, target) in enumerate(pairs):
             _transpose_in_place(self._levels[0][number])
             for level, features in zip(self._levels[1:], source.levels[1:], strict=True):
-                _correlate(target.levels[0], features, level[number])
+                torch.mm(target.levels[0], features.t(), out=level[number])
 
 
 class FullVolume(_StoredVolume):
-    """The `full` kind on a GPU: no lookup waits for the device."""
+    """The `full` kind on a GPU."""
 
     def __init__(
         self, pairs: int, size: tuple[int, int], levels: int, radius: int, like: Tensor
     ) -> None:
-        super().__init__(pairs, size, levels, like, torch.float32)
+        super().__init__(pairs, size, levels, like)
         steps = torch.arange(-radius, radius + 1, dtype=torch.float32, device=like.device)
         # x varies along the first axis of the window, as in torchvision's index_pyramid.
         offsets = torch.stack(torch.meshgrid(steps, steps, indexing="ij")).flatten(1)
@@ -136,7 +140,108 @@ class FullVolume(_StoredVolume):
 
 
 class CachedVolume(_StoredVolume):
-    """The `full` kind on a CPU: keeps the pixels of each window from one lookup to the next.
+    """The `full` kind on a CPU."""
+
+    def __init__(
+        self, pairs: int, size: tuple[int, int], levels: int, radius: int, like: Tensor
+    ) -> None:
+        super().__init__(pairs, size, levels, like)
+        self._radius = radius
+        self._cache = _WindowCache(pairs, size, levels, radius, like)
+
+    def fill(self, pairs: Sequence[tuple[Features, Features]]) -> None:
+        """See `CorrelationVolume`."""
+        super().fill(pairs)
+        self._cache.clear()
+
+    def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
+        """See `CorrelationVolume`."""
+        super().reverse(pairs)
+        self._cache.clear()
+
+    def lookup(self, centres: Tensor, first_pair: int = 0) -> Tensor:
+        """See `CorrelationVolume`."""
+        return self._cache.lookup(centres, first_pair, self._read_windows)
+
+    def _read_windows(self, pair: int, level: int, rows: Tensor, pixels: Tensor) -> Tensor:
+        h, w = self._sizes[level]
+        radius = self._radius
+        # windows far outside only see zeros; clamped so that they fit into integers
+        pixels = pixels.clamp(-radius - 2, max(h, w) + radius).long()
+        x, y = (pixels[:, :, None] + torch.arange(-radius, radius + 2)).unbind(1)
+        # x varies along the first axis, as in torchvision's index_pyramid.
+        is_inside = ((x >= 0) & (x < w))[:, :, None] & ((y >= 0) & (y < h))[:, None]
+        line_starts = (rows[:, None] * h + y.clamp_(0, h - 1)) * w
+        index = x.clamp_(0, w - 1)[:, :, None] + line_starts[:, None]
+        values = self._levels[level][pair].view(-1).index_select(0, index.view(-1))
+        return torch.where(is_inside, values.view_as(is_inside), 0)
+
+
+class OnDemandVolume:
+    """The `on demand` kind on a GPU: one pass for all levels, which saves kernel launches."""
+
+    def __init__(self, size: tuple[int, int], levels: int, radius: int, like: Tensor) -> None:
+        self._grid = CellGrid(_list_pyramid_sizes(size, levels), radius, like.device)
+        self._scales = like.new_tensor([[0.5**level] for level in range(levels)])
+        self._features: list[tuple[Tensor, list[Tensor]]] = []
+
+    def fill(self, pairs: Sequence[tuple[Features, Features]]) -> None:
+        """See `CorrelationVolume`."""
+        self._features = [(source.levels[0], target.levels) for source, target in pairs]
+
+    def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
+        """See `CorrelationVolume`."""
+        self.fill([(target, source) for source, target in pairs])
+
+    def lookup(self, centres: Tensor, first_pair: int = 0) -> Tensor:
+        """See `CorrelationVolume`."""
+        batch, _, h, w = centres.shape
+        all_points = centres.permute(0, 2, 3, 1).reshape(batch, -1, 1, 2) * self._scales
+        correlations = []
+        for pair, points in enumerate(all_points, first_pair):
+            source, target_levels = self._features[pair]
+            pixels = points.floor()
+            windows = self._grid.correlate(source, torch.cat(target_levels), pixels)
+            correlations.append(_interpolate_windows(windows, (points - pixels).flatten(0, 1)))
+        return torch.cat(correlations).view(batch, h, w, -1).permute(0, 3, 1, 2)
+
+
+class CachedOnDemandVolume:
+    """The `on demand` kind on a CPU."""
+
+    def __init__(
+        self, pairs: int, size: tuple[int, int], levels: int, radius: int, like: Tensor
+    ) -> None:
+        sizes = _list_pyramid_sizes(size, levels)
+        self._grids = [CellGrid([level_size], radius, like.device) for level_size in sizes]
+        self._cache = _WindowCache(pairs, size, levels, radius, like)
+        self._features: list[tuple[Tensor, list[Tensor]]] = []
+
+    def fill(self, pairs: Sequence[tuple[Features, Features]]) -> None:
+        """See `CorrelationVolume`."""
+        self._features = [(source.levels[0], target.levels) for source, target in pairs]
+        self._cache.clear()
+
+    def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
+        """See `CorrelationVolume`."""
+        self.fill([(target, source) for source, target in pairs])
+
+    def lookup(self, centres: Tensor, first_pair: int = 0) -> Tensor:
+        """See `CorrelationVolume`."""
+        return self._cache.lookup(centres, first_pair, self._compute_windows)
+
+    def _compute_windows(self, pair: int, level: int, rows: Tensor, pixels: Tensor) -> Tensor:
+        source, target_levels = self._features[pair]
+        source = source.index_select(0, rows)
+        return self._grids[level].correlate(source, target_levels[level], pixels[:, None])
+
+
+_ReadWindows = Callable[[int, int, Tensor, Tensor], Tensor]
+"""Pair, level, m source pixels and the target pixels (m, 2) -> windows (m, k + 1, k + 1)."""
+
+
+class _WindowCache:
+    """Keeps the pixels of each window from one lookup to the next.
 
     After the first iterations, few centres leave their pixel. Only their windows are read again.
     """
@@ -144,148 +249,42 @@ class CachedVolume(_StoredVolume):
     def __init__(
         self, pairs: int, size: tuple[int, int], levels: int, radius: int, like: Tensor
     ) -> None:
-        super().__init__(pairs, size, levels, like, torch.float32)
-        self._radius = radius
-        points = pairs * size[0] * size[1]
-        self._windows = like.new_empty(levels, points, 2 * radius + 2, 2 * radius + 2)
-        self._pixels = like.new_empty(levels, points, 2)
+        n = size[0] * size[1]
+        self._levels = levels
+        self._side = 2 * radius + 1
+        self._windows = like.new_empty(pairs, levels, n, self._side + 1, self._side + 1)
+        self._pixels = like.new_empty(pairs, levels, n, 2)
         """The pixel that each window was read around; NaN before the first lookup."""
 
-    def fill(self, pairs: Sequence[tuple[Features, Features]]) -> None:
-        """See `CorrelationVolume`."""
-        super().fill(pairs)
+    def clear(self) -> None:
+        """Forget all windows."""
         self._pixels.fill_(torch.nan)
 
-    def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
-        """See `CorrelationVolume`."""
-        super().reverse(pairs)
-        self._pixels.fill_(torch.nan)
-
-    def lookup(self, centres: Tensor, first_pair: int = 0) -> Tensor:
+    def lookup(self, centres: Tensor, first_pair: int, read: _ReadWindows) -> Tensor:
         """See `CorrelationVolume`."""
         batch, _, h, w = centres.shape
-        centres = centres.permute(0, 2, 3, 1).reshape(-1, 2)
-        part = slice(first_pair * h * w, (first_pair + batch) * h * w)
-        side = 2 * self._radius + 1
-        correlations = centres.new_empty(len(centres), len(self._levels), side, side)
-        for level in range(len(self._levels)):
-            points = centres / 2**level
+        centres = centres.permute(0, 2, 3, 1).reshape(batch, -1, 2)
+        correlations = centres.new_empty(batch, h * w, self._levels, self._side, self._side)
+        for row, level in product(range(batch), range(self._levels)):
+            points = centres[row] / 2**level
             pixels = points.floor()
-            windows = self._update_windows(level, part, pixels)
-            correlations[:, level] = _interpolate_windows(windows, points - pixels)
-        return correlations.view(batch, h, w, -1).permute(0, 3, 1, 2)
-
-    def _update_windows(self, level: int, part: slice, pixels: Tensor) -> Tensor:
-        """Return the windows around `pixels`, which are that `part` of all points."""
-        windows = self._windows[level, part]
-        moved = (pixels != self._pixels[level, part]).any(1).nonzero()[:, 0]
-        self._pixels[level, part] = pixels
-        planes = self._levels[level].flatten(0, 1)[part]
-        for rows in moved.split(count_block_rows(pixels.device, 24 * windows[0].numel())):
-            window = _LookupWindows(pixels[rows], self._sizes[level], self._radius)
-            index = window.index + rows[:, None] * planes.shape[1]
-            values = planes.view(-1).index_select(0, index.view(-1))
-            windows.index_copy_(0, rows, window.zero_outside(values))
-        return windows
-
-
-class HalfVolume(_StoredVolume):
-    """The `half` kind: stored in float16, computed block by block in float32."""
-
-    def __init__(
-        self, pairs: int, size: tuple[int, int], levels: int, radius: int, like: Tensor
-    ) -> None:
-        super().__init__(pairs, size, levels, like, torch.float16)
-        self._radius = radius
-
-    def lookup(self, centres: Tensor, first_pair: int = 0) -> Tensor:
-        """See `CorrelationVolume`."""
-        batch, _, h, w = centres.shape
-        points = centres.permute(0, 2, 3, 1).reshape(-1, 2)
-        correlations = points.new_empty(len(points), len(self._levels), (2 * self._radius + 1) ** 2)
-        rows = count_block_rows(centres.device, 12 * (2 * self._radius + 2) ** 2)
-        for number, level in enumerate(self._levels):
-            planes = level[first_pair : first_pair + batch].flatten(0, 1)
-            for first in range(0, len(points), rows):
-                part = slice(first, first + rows)
-                window = _LookupWindows(points[part] / 2**number, self._sizes[number], self._radius)
-                values = planes[part].gather(1, window.index).float()
-                correlations[part, number] = window.interpolate(values)
-        return correlations.view(batch, h, w, -1).permute(0, 3, 1, 2)
-
-
-class OnDemandVolume:
-    """The `on demand` kind: computes the products of each lookup, block by block."""
-
-    def __init__(self, size: tuple[int, int], levels: int, radius: int) -> None:
-        self._sizes = _list_pyramid_sizes(size, levels)
-        self._radius = radius
-        self._pairs: list[tuple[Features, Features]] = []
-
-    def fill(self, pairs: Sequence[tuple[Features, Features]]) -> None:
-        """See `CorrelationVolume`."""
-        self._pairs = list(pairs)
-
-    def reverse(self, pairs: Sequence[tuple[Features, Features]]) -> None:
-        """See `CorrelationVolume`."""
-        self._pairs = [(target, source) for source, target in pairs]
-
-    def lookup(self, centres: Tensor, first_pair: int = 0) -> Tensor:
-        """See `CorrelationVolume`."""
-        batch, _, h, w = centres.shape
-        points = centres.permute(0, 2, 3, 1).reshape(batch, h * w, 2)
-        window_size = (2 * self._radius + 1) ** 2
-        correlations = points.new_empty(batch, h * w, len(self._sizes), window_size)
-        for number, (source, target) in enumerate(self._pairs[first_pair : first_pair + batch]):
-            for level, features in enumerate(target.levels):
-                self._correlate_level(
-                    points[number], source.levels[0], features, level, correlations[number]
+            fractions = points - pixels
+            windows = self._update_windows(first_pair + row, level, pixels, read)
+            for part in _list_blocks(h * w):
+                correlations[row, part, level] = _interpolate_windows(
+                    windows[part], fractions[part]
                 )
         return correlations.view(batch, h, w, -1).permute(0, 3, 1, 2)
 
-    def _correlate_level(
-        self, points: Tensor, source: Tensor, target: Tensor, level: int, out: Tensor
-    ) -> None:
-        """Write the correlation windows of one pyramid `level` around `points` to `out`."""
-        corners = (2 * self._radius + 2) ** 2
-        channels = source.shape[1]
-        rows = count_block_rows(source.device, 4 * corners * channels)
-        for first in range(0, len(points), rows):
-            part = slice(first, first + rows)
-            window = _LookupWindows(points[part] / 2**level, self._sizes[level], self._radius)
-            neighbours = target.index_select(0, window.index.flatten()).view(-1, corners, channels)
-            # bmm would be five times as slow on a CPU
-            out[part, level] = window.interpolate(neighbours.mul_(source[part, None]).sum(-1))
-
-
-class _LookupWindows:
-    """The 2r+2 by 2r+2 pixels around `points`, (m, 2), of a level of `size`, as indices."""
-
-    def __init__(self, points: Tensor, size: tuple[int, int], radius: int) -> None:
-        h, w = size
-        # points far outside only see zeros; clamped so that they fit into integers
-        x, y = (
-            axis.clamp(-radius - 2, side + radius + 1)
-            for axis, side in zip(points.unbind(1), (w, h), strict=True)
-        )
-        points = torch.stack((x, y), 1)
-        low = points.floor()
-        self._fraction = points - low
-        steps = torch.arange(-radius, radius + 2, device=points.device)
-        x, y = (low.long()[:, :, None] + steps).unbind(1)
-        self._inside = ((x >= 0) & (x < w))[:, :, None] & ((y >= 0) & (y < h))[:, None]
-        x = x.clamp_(0, w - 1)
-        y = y.clamp_(0, h - 1)
-        self.index = (x[:, :, None] + y[:, None] * w).flatten(1)
-        """(m, (2r+2) ** 2); x varies along the first axis, as in torchvision's index_pyramid."""
-
-    def interpolate(self, values: Tensor) -> Tensor:
-        """Interpolate the windows, (m, k * k), from the `values` at `index`; 0 outside."""
-        return _interpolate_windows(self.zero_outside(values), self._fraction).flatten(1)
-
-    def zero_outside(self, values: Tensor) -> Tensor:
-        """Return the `values` at `index` as (m, 2r+2, 2r+2), with 0 outside the level."""
-        return torch.where(self._inside, values.view_as(self._inside), 0)
+    def _update_windows(self, pair: int, level: int, pixels: Tensor, read: _ReadWindows) -> Tensor:
+        """Return the windows around `pixels`, (n, 2)."""
+        windows = self._windows[pair, level]
+        moved = (pixels != self._pixels[pair, level]).any(1).nonzero()[:, 0]
+        self._pixels[pair, level] = pixels
+        for part in _list_blocks(len(moved)):
+            rows = moved[part]
+            windows.index_copy_(0, rows, read(pair, level, rows, pixels[rows]))
+        return windows
 
 
 def _interpolate_windows(windows: Tensor, fractions: Tensor) -> Tensor:
@@ -297,28 +296,9 @@ def _interpolate_windows(windows: Tensor, fractions: Tensor) -> Tensor:
     return torch.lerp(values[:, :-1], values[:, 1:], y).unfold(1, side - 1, side)
 
 
-def count_block_rows(device: torch.device, row_bytes: int) -> int:
-    """Return how many rows of `row_bytes` to process at once; on a CPU they fit into the cache."""
-    return max(1, get_block_bytes(device) // row_bytes)
-
-
-def get_block_bytes(device: torch.device) -> int:
-    """Return the size of a block of working memory on `device`."""
-    return 2**23 if device.type == "cpu" else 2**28
-
-
-def _correlate(source: Tensor, target: Tensor, out: Tensor) -> None:
-    """Write source @ target.T into `out`; if that is float16, without a full float32 copy."""
-    if out.dtype == torch.float32:
-        torch.mm(source, target.t(), out=out)
-        return
-    # larger blocks than for lookups: products with few rows are slow
-    rows = 8 * count_block_rows(source.device, 4 * len(target))
-    for first in range(0, len(source), rows):
-        part = slice(first, first + rows)
-        product = torch.mm(source[part], target.t())
-        # infinity would become NaN in a lookup
-        out[part] = product.clamp_(-_FLOAT16_MAX, _FLOAT16_MAX)
+def _list_blocks(windows: int) -> list[slice]:
+    starts = range(0, windows, _CPU_BLOCK_WINDOWS)
+    return [slice(start, start + _CPU_BLOCK_WINDOWS) for start in starts]
 
 
 def _list_pyramid_sizes(size: tuple[int, int], levels: int) -> list[tuple[int, int]]:

@@ -22,7 +22,7 @@ from vsodpipe.runtime.devices import convolution_precision
     [
         ("raft_large", torch.float32, KINDS[0]),
         ("raft_large", torch.bfloat16, KINDS[1]),
-        ("raft_small", torch.float32, KINDS[2]),
+        ("raft_small", torch.float32, KINDS[1]),
     ],
 )
 def test_a_pair_has_one_device_and_no_waiting(

@@ -163,7 +163,7 @@ def test_threads_end_when_a_clip_is_abandoned(
 def test_large_frames_use_all_threads_for_one_pair(
     make: Callable[..., flows.Engine], two_threads: None
 ) -> None:
-    small, large = (make(memory=1).plan(side, 2 * side).batch for side in (128, 480))
+    small, large = (make(memory=0.5).plan(side, 2 * side).batch for side in (128, 480))
     assert (small, large) == (2, 1)
 
 

@@ -3,6 +3,7 @@
 import shutil
 import threading
 from collections.abc import Callable, Iterator
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
@@ -38,28 +39,30 @@ def make(state: State) -> Callable[..., Any]:
 
 
 def plan_only(monkeypatch: pytest.MonkeyPatch, options: list[tuple[int, str]]) -> None:
-    monkeypatch.setattr(raft_plan, "list_fallbacks", lambda batch: list(options))
+    monkeypatch.setattr(raft_plan, "list_fallbacks", lambda *_: list(options))
 
 
 # Kinds of correlation
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("kind", "atol"), [("on demand", 1e-3), ("half", 8e-3)])
-@pytest.mark.parametrize("name", slow_except(["raft_small"], ["raft_large", "raft_small"]))
-def test_kinds_of_correlation_agree(
-    name: str, kind: str, atol: float, monkeypatch: pytest.MonkeyPatch, device: str
-) -> None:
+@pytest.mark.parametrize(
+    ("name", "options", "atol"),
+    [
+        ("raft_large", {}, 1e-3),
+        ("raft_small", {}, 1e-3),
+        ("raft_small", {"tolerance": 1e3}, 1e-3),
+        ("raft_small", {"precision": "bf16", "updates": 2}, 0.2),
+    ],
+)
+def test_kinds_of_correlation_agree(name, options, atol, monkeypatch, device) -> None:
     clip = made_clip(1, 4, 131, 150)
-    engine = flows.create(name, weights=network(name).state_dict(), updates=4, device=device)
+    options = {"weights": network(name).state_dict(), "updates": 4, **options}
+    engine = flows.create(name, device=device, **options)
     expected = list(engine.clip(clip, "both"))
-    plan_only(monkeypatch, [(2, kind)])
-    said: list[str] = []
-    engine.say = said.append
-    found = list(engine.clip(clip, "both"))
-    assert len(said) == 1 and kind in said[0]
-    np.testing.assert_allclose(found, expected, rtol=0, atol=atol)
-    assert kind == "on demand" or not np.array_equal(found, expected)
+    plan_only(monkeypatch, [(2, "on demand")])
+    assert engine.plan(131, 150).volume == "on demand"
+    np.testing.assert_allclose(list(engine.clip(clip, "both")), expected, rtol=0, atol=atol)
 
 
 @pytest.mark.slow
@@ -79,26 +82,37 @@ def test_large_frames_return_free_memory(
 # The plan
 
 
-@pytest.mark.slow
-def test_plan_shrinks_with_the_memory(make: Callable[..., Any]) -> None:
-    found = []
-    for memory in (20, 9, 4, 3, 1.9, 1.2):
-        plan = make(batch=4, memory=memory).plan(720, 1280)
-        assert plan.bytes <= memory * GIB
-        found.append((plan.batch, plan.volume))
-    order = raft_memory.list_fallbacks(4)
-    assert order == [(4, "full"), (2, "full"), (1, "full"), (1, "half"), (1, "on demand")]
-    assert [order.index(step) for step in found] == sorted(order.index(step) for step in found)
-    assert found[0] == order[0] and make(memory=0.5).plan(720, 1280).volume == "on demand"
+@pytest.mark.parametrize(
+    ("device", "size", "gib", "expected", "note"),
+    [
+        ("cuda", (1080, 1920), 30, (4, "full"), ""),
+        ("cuda", (1080, 1920), 14, (2, "full"), "because 4 with a full volume"),
+        ("cuda", (1080, 1920), 7, (1, "full"), "because 4 with a full volume"),
+        ("cuda", (1080, 1920), 3, (1, "on demand"), "--max-side"),
+        ("cpu", (256, 448), 30, (2, "full"), ""),
+        ("cpu", (1080, 1920), 90, (2, "on demand"), ""),
+        ("cpu", (1080, 1920), 4, (2, "on demand"), ""),
+        ("cpu", (1080, 1920), 1.1, (1, "on demand"), ""),
+        ("cpu", (2160, 3840), 3.5, (1, "on demand"), ""),
+    ],
+)
+def test_plan_follows_device_size_and_memory(device, size, gib, expected, note, monkeypatch):
+    monkeypatch.setattr(raft_plan, "get_memory_budget", lambda *_: gib * GIB)
+    monkeypatch.setattr(torch, "get_num_threads", lambda: 2)
+    planner = raft_plan.MemoryPlanner("raft_large", device, None, None, 4, device == "cpu")
+    said: list[str] = []
+    planner.say = said.append
+    plan = planner.start_plan(size, gap=1)
+    assert (plan.batch, plan.volume) == expected and plan.bytes <= gib * GIB
+    assert len(said) == bool(note) and note in "".join(said)
 
 
+@pytest.mark.parametrize("device", ["cpu", "cuda"])
 @pytest.mark.parametrize("name", ["raft_large", "raft_small"])
-def test_4k_is_within_8_gib(name: str) -> None:
-    bytes_needed = raft_memory.estimate_peak_bytes(name, 2160, 3840, 1, "on demand")
-    assert GIB < bytes_needed < 8e9
-    # larger inputs never need less
-    assert raft_memory.estimate_peak_bytes(name, 2160, 3840, 1, "half") > bytes_needed
-    assert raft_memory.estimate_peak_bytes(name, 2160, 3840, 2, "on demand", gap=3) > bytes_needed
+def test_memory_on_demand_grows_with_the_pixels(name: str, device: str) -> None:
+    estimate = partial(raft_memory.estimate_peak_bytes, name, volume="on demand", device=device)
+    assert 2 < estimate(2160, 3840, 1) / estimate(1080, 1920, 1) <= 4
+    assert GIB < estimate(2160, 3840, 1) < estimate(2160, 3840, 2, gap=3)
 
 
 @pytest.mark.slow
@@ -184,10 +198,10 @@ def test_uses_less_memory_step_by_step_after_a_failure(
     said: list[str] = []
     engine.say = said.append
     assert_same_flow(list(engine.clip(clip, "both")), expected)
-    assert made == raft_memory.list_fallbacks(4) and len(said) == 4
+    assert made == [(4, "full"), (2, "full"), (1, "full"), (1, "on demand")] and len(said) == 3
     made.clear()
     list(engine.clip(clip, "both"))
-    assert made == raft_memory.list_fallbacks(4)[-2:], "the next clip fails only once"
+    assert made == [(1, "full"), (1, "on demand")], "the next clip fails only once"
     monkeypatch.undo()
     for _ in range(4):  # the shortage is over
         list(engine.clip(clip[:2]))
@@ -298,7 +312,7 @@ def test_memory_errors_of_the_frame_source_are_passed_on(
 
 
 @pytest.mark.slow
-def test_compiled_updates_give_the_same_flow(make: Callable[..., Any]) -> None:
+def test_compiled_updates_give_the_same_flow(make: Callable[..., Any], monkeypatch) -> None:
     if shutil.which("c++") is None and shutil.which("g++") is None:
         pytest.skip("no C++ compiler")
     clip = made_clip(6, 4, 16, 24)
@@ -306,6 +320,8 @@ def test_compiled_updates_give_the_same_flow(make: Callable[..., Any]) -> None:
     engine = make(updates=2, batch=2, compile=True)
     assert_same_flow(list(engine.clip(clip)), expected)
     assert engine.fingerprint == make(updates=2).fingerprint
+    plan_only(monkeypatch, [(2, "on demand")])
+    assert_same_flow(list(engine.clip(clip)), expected)
 
 
 @pytest.mark.slow

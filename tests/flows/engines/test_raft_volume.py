@@ -1,12 +1,14 @@
 """Each kind of correlation volume, compared with torchvision's."""
 
 from functools import partial
+from unittest import mock
 
 import pytest
 import torch
 import torch.nn.functional as F
 from torchvision.models.optical_flow.raft import CorrBlock
 
+from vsodpipe.flows.engines.raft import cells
 from vsodpipe.flows.engines.raft import volume as volumes
 from vsodpipe.flows.engines.raft.stream import EncodedFrame
 
@@ -18,17 +20,30 @@ KINDS = {kind: partial(volumes.create_volume, kind) for kind in volumes.KINDS}
 KINDS["full on a GPU"] = volumes.FullVolume
 
 
+def create_as_on_gpu(pairs, *arguments):
+    """Return the on-demand volume with a GPU's cells and groups, but tensors on the CPU."""
+    with mock.patch.object(cells, "_CPU_CELL_SIDE", cells._GPU_CELL_SIDE):
+        volume = volumes.OnDemandVolume(*arguments)
+    volume._grid._is_cpu = False
+    return volume
+
+
+KINDS["on demand on a GPU"] = create_as_on_gpu
+
+
 def encode(features):
     """Return a frame with the pyramid of `features`, (C, h, w)."""
     pyramid = (F.avg_pool2d(features, 2**level) for level in range(LEVELS))
-    return EncodedFrame(None, SIZE, [level.flatten(1).t() for level in pyramid])
+    return EncodedFrame(None, features.shape[1:], [level.flatten(1).t() for level in pyramid])
 
 
 @pytest.mark.parametrize("has_blocks", [False, True])
 @pytest.mark.parametrize("kind", KINDS)
 def test_lookups_equal_those_of_torchvision(kind, has_blocks, monkeypatch):
     if has_blocks:  # as for large frames
-        monkeypatch.setattr(volumes, "count_block_rows", lambda *_: 15 if kind == "half" else 100)
+        monkeypatch.setattr(volumes, "_CPU_BLOCK_WINDOWS", 100)
+        monkeypatch.setattr(cells, "_CPU_BLOCK_BYTES", 20_000)
+        monkeypatch.setattr(cells, "GPU_BLOCK_BYTES", 30_000)
         monkeypatch.setattr(volumes, "_MAX_GRID_SAMPLE_BATCH", 200)
     features = torch.randn(4, CHANNELS, *SIZE)
     frames = [encode(frame) for frame in features]
@@ -44,7 +59,7 @@ def test_lookups_equal_those_of_torchvision(kind, has_blocks, monkeypatch):
             expected = reference.index_pyramid(centres.clamp(-99, 99)) * CHANNELS**0.5
             windows = volume.lookup(centres[first:stop], first)
             assert windows.shape == expected[first:stop].shape
-            assert (windows - expected[first:stop]).abs().max() < (1e-2 if kind == "half" else 1e-4)
+            assert (windows - expected[first:stop]).abs().max() < 1e-4
 
     pairs = [(frames[0], frames[1]), (frames[1], frames[2])]
     volume.fill(pairs)
@@ -55,12 +70,29 @@ def test_lookups_equal_those_of_torchvision(kind, has_blocks, monkeypatch):
     check_lookups([2, 3], [3, 0])
 
 
-@pytest.mark.parametrize("sign", [1, -1])
-def test_half_precision_saturates(sign):
-    features = torch.full((CHANNELS, *SIZE), 1e3)
-    volume = KINDS["half"](1, SIZE, LEVELS, 0, features)
-    volume.fill([(encode(features), encode(sign * features))])
-    assert volume.lookup(torch.zeros(1, 2, *SIZE)).unique().tolist() == [sign * 65504]
+CENTRES = {
+    "random": lambda noise: noise * 20 + 10,
+    "whole pixels": lambda noise: (noise * 20 + 10).round(),
+    "far outside": lambda noise: noise * 1e30,
+    "one target": lambda noise: torch.full_like(noise, 7.25),
+    "NaN": lambda noise: (noise * 9).masked_fill(noise > 1, torch.nan),
+    "infinite": lambda noise: noise * 9 / (noise.abs() < 1),
+}
+
+
+@pytest.mark.parametrize("case", CENTRES)
+@pytest.mark.parametrize(("size", "radius"), [((17, 30), 4), ((24, 16), 3)])
+@pytest.mark.parametrize("kind", ["on demand", "on demand on a GPU"])
+def test_lookups_on_demand_equal_the_full_volume_for_any_flow(kind, size, radius, case):
+    features = torch.randn(2, CHANNELS, *size)
+    centres = CENTRES[case](torch.randn(1, 2, *size))
+    windows = []
+    for name in (kind, "full"):
+        volume = KINDS[name](1, size, LEVELS, radius, features)
+        volume.fill([tuple(map(encode, features))])
+        windows.append(volume.lookup(centres))
+    torch.testing.assert_close(*windows, equal_nan=True)
+    assert torch.equal(windows[0].isfinite().all(1), centres.isfinite().all(1))
 
 
 @pytest.mark.parametrize("side", [1, 7, 8, 13])
