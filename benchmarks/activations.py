@@ -9,7 +9,6 @@ gradients count. Weights, optimiser state, the workspace of kernels and fragment
 """
 
 import sys
-import weakref
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import replace
@@ -17,11 +16,11 @@ from unittest import mock
 
 import torch
 import torch.nn.functional as F
-from torch.utils._python_dispatch import TorchDispatchMode
-from torch.utils._pytree import tree_leaves, tree_map_only
+from torch.utils._pytree import tree_map_only
 
 from vsodpipe import models
 from vsodpipe.models import optimisers, recipe
+from vsodpipe.runtime.peak_memory import PeakMemory
 from vsodpipe.stream.loader import to_network_input
 from vsodpipe.train import step
 from vsodpipe.train.state import CheckpointedBlocks
@@ -35,26 +34,6 @@ AUTOCAST = {
     "interpolate": torch.float32,
 }
 """The types to which CUDA's autocast converts the arguments of these functions."""
-
-
-class PeakMemory(TorchDispatchMode):
-    """Counts the bytes of the storages that operations create, for as long as they live."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.sizes: dict[int, int] = {}
-        self.peak = 0
-
-    def __torch_dispatch__(self, func, types, args=(), kwargs=None):
-        result = func(*args, **(kwargs or {}))
-        given = {id(x.untyped_storage()) for x in tree_leaves(args) if torch.is_tensor(x)}
-        for tensor in filter(torch.is_tensor, tree_leaves(result)):
-            storage = tensor.untyped_storage()
-            if id(storage) not in given and id(storage) not in self.sizes:
-                self.sizes[id(storage)] = storage.nbytes()
-                weakref.finalize(storage, self.sizes.pop, id(storage))
-        self.peak = max(self.peak, sum(self.sizes.values()))
-        return result
 
 
 def attend_as_t4(query, key, value, **_):

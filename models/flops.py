@@ -94,7 +94,7 @@ def _count_forward_pass(
     model: str, stage: Stage, network: nn.Module, example: Mapping[str, Tensor]
 ) -> FlopCount:
     frames = _count_clip_frames(model, stage.data)
-    inputs = [_make_input(key, stage.data, frames, example) for key in stage.data.inputs]
+    inputs = [make_input(key, stage.data, frames, example) for key in stage.data.inputs]
     if not models.is_own(model):
         with suppress(RuntimeError, TypeError):  # the network's code depends on values
             options = without_backbone_weights(stage.network)
@@ -112,7 +112,7 @@ def _count_from_shapes(model: str, options: Any, shapes: tuple[torch.Size, ...])
     return count_flops(network, [torch.empty(shape, device="meta") for shape in shapes])
 
 
-def _make_input(key: str, data: Data, frames: int | None, example: Mapping[str, Tensor]) -> Tensor:
+def make_input(key: str, data: Data, frames: int | None, example: Mapping[str, Tensor]) -> Tensor:
     """Return a batch of one sample for an input: (1, C, H, W), or (1, T, C, H, W)."""
     name = key.removeprefix("ref_")
     length = data.references if key.startswith("ref_") else frames

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from functools import cache
 from pathlib import Path
 
 from vsodpipe.errors import UsageError
@@ -29,17 +30,22 @@ def load_predictors(
     if not with_flow and options.engine_arguments:
         raise UsageError("none of these networks uses flow. Remove the flow options.")
     engines: dict[str, Engine] = {}
-    predictors = {}
-    for label, saved in checkpoints.items():
-        predictor = Predictor(
-            saved, device=device, crf=options.crf, batch_size=options.network_batch
-        )
-        predictors[label] = predictor
+    predictors = {
+        label: Predictor(saved, device=device, crf=options.crf, batch_size=options.network_batch)
+        for label, saved in checkpoints.items()
+    }
+
+    @cache
+    def measure_networks() -> float:
+        return sum(predictor.measure_memory() for predictor in predictors.values())
+
+    for label, predictor in predictors.items():
+        saved = predictor.saved
         predictor.say = reporter.warn
         if predictor.takes_flow:
             predictor.look = flow_settings.choose_options(saved, options.colour, options.tail)
             engine = flow_settings.prepare_engine(
-                saved, options.engine, options.engine_settings, device, with_flow
+                saved, options.engine, options.engine_settings, device, measure_networks, with_flow
             )
             # networks with the same flow share it
             engine = engines.setdefault(repr(sorted(engine.fingerprint.items())), engine)

@@ -144,7 +144,7 @@ class Predictor(FramePredictor):
             return None
         if self._engine is None or isinstance(self._engine, str):
             return flow_settings.prepare_engine(
-                self.saved, self._engine, self._engine_options, self.device
+                self.saved, self._engine, self._engine_options, self.device, self.measure_memory
             )
         if isinstance(self._engine, flows.Engine):
             return self._engine

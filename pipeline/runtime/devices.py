@@ -3,11 +3,12 @@
 import logging
 import platform
 import threading
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
-from typing import Any
+from typing import Any, TypeVar
 
 import torch
 
@@ -16,6 +17,8 @@ from vsodpipe.runtime import cuda
 from vsodpipe.runtime.cores import count_cores
 
 log = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 ONE_THREAD_PIXELS = 2**17
 """Pixels per step below which torch uses one thread. Measured on two cores: a second thread gains
@@ -116,6 +119,32 @@ def start_copy_to_host(tensor: torch.Tensor) -> Callable[[], torch.Tensor]:
         return copy
 
     return wait_for_copy
+
+
+class Stopwatch:
+    """Adds up the time that `device` takes for some calls, without the work queued before them."""
+
+    def __init__(self, device: str) -> None:
+        self._device = torch.device(device)
+        self.seconds = 0.0
+
+    def wrap(self, function: Callable[..., T]) -> Callable[..., T]:
+        """Return `function` with its calls timed; those that fail do not count."""
+
+        def call_timed(*arguments: Any) -> T:
+            start = self._read_clock_when_idle()
+            result = function(*arguments)
+            self.seconds += self._read_clock_when_idle() - start
+            return result
+
+        return call_timed
+
+    def _read_clock_when_idle(self) -> float:
+        if self._device.type == "mps":
+            torch.mps.synchronize()
+        elif self._device.type in ACCELERATORS:
+            getattr(torch, self._device.type).synchronize(self._device)
+        return time.perf_counter()
 
 
 def is_out_of_memory(error: BaseException) -> bool:

@@ -243,5 +243,6 @@ def apple() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch, _Apple():
         patch.setattr(OnApple, "thread", threading.current_thread())
         patch.setattr(devices, "count_devices", lambda kind: int(kind == "mps"))
+        patch.setattr(torch.mps, "synchronize", lambda: None)
         patch.setattr(nn.Module, "to", move)
         yield

@@ -4,7 +4,7 @@ Checkpoints of `vsodpipe train` have metadata of the flow that they were trained
 such as published weights, the defaults of `vsodpipe flow` are used.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from vsodpipe import flows, models
@@ -203,11 +203,17 @@ def choose_engine(
 
 
 def prepare_engine(
-    saved: Checkpoint, name: str | None, chosen: Mapping[str, Any], device: str, sharing: int = 1
+    saved: Checkpoint,
+    name: str | None,
+    chosen: Mapping[str, Any],
+    device: str,
+    measure_networks: Callable[[], float],
+    sharing: int = 1,
 ) -> flows.Engine:
     """Return the flow engine for a checkpoint, on `device` if it supports that.
 
-    All engines that are `sharing` the device may use half of the free memory; networks need some.
+    The engines that are `sharing` the device divide its free memory, less the bytes that
+    `measure_networks` returns. Networks get at most half, since they can halve their batches.
     """
     engine_name, settings = choose_engine(saved, name, chosen)
     if chooses_own_flow(saved):
@@ -219,7 +225,9 @@ def prepare_engine(
     if "memory" in parameters and "memory" not in settings:
         from vsodpipe.flows.engines.raft.memory import GIB, get_memory_budget
 
-        settings["memory"] = get_memory_budget(device, None) / GIB / 2 / sharing
+        network_bytes = measure_networks()
+        free_bytes = max(1, get_memory_budget(device, None))  # 0 would be an invalid option
+        settings["memory"] = max(free_bytes - network_bytes, free_bytes / 2) / GIB / sharing
     engine, _ = create_engine(engine_name, settings, device=device)
     return engine
 

@@ -9,11 +9,11 @@ Legend: B groups, T frames per group, N references, H x W pixels.
 import math
 import statistics
 import threading
-import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import closing, contextmanager
+from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import partial
 from operator import call
@@ -28,7 +28,7 @@ from torch import Tensor, nn
 from vsodpipe import models
 from vsodpipe.errors import VsodpipeError
 from vsodpipe.io.image_arrays import Image
-from vsodpipe.models import layout, outputs
+from vsodpipe.models import flops, layout, outputs
 from vsodpipe.models.recipe import Data, Maps, Stage
 from vsodpipe.predict import crf as dense_crf
 from vsodpipe.predict.inference.batches import Batch, Sample, load_sample, make_batches
@@ -43,6 +43,7 @@ from vsodpipe.predict.inference.tracking_state import StateRelay, track_clip
 from vsodpipe.runtime.background import map_ahead, read_ahead
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.devices import (
+    Stopwatch,
     convolution_precision,
     copy_to_device,
     free_cache,
@@ -65,6 +66,8 @@ Load = Callable[[], tuple[Group, Sample]]
 
 FRAMES_ON_GPU = 8
 """Default number of frames per batch on a GPU; on the CPU it is one group."""
+MEMORY_MARGIN = 1.5
+"""A network's memory as a multiple of its tensors, for workspaces and fragmentation."""
 
 
 @runtime_checkable
@@ -182,6 +185,30 @@ class FramePredictor:
             figures["frames_per_second"] = round(statistics.median(self.rates), 2)
             self.rates.clear()
         return figures
+
+    def measure_memory(self) -> float:
+        """Return the bytes that inference needs besides the weights, from a trial on one group.
+
+        The result is infinite if unknown, as for a tracker, whose work depends on the video.
+        """
+        if self.follows:
+            return math.inf
+        # It uses internals of torch, whose changes must not stop inference without RAFT.
+        from vsodpipe.runtime.peak_memory import PeakMemory
+
+        data = self.stage.data
+        frames = group_length(data) if models.load(self.model).SAMPLING == "clip" else None
+        self._load_networks()
+        try:
+            # The user's network may keep a state between calls.
+            network = deepcopy(self.network) if models.is_own(self.model) else self.network
+            with torch.random.fork_rng(devices=[]), eval_mode(network), PeakMemory() as memory:
+                inputs = (flops.make_input(key, data, frames, {}) for key in data.inputs)
+                network(*(value.to(self.device) for value in inputs))
+        except Exception:  # if real frames fail too, the first batch reports that
+            return math.inf
+        samples = self.batch * (1 if frames else group_length(data))
+        return MEMORY_MARGIN * memory.peak * samples * self._count_parallel_batches()
 
     def _load_networks(self) -> tuple[nn.Module, ...]:
         """Return the network, and the frozen networks that it uses."""
@@ -331,17 +358,17 @@ class FramePredictor:
     ) -> BatchMaps:
         """Return the saliency maps of a `batch`, and note the throughput of `parallel` of them."""
         is_warm_up = self._returns_probabilities is None
-        started = time.perf_counter()
+        stopwatch = Stopwatch(self.device)
         if self.follows:
             frames = batch.groups[0].frames
             with relay.exchange(frames) as (before, after):
                 track = partial(track_clip, self.network, before=before, after=after)
-                maps = self._predict_or_split(batch.samples, track, size)
+                maps = self._predict_or_split(batch.samples, stopwatch.wrap(track), size)
             maps = maps[: len(frames)]  # the last frame belongs to the next clip
         else:
-            maps = self._predict_or_split(batch.samples, forward, size)
+            maps = self._predict_or_split(batch.samples, stopwatch.wrap(forward), size)
         if not is_warm_up:
-            self.rates.append(parallel * len(maps) / (time.perf_counter() - started))
+            self.rates.append(parallel * len(maps) / stopwatch.seconds)
         return maps
 
     def _predict_or_split(
