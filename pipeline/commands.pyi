@@ -105,8 +105,8 @@ def flow(
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
             average, such as 0.1, but not before the third; updates is then the maximum.
         preset: DIS preset (default: medium).
-        precision: Precision of the convolutions of RAFT (default: fp32). bf16 is also faster on a
-            CPU with bf16 instructions; see vsodpipe doctor.
+        precision: Precision of the convolutions of RAFT (default: fp32). bf16 may also be faster on
+            a CPU with bf16 instructions; see vsodpipe doctor.
         batch: RAFT batch size in frame pairs (default: by device).
         compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
             size, so it pays for long jobs only.
@@ -438,8 +438,8 @@ def pack(
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
             average, such as 0.1, but not before the third; updates is then the maximum.
         preset: DIS preset (default: medium).
-        precision: Precision of the convolutions of RAFT (default: fp32). bf16 is also faster on a
-            CPU with bf16 instructions; see vsodpipe doctor.
+        precision: Precision of the convolutions of RAFT (default: fp32). bf16 may also be faster on
+            a CPU with bf16 instructions; see vsodpipe doctor.
         batch: RAFT batch size in frame pairs (default: by device).
         compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
             size, so it pays for long jobs only.
@@ -555,8 +555,8 @@ def predict(
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
             average, such as 0.1, but not before the third; updates is then the maximum.
         preset: DIS preset (default: medium).
-        precision: Precision of the convolutions of RAFT (default: fp32). bf16 is also faster on a
-            CPU with bf16 instructions; see vsodpipe doctor.
+        precision: Precision of the convolutions of RAFT (default: fp32). bf16 may also be faster on
+            a CPU with bf16 instructions; see vsodpipe doctor.
         flow_batch: RAFT batch size in frame pairs (default: by device).
         compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
             size, so it pays for long jobs only.
@@ -622,8 +622,8 @@ def run(
         tolerance: Stop RAFT for a pair once an iteration moves its flow by less than this on
             average, such as 0.1, but not before the third; updates is then the maximum.
         preset: DIS preset (default: medium).
-        precision: Precision of the convolutions of RAFT (default: fp32). bf16 is also faster on a
-            CPU with bf16 instructions; see vsodpipe doctor.
+        precision: Precision of the convolutions of RAFT (default: fp32). bf16 may also be faster on
+            a CPU with bf16 instructions; see vsodpipe doctor.
         flow_batch: RAFT batch size in frame pairs (default: by device).
         compile: Use torch.compile for RAFT, with CUDA graphs on a GPU. It compiles for each frame
             size, so it pays for long jobs only.
