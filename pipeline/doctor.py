@@ -106,11 +106,13 @@ def _check_cpu() -> DoctorCheck:
 def _check_bf16() -> DoctorCheck:
     try:
         with redirect_stderr(StringIO()):
-            from vsodpipe.runtime.devices import has_cpu_bf16
+            from vsodpipe.runtime.devices import has_cpu_bf16, has_fast_cpu_bf16
     except Exception:  # the check of CUDA names the cause
         return DoctorCheck("devices", "CPU bf16", "unknown without torch", fine=False)
-    if has_cpu_bf16():
+    if has_fast_cpu_bf16():
         return DoctorCheck("devices", "CPU bf16", "in hardware: usually faster than fp32")
+    if has_cpu_bf16():
+        return DoctorCheck("devices", "CPU bf16", "in hardware, but may be slower than fp32 on Arm")
     return DoctorCheck("devices", "CPU bf16", "emulated: may be much slower than fp32")
 
 

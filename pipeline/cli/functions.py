@@ -18,7 +18,7 @@ from vsodpipe.cli import main, parameters, python_calls, python_values
 from vsodpipe.cli.app import format_json, outcome_receiver
 from vsodpipe.cli.parameters import REQUIRED, Parameter, to_identifier
 from vsodpipe.cli.result import Result
-from vsodpipe.errors import Interrupted, UsageError, unknown, unwritable
+from vsodpipe.errors import Interrupted, UsageError, VsodpipeError, unknown, unwritable
 from vsodpipe.runtime.global_state import keep_global_state
 from vsodpipe.runtime.outcome import Outcome
 from vsodpipe.runtime.progress import Reporter
@@ -171,6 +171,10 @@ def _translate_job_errors() -> Iterator[None]:
     except OSError as error:
         error_class = type(unwritable("", error))
         raise error_class(f"{error.filename or 'a file'}: {error.strerror or error}.") from error
+    except RuntimeError as error:
+        if message := main.explain_device_error(error):
+            raise VsodpipeError(message) from error
+        raise
 
 
 @contextmanager

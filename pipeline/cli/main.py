@@ -90,7 +90,7 @@ def _run_command() -> tuple[int, str]:
     except Exception as error:
         if environment.DEBUG.read():
             traceback.print_exc()
-        return 1, _describe_unexpected_error(error)
+        return 1, explain_device_error(error) or _describe_unexpected_error(error)
     return INTERRUPTED if code == 130 else (code, "")
 
 
@@ -108,6 +108,13 @@ def _describe_usage_error(error: Any) -> tuple[int, str]:
             reason = f"No such option: {option}. It is a key of the recipe: --set {setting}."
     command = error.ctx.command_path if error.ctx else "vsodpipe"
     return error.exit_code, f"{reason} See: {command} --help"
+
+
+def explain_device_error(error: Exception) -> str:
+    """Return the message for an error that comes from an occupied GPU; else empty."""
+    # Commands that use a GPU have imported it. Others must not load torch, which may be broken.
+    devices = sys.modules.get("vsodpipe.runtime.devices")
+    return devices.explain_occupied_gpu(error) if devices else ""
 
 
 def _describe_unexpected_error(error: Exception) -> str:

@@ -18,6 +18,14 @@ _BLACKWELL_DRIVER = 12080
 _CUDA_11_BUILD = "cu118"
 _LOOK_UP_BUILD = "Install the build that https://pytorch.org/get-started/locally names for it"
 
+BUSY = "busy or unavailable"
+"""What CUDA says if another process has a GPU in exclusive mode."""
+OCCUPIED_REMEDY = (
+    "Check whether other programs occupy it (nvidia-smi). Wait for them, choose another GPU with "
+    "--device"
+)
+"""The remedy for a GPU that is full or taken; messages continue it with the CPU."""
+
 
 def find_fault(index: int) -> str:
     """Return why torch cannot compute on a GPU that it counts, and the remedy; empty if it can."""
@@ -32,7 +40,8 @@ def find_fault(index: int) -> str:
     except (RuntimeError, torch.cuda.DeferredCudaCallError) as error:
         cause = re.split(r"\.\s|\n", str(error).strip())[0].rstrip(".")
         card = "" if capability is None else " of compute capability {}.{}".format(*capability)
-        remedy = _propose_build(cause, capability)
+        is_occupied = BUSY in cause or "out of memory" in cause
+        remedy = OCCUPIED_REMEDY if is_occupied else _propose_build(cause, capability)
         return f"torch {torch.__version__} cannot use the GPU{card}: {cause}. {remedy}"
     return ""
 

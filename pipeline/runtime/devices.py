@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 import torch
 
-from vsodpipe.errors import UsageError
+from vsodpipe.errors import UsageError, format_notes
 from vsodpipe.runtime import cuda
 from vsodpipe.runtime.cores import count_cores
 
@@ -33,6 +33,7 @@ KNOWN_DEVICES = "auto, cpu, cuda, cuda:1, xpu, mps"
 
 _NO_ENGINE = "unable to find an engine"
 """What torch says if no convolution of cuDNN gets its workspace, but also if cuDNN is broken."""
+_HOST_ALLOCATOR = "DefaultCPUAllocator"
 _OUT_OF_MEMORY_MESSAGES = (
     _NO_ENGINE,
     "ALLOCATION_FAILED",  # cuDNN 9
@@ -41,7 +42,7 @@ _OUT_OF_MEMORY_MESSAGES = (
     "OUT_OF_DEVICE_MEMORY",  # Intel's runtime
     "Invalid buffer size",  # MPS: one tensor is larger than Metal's largest buffer
     "can't allocate memory",  # the host
-    "DefaultCPUAllocator",
+    _HOST_ALLOCATOR,
 )
 """Parts of the messages of failed allocations that torch raises as a plain RuntimeError."""
 
@@ -160,6 +161,19 @@ def is_out_of_memory(error: BaseException) -> bool:
     return any(message in str(error) for message in _OUT_OF_MEMORY_MESSAGES)
 
 
+def explain_occupied_gpu(error: BaseException) -> str:
+    """Return cause and remedy if `error` says that a GPU is full or taken; else empty."""
+    if not isinstance(error, RuntimeError) or _HOST_ALLOCATOR in str(error):
+        return ""
+    if cuda.BUSY in str(error):
+        problem = "the GPU is busy or unavailable"
+    elif is_out_of_memory(error):
+        problem = f"the GPU has too little free memory{quote_ambiguous_error(error)}"
+    else:
+        return ""
+    return f"{problem}{format_notes(error)}. {cuda.OCCUPIED_REMEDY}, or use --device cpu."
+
+
 def quote_ambiguous_error(error: BaseException) -> str:
     """Return the text of an error in parentheses if memory may not be its cause; else empty."""
     return f" (or cuDNN is broken: {error})" if _NO_ENGINE in str(error) else ""
@@ -170,6 +184,12 @@ def free_cache(device: str) -> None:
     kind = torch.device(device).type
     if kind in ACCELERATORS:
         getattr(torch, kind).empty_cache()
+
+
+def reset_peak_memory(device: torch.device) -> None:
+    """Let the peak memory of a GPU begin anew, where torch records one."""
+    if device.type in ("cuda", "xpu"):
+        getattr(torch, device.type).reset_peak_memory_stats(device)
 
 
 def is_thread_safe(device: torch.device | str) -> bool:
@@ -190,10 +210,19 @@ def has_cpu_bf16() -> bool:
         capabilities = torch.cpu.get_capabilities()
         return any(capabilities.get(name) for name in ("amx_bf16", "avx512_bf16", "bf16"))
     # Earlier releases of torch have only internal functions for this.
-    if platform.machine().lower() in ("aarch64", "arm64"):
+    if _is_arm():
         is_supported = getattr(torch.ops.mkldnn, "_is_mkldnn_bf16_supported", None)
         return is_supported is not None and bool(is_supported())
     return torch.cpu._is_avx512_bf16_supported()  # a CPU with AMX has these too
+
+
+def has_fast_cpu_bf16() -> bool:
+    """Return whether bf16 is usually faster than fp32. On Arm, that depends on torch's build."""
+    return has_cpu_bf16() and not _is_arm()
+
+
+def _is_arm() -> bool:
+    return platform.machine().lower() in ("aarch64", "arm64")
 
 
 @cache

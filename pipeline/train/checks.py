@@ -25,7 +25,7 @@ from vsodpipe.stream import loader
 from vsodpipe.stream.reading.readers import FileReader, Reader, Sample, find_sparse_maps
 from vsodpipe.train.distributed import check_agreement
 from vsodpipe.train.settings import Job, Position, StageData
-from vsodpipe.train.state import TrainState
+from vsodpipe.train.state import MIN_LOSS_SCALE, TrainState
 
 
 def check_inputs(stage: Stage, training: Sequence[Dataset], validation: Sequence[Dataset]) -> None:
@@ -129,7 +129,15 @@ def check_loss(job: Job, state: TrainState, batch: Sample, position: Position, l
 
 
 def check_weights(job: Job, state: TrainState) -> None:
-    """Raise VsodpipeError for NaN or infinite weights, which a finite loss can cause too."""
+    """Raise VsodpipeError if the weights are not finite, or if fp16 no longer updates them.
+
+    Both can happen with a finite loss.
+    """
+    if state.scaler.get_scale() < MIN_LOSS_SCALE:
+        raise VsodpipeError(
+            f"stage {state.stage.name}: its steps are skipped, because the gradients in fp16 are "
+            f"NaN or infinite. {_propose_remedy(job, state, has_stepped=True)}"
+        )
     finite = [value.isfinite().all() for value in state.eval_network.state_dict().values()]
     if not torch.stack(finite).all():
         raise VsodpipeError(
@@ -140,8 +148,9 @@ def check_weights(job: Job, state: TrainState) -> None:
 
 def _propose_remedy(job: Job, state: TrainState, *, has_stepped: bool) -> str:
     """Return the remedy for a NaN loss, which resuming would not fix."""
-    if not state.is_mixed_precision and not has_stepped:  # so the learning rate is not the cause
-        return "This was the first step: check these frames and the initial weights."
+    if not has_stepped:  # so the learning rate is not the cause
+        in_fp32 = ", or start again with --set precision=fp32" if state.is_mixed_precision else ""
+        return f"This was the first step: check these frames and the initial weights{in_fp32}."
     lr_option = f"--set optim.lr={state.stage.optim.lr / 3:.1g}"
     in_fp32 = ", or with --set precision=fp32" if state.is_mixed_precision else ""
     return (

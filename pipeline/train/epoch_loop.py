@@ -26,6 +26,7 @@ from vsodpipe.train.step import (
     agree_on_micro_batches,
     describe_checkpointing,
     describe_fallback,
+    describe_fp16_failure,
     detect_probabilities,
     train_step,
 )
@@ -46,6 +47,7 @@ def start_stage(
     # Leaks are evaluation frames in the training data. A slow search waits for the first epoch.
     are_leaks_deferred = leaks.report_leaks(run, may_defer=True)
     previews = validate.choose_previews(run) if loggers else []
+    devices.reset_peak_memory(state.device)  # that of an earlier stage
     title = f"train {job.model}" if stage.name == "train" else f"train {job.model} {stage.name}"
     with (
         run.reporter.task(title, total, "step", finished_steps) as counter,
@@ -115,8 +117,9 @@ class StageTrainer:
             stage.optim, stage_step, steps_per_epoch * stage.epochs, position.epoch
         )
         optimisers.set_learning_rate(state.optimiser, lr, position.epoch)
-        # After running out of memory, the step changes these two settings, which is reported below.
+        # A step that fails changes these settings, which is reported below.
         accumulate_before = state.accumulate
+        was_mixed_precision = state.is_mixed_precision
         was_checkpointing = state.is_checkpointing
         if stage_step == self.start.epoch * steps_per_epoch + self.start.step:
             detect_probabilities(job.model, state, batch, self.run.reporter.say)
@@ -127,6 +130,8 @@ class StageTrainer:
         ):
             self.run.reporter.warn(f"stage {stage.name}: {warning}")
         self.log.log_pending()  # the previous step, while the GPU computes this one
+        if was_mixed_precision and not state.is_mixed_precision:
+            self.run.reporter.warn(f"{describe_fp16_failure(state)}; continuing in fp32.")
         if state.is_checkpointing and not was_checkpointing:
             self.run.reporter.say(describe_checkpointing(state))
         if state.accumulate != accumulate_before:

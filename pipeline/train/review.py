@@ -127,7 +127,7 @@ def _review_cpu_bf16(job: Job, reporter: Reporter) -> None:
     # The small variants gain almost nothing, and the gain of other networks is unknown.
     full_stages = models.load(job.model).CHAIN if choose.name_cpu_stages(job.model) else ()
     is_full = any(stage.name in full_stages for stage in job.stages)
-    if is_full and job.device == "cpu" and devices.has_cpu_bf16():
+    if is_full and job.device == "cpu" and devices.has_fast_cpu_bf16():
         reporter.say(
             f"note: this CPU has bf16 instructions, with which the full {job.model} usually trains "
             "faster: --set precision=bf16"

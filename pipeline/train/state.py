@@ -24,6 +24,10 @@ from vsodpipe.runtime.devices import has_tf32
 from vsodpipe.train.a2s.relabel import RefinedLabels
 from vsodpipe.train.distributed import Distributed
 
+MIN_LOSS_SCALE = 2.0**-10
+"""The scale of the loss below which fp16 has failed. It starts at 2 ** 16, and halves at each step
+that is skipped because its gradients are not finite."""
+
 
 @dataclass
 class TrainState:
@@ -56,6 +60,8 @@ class TrainState:
     """Whether gradient checkpointing is on: by the recipe, or after running out of memory."""
     steps_since_start: int = 0
     """Steps of this stage since this process started or resumed it."""
+    is_fp16_usable: bool | None = None
+    """Whether fp16 has given finite gradients in its first step; None until it is tried."""
 
     @property
     def eval_network(self) -> nn.Module:
@@ -77,6 +83,12 @@ class TrainState:
         """Whether gradient checkpointing is off, and network and recipe allow it."""
         is_automatic = self.stage.gradient_checkpointing is None
         return is_automatic and bool(self.blocks) and not self.is_checkpointing
+
+    def abandon_fp16(self) -> None:
+        """Train in fp32 from now on, also after resuming."""
+        self.is_fp16_usable = False
+        self.autocast = nullcontext()
+        self.scaler = torch.amp.GradScaler(self.device.type, enabled=False)
 
     def optimizer_step(self) -> None:
         """Clip the gradients, update the weights and their EMA."""
@@ -116,6 +128,7 @@ class TrainState:
             "moves": self.ema_updates,
             "accumulate": self.accumulate,
             "gradient_checkpointing": self.is_checkpointing,
+            "fp16_usable": self.is_fp16_usable,
         }
 
     def load_state_dict(self, state: dict[str, Any]) -> None:
@@ -128,6 +141,9 @@ class TrainState:
         self.optimiser.load_state_dict({**state["optimiser"], "param_groups": groups})
         if state["scaler"]:  # empty unless the run used fp16 so far
             self.scaler.load_state_dict(state["scaler"])
+        self.is_fp16_usable = state.get("fp16_usable")
+        if self.is_fp16_usable is False and self.scaler.is_enabled():
+            self.abandon_fp16()
         self.best_metric = state["best"]
         self.ema_updates = state["moves"]
         self.accumulate = state.get("accumulate", self.accumulate)

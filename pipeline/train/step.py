@@ -6,6 +6,7 @@
 
 A step that runs out of memory is retried: first with gradient checkpointing, then with smaller
 micro-batches. Their gradients are accumulated, so the batch size and the loss stay the same.
+The first step in fp16 is retried until its gradients are finite, if need be in fp32.
 Before its first step in a stage, the loop calls `detect_probabilities` and
 `agree_on_micro_batches`.
 """
@@ -33,7 +34,7 @@ from vsodpipe.stream import loader, transforms
 from vsodpipe.stream.reading.readers import Sample
 from vsodpipe.stream.transforms.clip_tensors import has_exact_values, resize_exactly
 from vsodpipe.train.settings import Job, Position
-from vsodpipe.train.state import TrainState
+from vsodpipe.train.state import MIN_LOSS_SCALE, TrainState
 
 T = TypeVar("T")
 _BATCH_NORMS = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d, nn.SyncBatchNorm)
@@ -58,10 +59,12 @@ def train_step(job: Job, state: TrainState, batch: Sample, position: Position) -
     losses = []
     for size in sizes:
         attempt = partial(_compute_gradients, job, state, batch, size, position.epoch, term_count)
-        if job.ranks.world == 1:
-            undo = _prepare_undo(job, state, position)
-            losses += retry_until_it_fits(state, len(batch["key"]), attempt, undo)
-        else:  # the other ranks wait for these gradients, so the step cannot be retried
+        undo = _prepare_undo(job, state, position)
+        if job.ranks.world == 1:  # other ranks would wait for the gradients of a failed attempt
+            attempt = partial(retry_until_it_fits, state, len(batch["key"]), attempt, undo)
+        if state.scaler.is_enabled() and state.is_fp16_usable is None:
+            losses += _retry_until_finite(job, state, attempt, undo)
+        else:
             losses += attempt()
         state.optimizer_step()
     state.steps_since_start += 1
@@ -259,10 +262,54 @@ def retry_until_it_fits(
         # Outside of `except`, because the error's traceback keeps the activations alive.
         undo()
         devices.free_cache(str(state.device))
+        devices.reset_peak_memory(state.device)
         if state.can_start_checkpointing:
             state.is_checkpointing = True
         else:
             state.accumulate = min(2 * state.accumulate, batch_size)
+
+
+def _retry_until_finite(
+    job: Job, state: TrainState, attempt: Callable[[], list[Tensor]], undo: Callable[[], None]
+) -> list[Tensor]:
+    """Return the losses of `attempt()` at a loss scale at which fp16 gives finite gradients.
+
+    The scaler would skip the step instead, and on some GPUs every step. If no scale helps, the
+    precision `auto` changes to fp32, and `fp16` raises VsodpipeError.
+    """
+    while True:
+        losses = attempt()
+        if not _are_finite(job, losses):
+            break
+        gradients = (weight.grad for weight in state.network.parameters())
+        if _are_finite(job, [gradient for gradient in gradients if gradient is not None]):
+            state.is_fp16_usable = True
+            return losses
+        scale = state.scaler.get_scale() / 2
+        if scale < MIN_LOSS_SCALE:
+            break
+        undo()
+        state.scaler.update(scale)
+    if state.stage.precision != "auto":
+        raise VsodpipeError(
+            f"{describe_fp16_failure(state)}. Start a new run with --set precision=fp32."
+        )
+    undo()
+    state.abandon_fp16()
+    return attempt()
+
+
+def _are_finite(job: Job, tensors: list[Tensor]) -> bool:
+    """Return whether `tensors` are finite on all ranks; this waits for the GPU."""
+    total = sum(tensor.sum() for tensor in tensors)
+    return all(job.ranks.gather(math.isfinite(total)))
+
+
+def describe_fp16_failure(state: TrainState) -> str:
+    """Return why a stage cannot train in fp16."""
+    return (
+        f"stage {state.stage.name}: the first step in fp16 gives NaN or infinity on {state.device}"
+    )
 
 
 def _explain_single_sample(stage: Stage) -> UsageError:
@@ -356,6 +403,7 @@ def agree_on_micro_batches(job: Job, state: TrainState, batch: Sample, position:
         state.is_checkpointing = local_state.is_checkpointing
     state.is_checkpointing = any(job.ranks.gather(state.is_checkpointing))
     state.accumulate = max(job.ranks.gather(state.accumulate))
+    devices.reset_peak_memory(state.device)  # the trial may have had larger micro-batches
 
 
 def detect_probabilities(

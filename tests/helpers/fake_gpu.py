@@ -139,6 +139,7 @@ def computing():
         "device_count": 1,
         "current_device": 0,
         "init": None,
+        "synchronize": None,
         "get_device_capability": (8, 6),
         "get_arch_list": ["sm_80"],
         "get_device_name": "a simulated GPU",

@@ -18,6 +18,7 @@ def capabilities(monkeypatch):
     found = {"avx512_f": True, "avx512_bf16": False}
     monkeypatch.setattr(torch.cpu, "get_capabilities", lambda: found, raising=False)
     monkeypatch.setattr(devices, "log", Mock())
+    monkeypatch.setattr(devices.platform, "machine", lambda: "x86_64")
     devices.warn_of_emulated_bf16.cache_clear()
     yield found
     devices.warn_of_emulated_bf16.cache_clear()
@@ -74,3 +75,14 @@ def test_advice_of_a_training(capabilities, names, precision, device, has_bf16, 
     review._review_cpu_bf16(job, reporter)
     assert str(reporter.say.mock_calls).count("--set precision=bf16") == notes
     assert devices.log.warning.call_count == warnings
+
+
+def test_no_gain_is_promised_on_arm(capabilities, monkeypatch):
+    capabilities["bf16"] = True
+    monkeypatch.setattr(devices.platform, "machine", lambda: "arm64")
+    assert "may be slower" in doctor._check_bf16().found
+    stages = [models.stages("dpa")["finetune"]]
+    job = SimpleNamespace(model="dpa", stages=stages, device="cpu", ranks=distributed.Distributed())
+    reporter = Mock()
+    review._review_cpu_bf16(job, reporter)
+    assert not reporter.say.called

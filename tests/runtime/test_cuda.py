@@ -8,8 +8,8 @@ import pytest
 import torch
 
 from helpers import fake_gpu
-from vsodpipe import doctor
-from vsodpipe.errors import UsageError
+from vsodpipe import commands, doctor, flows
+from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.runtime import cuda, devices, hints
 from vsodpipe.stream.transforms.augmentation import rotate_colours
 
@@ -30,6 +30,7 @@ def find(name):
         ("torch.cuda.init", OLD_DRIVER.format(11080), (8, 6), "whl/cu118"),
         ("torch.ones", NO_KERNEL, (7, 0), "whl/cu126"),
         ("torch.ones", NO_KERNEL, (12, 0), "pytorch.org/get-started"),
+        ("torch.ones", "CUDA error: out of memory", (7, 0), "other programs occupy"),
     ],
 )
 def test_an_unusable_gpu(vsodpipe, data_root, monkeypatch, function, message, capability, remedy):
@@ -44,6 +45,30 @@ def test_an_unusable_gpu(vsodpipe, data_root, monkeypatch, function, message, ca
             assert code == 2 and message[:40] in err and remedy in err and "--device cpu" in err
         assert not find("CUDA").fine and find("CUDA").remedy in err
         assert devices.resolve_device("cpu") == "cpu"
+
+
+@pytest.mark.parametrize(
+    ("error", "problem"),
+    [
+        (torch.OutOfMemoryError("Tried to allocate 2.00 MiB."), "too little free memory"),
+        (RuntimeError("CUDA error: CUBLAS_STATUS_ALLOC_FAILED"), "too little free memory"),
+        (RuntimeError("CUDA-capable device(s) is/are busy or unavailable"), "is busy"),
+    ],
+)
+def test_an_occupied_gpu_is_no_bug(vsodpipe, data_root, monkeypatch, error, problem):
+    def fail(*_, **__):
+        raise error
+
+    monkeypatch.setattr(flows, "create", fail)
+    code, _, err = vsodpipe("flow", "TINY_train", "--engine", "dis")
+    assert code == 1 and problem in err and "nvidia-smi" in err and "report" not in err
+    with pytest.raises(VsodpipeError, match=problem):
+        commands.flow("TINY_train", engine="dis")
+
+
+@pytest.mark.parametrize("message", ["a mistake", "DefaultCPUAllocator: can't allocate memory"])
+def test_other_errors_are_not_blamed_on_the_gpu(message):
+    assert not devices.explain_occupied_gpu(RuntimeError(message))
 
 
 def test_a_build_without_cuda_beside_a_gpu(monkeypatch):

@@ -350,7 +350,8 @@ def test_the_batch_of_a_nan_loss_is_saved(
             2,
             r"such as --set optim.lr=\S+; to keep its weights, add --stage debug --init \S+/r",
         ),
-        ("bf16", 0, r"optim.lr=\S+, or with --set precision=fp32; to keep its weights"),
+        ("bf16", 0, "first step: check these frames.*or start again with --set precision=fp32"),
+        ("bf16", 2, r"optim.lr=\S+, or with --set precision=fp32; to keep its weights"),
     ],
 )
 def test_the_remedy_for_a_nan_loss(

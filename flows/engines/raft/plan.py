@@ -71,8 +71,7 @@ class MemoryPlanner:
                 return MemoryPlan(batch, volume, peak_bytes)
         raise VsodpipeError(
             f"optical flow of {size[1]}x{size[0]} frames: needs at least "
-            f"{peak_bytes / GIB:.2g} GiB of memory, got {limit / GIB:.2g}. Use smaller frames "
-            "(--max-side N), free some memory, or use --engine dis."
+            f"{peak_bytes / GIB:.2g} GiB of memory, got {limit / GIB:.2g}. {self._propose_remedy()}"
         )
 
     def count_threads(self, batch: int) -> int:
@@ -110,7 +109,7 @@ class MemoryPlanner:
             raise VsodpipeError(
                 f"optical flow of {size[1]}x{size[0]} frames: out of memory even with the "
                 f"smallest settings (1 pair, correlation on demand){quote_ambiguous_error(error)}. "
-                "Use smaller frames (--max-side N), free some memory, or use --engine dis."
+                f"{self._propose_remedy()}"
             ) from error
         self._remaining[size] = smaller_plans
         new_plan = self.choose_plan(size, gap)
@@ -146,6 +145,14 @@ class MemoryPlanner:
             device=self._device,
             item_bytes=self._item_bytes,
             threads=threads,
+        )
+
+    def _propose_remedy(self) -> str:
+        occupants = (
+            " (nvidia-smi shows what occupies the GPU)" if "cuda" in str(self._device) else ""
+        )
+        return (
+            f"Use smaller frames (--max-side N), free some memory{occupants}, or use --engine dis."
         )
 
     def _say_once(self, size: Size, message: str) -> None:

@@ -42,6 +42,7 @@ from vsodpipe.predict.inference.groups import (
 from vsodpipe.predict.inference.tracking_state import StateRelay, track_clip
 from vsodpipe.runtime.background import map_ahead, read_ahead
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
+from vsodpipe.runtime.cuda import OCCUPIED_REMEDY
 from vsodpipe.runtime.devices import (
     Stopwatch,
     convolution_precision,
@@ -392,7 +393,7 @@ class FramePredictor:
 
     def _make_memory_error(self, cause: RuntimeError) -> VsodpipeError:
         height, width = self.stage.data.size
-        remedy = "Use a device with more VRAM, or --device cpu."
+        remedy = f"{OCCUPIED_REMEDY}, or use --device cpu."
         if self.device == "cpu":
             remedy = "Free some memory."
         problem = f"not enough memory for one group of frames at {width}x{height}"

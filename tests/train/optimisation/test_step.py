@@ -1,6 +1,8 @@
 """One training step, and the state that it changes."""
 
+from contextlib import ExitStack
 from copy import deepcopy
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -11,8 +13,8 @@ from torch import nn
 from vsodpipe import models
 from vsodpipe.errors import UsageError, VsodpipeError
 from vsodpipe.models import contract, recipe
+from vsodpipe.train import checks, step
 from vsodpipe.train import state as train_state
-from vsodpipe.train import step
 from vsodpipe.train.distributed import Distributed
 from vsodpipe.train.settings import Position
 from vsodpipe.train.state import CheckpointedBlocks
@@ -224,3 +226,64 @@ def test_the_state_of_ranks_on_gpus_has_ddp_and_synchronised_batch_norm(monkeypa
     state = train_state.create_state(Noisy().eval(), stage, "cuda:1", Distributed(1, 2))
     assert isinstance(state.network.body[0], nn.SyncBatchNorm) and state.network.training
     assert state.forward == {"device_ids": [torch.device("cuda:1")], "find_unused_parameters": True}
+
+
+def make_fp16_state(loss_factor=1.0, max_scale=torch.inf):
+    """Return a state with a scaler, whose gradients overflow above `max_scale` while that is on."""
+    state = make_state()
+    state.scaler = torch.amp.GradScaler("cpu")
+    state.autocast = ExitStack()  # counts as mixed precision
+
+    def corrupt(module, inputs, logits):
+        if not state.is_mixed_precision:
+            return logits
+        if state.scaler.get_scale() > max_scale:
+            logits.register_hook(lambda gradient: gradient * torch.inf)
+        return logits * loss_factor
+
+    state.network.register_forward_hook(corrupt)
+    return state
+
+
+@pytest.mark.parametrize(
+    ("fault", "scale"),
+    [({"max_scale": 600}, 512), ({"max_scale": 0}, 1), ({"loss_factor": torch.nan}, 1)],
+)
+def test_the_first_step_in_fp16_is_never_skipped(batch, fault, scale):
+    state = make_fp16_state(**fault)
+    reference = make_state()
+    losses = [step.train_step(JOB, each, batch, Position()) for each in (state, reference)]
+    assert losses[0] == losses[1]
+    assert_same_weights(state.network, reference.network)
+    resumed = make_fp16_state()
+    resumed.load_state_dict(state.state_dict())
+    for each in (state, resumed):
+        assert each.scaler.get_scale() == scale
+        assert each.is_mixed_precision == each.is_fp16_usable == (scale > 1)
+
+
+def test_fp16_that_the_user_chose_is_not_replaced(batch):
+    state = make_fp16_state(max_scale=0)
+    state.stage = replace(state.stage, precision="fp16")
+    with pytest.raises(VsodpipeError, match="first step in fp16.*precision=fp32"):
+        step.train_step(JOB, state, batch, Position())
+
+
+def test_steps_that_are_skipped_later_stop_the_run(batch):
+    state = make_fp16_state(max_scale=0)
+    state.is_fp16_usable = True
+    state.scaler = torch.amp.GradScaler("cpu", train_state.MIN_LOSS_SCALE)
+    job = SimpleNamespace(run="run")
+    checks.check_weights(job, state)
+    step.train_step(JOB, state, batch, Position())
+    with pytest.raises(VsodpipeError, match="steps are skipped.*precision=fp32"):
+        checks.check_weights(job, state)
+
+
+def test_the_peak_memory_forgets_failed_attempts(batch, monkeypatch):
+    state = make_state(fits=1)
+    sizes = []
+    state.network.register_forward_pre_hook(lambda _, inputs: sizes.append(len(inputs[0])))
+    monkeypatch.setattr(step.devices, "reset_peak_memory", lambda _: sizes.clear())
+    step.train_step(JOB, state, batch, Position())
+    assert sizes == [1] * 4
