@@ -133,7 +133,7 @@ def check_weights(job: Job, state: TrainState) -> None:
 
     Both can happen with a finite loss.
     """
-    if state.scaler.get_scale() < MIN_LOSS_SCALE:
+    if state.scaler.get_scale() < MIN_LOSS_SCALE and not state.has_finite_gradients():
         raise VsodpipeError(
             f"stage {state.stage.name}: its steps are skipped, because the gradients in fp16 are "
             f"NaN or infinite. {_propose_remedy(job, state, has_stepped=True)}"

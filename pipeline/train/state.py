@@ -4,6 +4,7 @@ That is the optimiser, mixed precision, the exponential moving average (EMA) of 
 batch norm, and gradient checkpointing.
 """
 
+import math
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from copy import deepcopy
@@ -83,6 +84,11 @@ class TrainState:
         """Whether gradient checkpointing is off, and network and recipe allow it."""
         is_automatic = self.stage.gradient_checkpointing is None
         return is_automatic and bool(self.blocks) and not self.is_checkpointing
+
+    def has_finite_gradients(self) -> bool:
+        """Return whether the last gradients are finite; this waits for the GPU."""
+        gradients = (weight.grad for weight in self.network.parameters())
+        return math.isfinite(sum(gradient.sum() for gradient in gradients if gradient is not None))
 
     def abandon_fp16(self) -> None:
         """Train in fp32 from now on, also after resuming."""

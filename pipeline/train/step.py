@@ -279,10 +279,9 @@ def _retry_until_finite(
     """
     while True:
         losses = attempt()
-        if not _are_finite(job, losses):
+        if not all(job.ranks.gather(math.isfinite(sum(losses)))):
             break
-        gradients = (weight.grad for weight in state.network.parameters())
-        if _are_finite(job, [gradient for gradient in gradients if gradient is not None]):
+        if state.has_finite_gradients():  # the same on all ranks, as DDP has averaged them
             state.is_fp16_usable = True
             return losses
         scale = state.scaler.get_scale() / 2
@@ -297,12 +296,6 @@ def _retry_until_finite(
     undo()
     state.abandon_fp16()
     return attempt()
-
-
-def _are_finite(job: Job, tensors: list[Tensor]) -> bool:
-    """Return whether `tensors` are finite on all ranks; this waits for the GPU."""
-    total = sum(tensor.sum() for tensor in tensors)
-    return all(job.ranks.gather(math.isfinite(total)))
 
 
 def describe_fp16_failure(state: TrainState) -> str:

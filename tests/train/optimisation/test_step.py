@@ -278,6 +278,10 @@ def test_steps_that_are_skipped_later_stop_the_run(batch):
     step.train_step(JOB, state, batch, Position())
     with pytest.raises(VsodpipeError, match="steps are skipped.*precision=fp32"):
         checks.check_weights(job, state)
+    healthy = make_fp16_state()
+    healthy.scaler = state.scaler
+    step.train_step(JOB, healthy, batch, Position())
+    checks.check_weights(job, healthy)  # a small scale alone skips nothing
 
 
 def test_the_peak_memory_forgets_failed_attempts(batch, monkeypatch):
