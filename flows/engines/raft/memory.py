@@ -92,11 +92,9 @@ def estimate_peak_bytes(
     # On demand, the features of the last source stay while the next frame is encoded.
     values_per_pixel = feature_pixels * 4 // 3 if volume == "full" else sizes.features
     correlation = batch * feature_pixels * values_per_pixel * 4
-    activations = (
-        max(threads * pixels * sizes.encoder, batch * feature_pixels * sizes.update)
-        * item_bytes
-        // 4
-    )
+    # A frame has no context while an encoder works on it.
+    encoding = threads * pixels * sizes.encoder - feature_pixels * sizes.context * 4
+    activations = max(encoding, batch * feature_pixels * sizes.update) * item_bytes // 4
     if torch.device(device).type == "cpu":
         correlation += batch * feature_pixels * sizes.windows
     elif volume == "on demand":

@@ -36,7 +36,9 @@ SCALE = 8
 """Image pixels per feature pixel."""
 
 _MIN_PIXELS_TO_RELEASE = 2**20
-"""Frames with more pixels return freed memory to the system, which takes 0.04 s per pair."""
+"""Frames with more pixels return freed memory to the system between the steps of a pair."""
+_MIN_VALUES_TO_RELEASE = 2**24
+"""So does each layer of an encoder with more inputs. Unused holes would take 0.5 GB at 1080p."""
 
 
 @dataclass
@@ -136,6 +138,7 @@ class StreamingRaft:
                 for unit in zip(*(context.context_terms for context in contexts), strict=True)
             ],
         )
+        _release_memory_if_large(grid[0, 0].numel() * SCALE**2, grid.device)
         refinement = Refinement(self._run_iteration, volume, grid)
         if tolerance is None:
             flow, hidden, counts = refinement.run_fixed(batch, iterations)
@@ -260,6 +263,8 @@ def _run_encoder(encoder: FeatureEncoder, x: Tensor) -> Tensor:
         for name, layers in block.named_children():
             if name.startswith("convnormrelu"):
                 for layer in layers:
+                    if y.numel() >= _MIN_VALUES_TO_RELEASE and y.device.type == "cpu":
+                        release_freed_memory()
                     y = layer(y)
         x = block.relu(y.add_(block.downsample(x)))
     return encoder.conv(x)

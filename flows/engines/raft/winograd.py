@@ -18,6 +18,9 @@ _WINDOW = len(_POINTS) + 1
 _BLOCK_VALUES = 2**21
 """Input values per block, so that a block stays in the cache."""
 
+_BAND_VALUES = 2**22
+"""Input values that are padded at once. A padded copy of a whole 4K frame would take 0.5 GB."""
+
 _MIN_CHANNELS = 64
 """Convolutions with fewer output channels gain nothing."""
 
@@ -37,7 +40,8 @@ class Convolution(nn.Module):
 
     def __init__(self, weight: Tensor, bias: Tensor | None) -> None:
         super().__init__()
-        self._bias = bias
+        self._bias = weight.new_zeros(()) if bias is None else bias
+        self._out_channels = len(weight)
         self._is_square = weight.shape[2] == weight.shape[3]
         self._is_horizontal = weight.shape[2] == 1
         self._border = max(weight.shape[2:]) // 2
@@ -45,35 +49,43 @@ class Convolution(nn.Module):
 
     def forward(self, *parts: Tensor) -> Tensor:
         """Return the convolution of `parts`, concatenated along their channels."""
-        results = [self._convolve_sample(sample) for sample in zip(*parts, strict=True)]
-        out = results[0][None] if len(results) == 1 else torch.stack(results)
-        return out.permute(0, 3, 1, 2)
-
-    def _convolve_sample(self, parts: tuple[Tensor, ...]) -> Tensor:
-        """Return the convolution of an image, (H, W, O), from its `parts`, (C, H, W)."""
+        batch, _, height, width = parts[0].shape
+        out = parts[0].new_empty(batch, height, width, self._out_channels).permute(0, 3, 1, 2)
         # rows first, unless the kernel is horizontal
-        order, back = ((2, 1, 0), (1, 0, 2)) if self._is_horizontal else ((1, 2, 0), (0, 1, 2))
-        parts = tuple(part.permute(order) for part in parts)
-        height, width, _ = parts[0].shape
-        out = self._columns(self._pad_image(parts))[:height, :width]
-        return (out if self._bias is None else out + self._bias).permute(back)
+        order = (2, 1, 0) if self._is_horizontal else (1, 2, 0)
+        for result, *sample in zip(out, *parts, strict=True):
+            self._convolve_image([part.permute(order) for part in sample], result.permute(order))
+        return out
 
-    def _pad_image(self, parts: tuple[Tensor, ...]) -> Tensor:
-        """Return the concatenated `parts`, (H, W, C), padded with zeros to whole windows."""
-        height, width, _ = parts[0].shape
-        top = self._border
+    def _convolve_image(self, parts: list[Tensor], out: Tensor) -> None:
+        """Write the convolution of `parts`, (H, W, C), into `out`, one band of rows at a time."""
+        height, width, _ = out.shape
         step = self._columns.outputs
+        row_values = sum(part[0].numel() for part in parts)
+        band_height = step * max(1, _BAND_VALUES // (step * row_values))
+        for start in range(0, height, band_height):
+            band = out[start : start + band_height]
+            values = self._columns(self._pad_band(parts, start, len(band)))
+            torch.add(values[: len(band), :width], self._bias, out=band)
+
+    def _pad_band(self, parts: list[Tensor], start: int, height: int) -> Tensor:
+        """Return some rows of the concatenated `parts` and their neighbours, as whole windows."""
+        border = self._border
+        step = self._columns.outputs
+        width = parts[0].shape[1]
         # the left border of a row is also the right border of the row above
-        left, right = (top, -(top + width) % step) if self._is_square else (0, 0)
+        left, right = (border, -(border + width) % step) if self._is_square else (0, 0)
         padded = parts[0].new_empty(
-            height + -height % step + 2 * top,
+            height + -height % step + 2 * border,
             left + width + right,
             sum(part.shape[2] for part in parts),
         )
-        above, rows, below = padded.tensor_split((top, top + height))
+        parts = [part[max(0, start - border) : start + height + border] for part in parts]
+        top = max(0, border - start)
+        above, rows, below = padded.tensor_split((top, top + len(parts[0])))
         before, image, after = rows.tensor_split((left, left + width), 1)
-        for border in (above, below, before, after):
-            border.zero_()
+        for outside in (above, below, before, after):
+            outside.zero_()
         torch.cat(parts, 2, out=image)
         return padded
 

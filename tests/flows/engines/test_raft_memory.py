@@ -66,14 +66,16 @@ def test_kinds_of_correlation_agree(name, options, atol, monkeypatch, device) ->
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("least", "times"), [(2**30, 0), (1, 7)])
+@pytest.mark.parametrize(
+    ("unit", "least", "times"), [("PIXELS", 2**30, 0), ("PIXELS", 1, 9), ("VALUES", 64**3, 65)]
+)
 def test_large_frames_return_free_memory(
-    least: int, times: int, monkeypatch: pytest.MonkeyPatch
+    unit: str, least: int, times: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It does so before 3 encoders, 2 contexts and 2 upsamplings."""
+    """Before 3 encoders, 2 contexts, 2 refinements and 2 upsamplings, and large layers."""
     engine = flows.create("raft_large", weights=network("raft_large").state_dict(), updates=1)
     calls: list[None] = []
-    monkeypatch.setattr(stream, "_MIN_PIXELS_TO_RELEASE", least)
+    monkeypatch.setattr(stream, f"_MIN_{unit}_TO_RELEASE", least)
     monkeypatch.setattr(stream, "release_freed_memory", lambda: calls.append(None))
     list(engine.clip(made_clip(1, 3, 16, 16)))
     assert len(calls) == times
@@ -93,7 +95,7 @@ def test_large_frames_return_free_memory(
         ("cpu", (1080, 1920), 90, (2, "on demand"), ""),
         ("cpu", (1080, 1920), 4, (2, "on demand"), ""),
         ("cpu", (1080, 1920), 1.1, (1, "on demand"), ""),
-        ("cpu", (2160, 3840), 3.5, (1, "on demand"), ""),
+        ("cpu", (2160, 3840), 3, (1, "on demand"), ""),
     ],
 )
 def test_plan_follows_device_size_and_memory(device, size, gib, expected, note, monkeypatch):
