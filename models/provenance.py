@@ -110,6 +110,8 @@ class RunRecord(TrainingProvenance, total=False):
     device: str
     processes: int
     """The number of DDP ranks."""
+    listed: dict[str, Any]
+    """The manifest's name and its datasets in stores, from `train.own_videos`."""
     accumulate_after_out_of_memory: dict[str, int]
     """Stage -> the number of micro-batches with which it continued after running out of memory."""
 

@@ -226,8 +226,9 @@ def train(
         log: Additional logger; or a list.
         compile: Use torch.compile.
         workers: Data loading threads (default: on a GPU, one per core up to 8; else 0).
-        cache_dir: Local cache for a remote store (default: none).
-        cache_size: Maximum size of the cache.
+        cache_dir: Local cache for the shards of a remote store (default: none), and for the
+            features of a read-only store (default: ~/.cache/vsodpipe).
+        cache_size: Maximum size of the cached shards.
         device: auto, cpu, cuda, cuda:1, xpu or mps.
         cluster: Dask cluster for packing stores and features: local:N or tcp://SCHEDULER:PORT.
         quiet: Print warnings and errors only.

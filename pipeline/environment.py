@@ -31,8 +31,8 @@ PROGRESS = Variable(
 DEBUG = Variable("VSODPIPE_DEBUG", "With any value, unexpected errors print their traceback.")
 CACHE_HOME = Variable(
     "XDG_CACHE_HOME",
-    "Its folder `vsodpipe` keeps the checksums of files and the results of `stats` (default: "
-    "~/.cache). You may delete that folder.",
+    "Its folder `vsodpipe` keeps the checksums of files, the results of `stats`, and what `train` "
+    "derives from read-only stores (default: ~/.cache). You may delete that folder.",
 )
 IO_ENCODING = Variable(
     "PYTHONIOENCODING", "The encoding of output to a file or a pipe (default on Windows: UTF-8)."

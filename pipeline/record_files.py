@@ -368,3 +368,11 @@ Writer: `stats.results`.
 Reader: the same module.
 If deleted: the statistics are computed again.
 """
+
+DERIVED_CACHE = "derived"
+"""The features and resized stores of data that cannot be written to; also in `--cache-dir`.
+
+Writer: `train.packing`.
+Reader: the same module.
+If deleted: the next training computes them again.
+"""

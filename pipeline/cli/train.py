@@ -111,10 +111,14 @@ def train(
         ),
     ] = None,
     cache_dir: Annotated[
-        Path | None, Option(help="Local cache for a remote store (default: none).")
+        Path | None,
+        Option(
+            help="Local cache for the shards of a remote store (default: none), and for the "
+            "features of a read-only store (default: ~/.cache/vsodpipe)."
+        ),
     ] = None,
     cache_size: Annotated[
-        float, Option(min=0.1, metavar="GIB", help="Maximum size of the cache.")
+        float, Option(min=0.1, metavar="GIB", help="Maximum size of the cached shards.")
     ] = 16.0,
     device: app.DeviceOption = "auto",
     cluster: Annotated[

@@ -1,6 +1,7 @@
 """Output folders, local or at any URL that fsspec can write to."""
 
 import os
+import secrets
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -8,7 +9,7 @@ from itertools import islice
 from pathlib import Path
 from typing import TypeVar
 
-from vsodpipe.errors import MissingFileError
+from vsodpipe.errors import MissingFileError, RefusedError
 from vsodpipe.io import files, remote, sync
 from vsodpipe.io.remote import url_listing
 
@@ -32,6 +33,20 @@ class OutputFolder:
     def is_local(self) -> bool:
         """Whether the folder is on this machine."""
         return self._local_folder is not None
+
+    def is_writable(self) -> bool:
+        """Return whether files can be added. Only an attempt tells that of a bucket."""
+        if folder := self._local_folder:
+            return os.access(folder, os.W_OK)
+        if remote.is_web_url(self.url):
+            return False
+        name = f".{secrets.token_hex(8)}.partial"
+        try:
+            self.write(name, b"")
+            self.remove([name])
+        except RefusedError:
+            return False
+        return True
 
     def write(self, name: str, *parts: bytes | memoryview) -> None:
         """Write the file `name`, which consists of `parts`, atomically."""

@@ -80,6 +80,7 @@ Name = Annotated[Text, AfterValidator(check_single_name), AfterValidator(make_na
 MapKind = Annotated[str, AfterValidator(_check_map_kind)]
 Pixels = Annotated[int, Field(gt=0, le=images.MAX_PIXELS)]
 Fingerprint = Annotated[str, Field(pattern=r"^[0-9a-f]{16}$")]
+Row = Annotated[int, Field(ge=0, lt=2**31)]
 Positions = Annotated[str, Field(pattern=ranges.PATTERN)]
 FlowRecord = Annotated[
     dict[str, Any],
@@ -179,6 +180,10 @@ class Video(_StrictModel):
     """Positions of the frames that begin a new shot; absent if they were not searched for."""
     ends: tuple[Name, ...] | None = None
     """In a selection: names of the original video's first and last annotated frame, if kept."""
+    fingerprint: Fingerprint | None = None
+    """In a store: a hash of the whole video, which tells whether an update has changed it."""
+    row: Row | None = None
+    """In a store: where the video began when the manifest was written, which fixes the shuffle."""
     frames: Frames
 
     def list_names(self) -> list[str]:
@@ -237,6 +242,8 @@ class VideoReference:
     cuts: Positions | None = None
     """Positions of the frames that begin a new shot, counted among the referenced frames."""
     ends: tuple[Name, ...] | None = None
+    fingerprint: Fingerprint | None = None
+    row: Row | None = None
 
 
 class Selection(_StrictModel):
@@ -263,6 +270,8 @@ class _SplitHead(_StrictModel):
     """Overrides the manifest's `root` for this dataset, and has the same form."""
     store: Fingerprint | None = None
     """The fingerprint of the store, if this dataset's `root` is a store."""
+    arrays: tuple[Text, ...] | None = None
+    """In a store: the arrays that it had when the manifest was written."""
     flow: FlowRecord | None = None
     masks: MaskEncodingText | None = None
     """How masks are read, such as `grey background=0 foreground=255`; if absent, it is detected."""

@@ -20,6 +20,7 @@ from typing import Any
 import torch
 
 from vsodpipe import models, record_files
+from vsodpipe.arrays import VECTOR_ARRAYS
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, data_option, data_root
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.naming import folders
@@ -44,7 +45,6 @@ from vsodpipe.predict.inputs.scene_check import SceneLog
 from vsodpipe.predict.predictor import Predictor
 from vsodpipe.provenance import changes, remedies
 from vsodpipe.redaction import redact
-from vsodpipe.resolve import stores
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime import devices, locks
 from vsodpipe.runtime.background import check_cancelled, map_in_threads, run_behind
@@ -176,7 +176,7 @@ def _check_manifest(saved: checkpoint.Checkpoint, datasets: Sequence[Dataset]) -
     for dataset in datasets:
         source, split = dataset.source, dataset.split
         if source.store is not None and not dataset.is_remote:
-            stores.open_unchanged(*source.store, source.local_file)
+            dataset.open_store()
         if loader.needs_flow(saved.stage, split):
             if split.flow is None and not split.is_still:
                 remedy = _suggest_flow_commands(saved, source, split.original_name)
@@ -226,10 +226,17 @@ def _make_records(
     settings = predictor.settings.copy()
     inputs = {key.removeprefix("ref_") for key in saved.stage.data.inputs} - {"img"}
     flow: Mapping[str, Any] | None = split.flow if "flow" in inputs else None
-    vectors = {}
+    vectors: dict[str, str] = {}
     if isinstance(files, stored.StoredVectors):
         flow = files.record
-        vectors = {"store of flow vectors": files.store.fingerprint}
+        numbers = [files.store.video_numbers[name] for name in files.videos]
+        read_arrays = {
+            "img",
+            *VECTOR_ARRAYS,
+            *(a.name for key, a in files.store.maps.items() if key in inputs),
+        }
+        fingerprints = files.store.fingerprint_videos(numbers, read_arrays)
+        vectors = dict(zip(files.videos, fingerprints, strict=True))
     elif _computes_flow(saved, files) and predictor.flow is not None:
         flow = None
         settings["engine"] = dict(predictor.flow.engine.fingerprint)
@@ -257,6 +264,8 @@ def _make_records(
     records = {}
     for video in split.videos:
         other_inputs = {f"{key} pictures": value for key, value in contents[video.name].items()}
+        if vectors:
+            other_inputs["store of flow vectors"] = vectors[video.name]
         # relative to the maps, so that the whole project can be moved
         checkpoint_path = make_relative(saved.file, folder / video.name)
         manifest = redact(str(source.file))
@@ -275,7 +284,7 @@ def _make_records(
         if variant := choose.name_variant(saved.stage.name):
             origin["variant"] = variant
         records[video.name] = Record(
-            "vsodpipe test", settings, frames[video.name] | other_inputs | vectors, dict(origin)
+            "vsodpipe test", settings, frames[video.name] | other_inputs, dict(origin)
         )
     return records
 

@@ -33,6 +33,7 @@ from vsodpipe.resolve.differences import Difference, Kind, is_decoded
 from vsodpipe.resolve.names import open_source
 from vsodpipe.score import saved
 from vsodpipe.store.reader import Store
+from vsodpipe.store.updates import refuse_unfinished
 
 RUNS = Path("runs")
 
@@ -230,7 +231,8 @@ def _add_store(status: Status, path: Path) -> None:
 
     Stores that `train` has packed never get a fault, because `train` renews them itself.
     """
-    store = Store(str(path))
+    with refuse_unfinished():
+        store = Store(str(path))
     summary = f"{store.dataset}, {counted(len(store.videos), 'video')}"
     fault = None
     commands: list[str] = []
@@ -280,6 +282,8 @@ def _add_manifest(status: Status, file: Path) -> None:
                 flow_commands += origin_changes.propose_flow(Path(frame_list.file))
     except VsodpipeError as error:
         fault = str(error)
+    if not fault and sources and next(compact.describe_grown_stores(manifest, file), None):
+        fault = "it is still valid, but its store was updated, and has videos that it lacks"
     fault = fault or status.describe_dependence(sources)
     rewrite = _propose_rewrite(status, file, manifest, sources)
     status.add("manifest", file, summary, fault, [*flow_commands, *rewrite])

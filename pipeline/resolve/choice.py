@@ -5,6 +5,7 @@ A dataset can have several stores:
 - `NAME.zarr` or `NAME.h5` from `pack`. If both exist, they are *twins*.
 - *Sized* stores that `train` packs for a stage: `NAME.352x352.zarr`, or the *exact* store
   `NAME.exact.zarr`, which has the unchanged pixels of the files.
+  Those of read-only data are in a cache folder.
 
 `choose_store` compares each store with the caller's `StoreRequirements` (arrays, size, tolerated
 differences), and returns the first that fits. `derive_requirements` builds the `StoreRequirements`
@@ -20,7 +21,7 @@ from vsodpipe.errors import DataError
 from vsodpipe.manifest import maps
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Data
-from vsodpipe.resolve import source_files, store_names, stores
+from vsodpipe.resolve import snapshot, source_files, store_names
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import (
     INEXACT,
@@ -65,10 +66,13 @@ def choose_store(
 ) -> StoreChoice:
     """Open the best store that is up to date with a dataset and meets the caller's requirements.
 
-    Raises DataError if the manifest itself refers to a store, and that store has changed.
+    Raises DataError if the manifest itself refers to a store, and one of its videos has changed.
     """
     source, split = dataset.source, dataset.split
     is_part = dataset.is_part()
+    manifest_store = snapshot.open_listed(source, split, open_url) if source.store else None
+    # The copies of a store may have grown with it.
+    allows_more = is_part or (manifest_store is not None and manifest_store.is_newer_than_manifest)
 
     def inspect(url: str) -> Candidate:
         try:
@@ -76,15 +80,20 @@ def choose_store(
             inputs = source_files.read_inputs(store, dataset)
         except DataError as error:
             return Candidate(url, None, [Difference(Kind.UNREADABLE, (str(error),))])
-        return Candidate(url, store, find_store_differences(store, split, is_part, inputs, need))
+        return Candidate(
+            url, store, find_store_differences(store, split, allows_more, inputs, need)
+        )
 
     def list_candidates() -> Iterator[Candidate]:
-        if source.store is not None:
+        if manifest_store is not None:
             # The manifest describes this very store, so only the arrays need a check.
-            manifest_store = stores.open_unchanged(*source.store, source.local_file, open_url)
             yield Candidate(
                 manifest_store.url, manifest_store, list(compare_arrays(manifest_store, need))
             )
+        if need.features or (need.size and "flow" in need.arrays):  # files cannot serve these
+            derived = store_names.locate_derived(dataset.location, need.cache)
+            stem = f"{derived}/{dataset.name_store()}"
+            yield from map(inspect, store_names.list_sized_stores(stem, need.size))
         yield from map(inspect, _list_store_urls(dataset, is_part, need))
 
     # Acceptable stores that must wait: a later store may have the right size, or be their twin.

@@ -5,12 +5,13 @@ refers to ranges of the frames in a store. An *outline* is a parsed file of eith
 expands its references, so callers always get a full manifest.
 """
 
+from collections.abc import Callable, Iterator
 from functools import cache
 from pathlib import Path
 
 import numpy as np
 
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, RemoteError
 from vsodpipe.manifest import ranges, schema
 from vsodpipe.manifest.schema import (
     CompactManifest,
@@ -21,7 +22,8 @@ from vsodpipe.manifest.schema import (
     Video,
     VideoReference,
 )
-from vsodpipe.resolve import stores
+from vsodpipe.resolve import snapshot, stores
+from vsodpipe.store.reader import Store
 from vsodpipe.store.stored_frames import StoredFrames
 
 _FRAME_BYTES = len('      {\n       "name": ""\n      }\n')
@@ -30,36 +32,59 @@ _PATH_BYTES = len(',\n       "": "//.png"')
 """Bytes per path of a stored frame, without the names of video, kind and frame."""
 
 
-def load_manifest(file: Path | str) -> Source:
+def load_manifest(file: Path | str, say: Callable[[str], None] | None = None) -> Source:
     """Read a manifest of any version from a JSON file or fsspec URL.
 
-    Raises DataError with the first fault, and if a store that it refers to has changed.
+    `say` gets a note if a store has videos that the manifest lacks. Raises DataError with the first
+    fault, and if a video that it refers to has changed.
     """
-    return expand_outline(schema.read_outline(file), file)
+    outline = schema.read_outline(file)
+    open_url = cache(Store)
+    source = expand_outline(outline, file, open_url)
+    if say is not None:
+        for note in describe_grown_stores(outline, file, open_url):
+            say(f"note: {note}")
+    return source
 
 
-def expand_outline(outline: schema.Outline, file: Path | str) -> Source:
+def describe_grown_stores(
+    outline: schema.Outline, file: Path | str, open_url: Callable[[str], Store] = Store
+) -> Iterator[str]:
+    """Yield a sentence for each updated store with videos that a valid manifest lacks."""
+    splits_by_store: dict[tuple[str, str], list[Split | CompactSplit]] = {}
+    for split in outline.datasets:
+        if reference := locate_store(outline, split, file):
+            splits_by_store.setdefault(reference, []).append(split)
+    for (url, fingerprint), splits in splits_by_store.items():
+        try:
+            store = open_url(url)
+        except (DataError, RemoteError):  # whoever reads the store reports that
+            continue
+        changes = (snapshot.describe_changes(store, fingerprint, split) for split in splits)
+        if store.fingerprint != fingerprint and not any(changes):
+            listed = {video.name for split in splits for video in split.videos}
+            if note := snapshot.describe_unlisted(store, listed, file):
+                yield note
+
+
+def expand_outline(
+    outline: schema.Outline, file: Path | str, open_url: Callable[[str], Store] = Store
+) -> Source:
     """Replace the references of an outline by the frames of its stores.
 
     `file` is where the outline was read, and resolves its relative roots. Raises DataError if a
-    store has changed.
+    referenced video has changed.
     """
     if isinstance(outline, Manifest):
         return schema.attach_roots(outline, file)
-    index_videos = cache(_index_videos)  # datasets may share a store, as after `--hold-out`
+    open_url = cache(open_url)
+    index_once = cache(index_videos)  # datasets may share a store, as after `--hold-out`
     splits = []
     with schema.valid(f"{file}: not a valid manifest", schema.REWRITE):
         for split in outline.datasets:
-            store = locate_store(outline, split, file)
-            stored_videos = index_videos(*store, file) if store else {}
-            error_prefix = f"{file}: {split.dataset}"
-            videos = tuple(
-                video
-                if isinstance(video, Video)
-                else _expand_video(video, stored_videos, error_prefix)
-                for video in split.videos
-            )
-            splits.append(Split.model_validate(dict(split, videos=videos)))
+            store = _open_store(outline, split, file, open_url)
+            videos = index_once(store, snapshot.select_arrays(store, split)) if store else {}
+            splits.append(expand_split(split, videos, file))
         manifest = Manifest.model_validate(dict(outline, version=1, datasets=tuple(splits)))
     return schema.attach_roots(manifest, file)
 
@@ -73,13 +98,35 @@ def locate_store(
     return (schema.resolve_root(root, file), fingerprint) if fingerprint else None
 
 
-def _index_videos(url: str, fingerprint: str, file: Path | str) -> dict[str, Video]:
-    """Return the videos of a store by name. Raises DataError if its `fingerprint` has changed.
+def _open_store(
+    outline: schema.Outline,
+    split: Split | CompactSplit,
+    file: Path | str,
+    open_url: Callable[[str], Store] = Store,
+) -> Store | None:
+    """Open the store of a dataset, if any. Raises DataError if one of its videos has changed."""
+    if (reference := locate_store(outline, split, file)) is None:
+        return None
+    url, fingerprint = reference
+    store = open_url(url)
+    local_file = None if "://" in str(file) else Path(file)
+    snapshot.check_videos(store, fingerprint, split, local_file)
+    return store
 
-    The error says how to rewrite the manifest `file`.
-    """
-    store = stores.open_unchanged(url, fingerprint, None if "://" in str(file) else Path(file))
-    return {video.name: video for video in stores.describe_videos(store)}
+
+def index_videos(store: Store, arrays: tuple[str, ...] | None = None) -> dict[str, Video]:
+    """Return the videos of a store by name, with all of its `arrays` by default."""
+    return {video.name: video for video in stores.describe_videos(store, arrays)}
+
+
+def expand_split(split: CompactSplit, stored_videos: dict[str, Video], file: Path | str) -> Split:
+    """Replace the references of one dataset of the manifest `file` by the frames of its store."""
+    error_prefix = f"{file}: {split.dataset}"
+    videos = tuple(
+        video if isinstance(video, Video) else _expand_video(video, stored_videos, error_prefix)
+        for video in split.videos
+    )
+    return Split.model_validate(dict(split, videos=videos))
 
 
 def _expand_video(
@@ -99,9 +146,10 @@ def _expand_video(
             cuts = tuple(ranges.parse_positions(reference.cuts, len(video.frames), lowest=1))
     except ValueError as error:
         raise DataError(f"{error_prefix}/{reference.name}: {error}. {schema.REWRITE}") from error
-    if (cuts, reference.ends) == (video.cuts, video.ends):
+    row = video.row if reference.row is None else reference.row
+    if (cuts, reference.ends, row) == (video.cuts, video.ends, video.row):
         return video
-    return video.model_copy(update={"cuts": cuts, "ends": reference.ends})
+    return video.model_copy(update={"cuts": cuts, "ends": reference.ends, "row": row})
 
 
 def encode_manifest(manifest: Manifest, folder: Path) -> bytes:
@@ -116,8 +164,8 @@ def encode_manifest(manifest: Manifest, folder: Path) -> bytes:
     file = folder / f"{manifest.name}.json"
     splits = []
     for split in manifest.datasets:
-        store = locate_store(manifest, split, file)
-        stored_videos = _index_videos(*store, file) if store else {}
+        store = _open_store(manifest, split, file)
+        stored_videos = index_videos(store, snapshot.select_arrays(store, split)) if store else {}
         videos = tuple(
             _refer_to_video(video, stored_videos.get(video.name)) for video in split.videos
         )
@@ -159,5 +207,16 @@ def _refer_to_video(video: Video, stored_video: Video | None) -> Video | VideoRe
         if video.frames != stored_video.keep_frames(positions).frames:  # the manifest was edited
             return video
         frame_ranges = ranges.format_positions(positions)
-    cuts = None if video.cuts is None else ranges.format_positions(video.cuts)
-    return VideoReference(name=video.name, ranges=frame_ranges, cuts=cuts, ends=video.ends)
+    return make_reference(video, frame_ranges)
+
+
+def make_reference(video: Video, frame_ranges: str) -> VideoReference:
+    """Return the entry of version 2 for a video that has these ranges of the stored frames."""
+    return VideoReference(
+        name=video.name,
+        ranges=frame_ranges,
+        cuts=None if video.cuts is None else ranges.format_positions(video.cuts),
+        ends=video.ends,
+        fingerprint=video.fingerprint,
+        row=video.row,
+    )

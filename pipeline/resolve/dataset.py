@@ -9,6 +9,7 @@ were packed from these files, among which `choice.choose_store` chooses. The loa
 batches from such a store through `stream.reading.store_reader`.
 """
 
+import hashlib
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -29,7 +30,7 @@ from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
 from vsodpipe.manifest import freshness, hashing, maps, mask_encodings, schema
 from vsodpipe.manifest.schema import Frame, Source, Split, Video
-from vsodpipe.resolve import store_inputs, store_names, stores
+from vsodpipe.resolve import snapshot, store_inputs, store_names, stores
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import view
 from vsodpipe.store.read_ahead import ReadAhead
@@ -54,6 +55,9 @@ class Dataset:
 
     def __post_init__(self) -> None:
         self.source = self.source.of(self.split)
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {key: value for key, value in vars(self).items() if key != "store"}
 
     def __repr__(self) -> str:
         return f"<Dataset {self.name} of {self.source.file}>"
@@ -140,21 +144,29 @@ class Dataset:
 
     # Its stores
 
-    @property
+    @cached_property
     def store(self) -> Store:
         """The whole store of a dataset that `is_stored`. Each process opens it once."""
         reference = self.source.store
         assert reference is not None
-        return view.open_shared(*reference)
+        if self._ahead is not None:
+            return self._ahead.store
+        try:
+            return snapshot.open_listed(
+                self.source, self.split, lambda _: view.open_once(*reference)
+            )
+        except DataError:
+            view.open_once.cache_clear()  # the next attempt may find the video restored
+            raise
 
     def open_store(self) -> Store | None:
         """Open its store anew, limited to its frames; None for a dataset of files.
 
-        Raises DataError if the store has changed since the manifest was written.
+        Raises DataError if one of its videos has changed since the manifest was written.
         """
         if self.source.store is None:
             return None
-        store = stores.open_unchanged(*self.source.store, self.source.local_file)
+        store = snapshot.open_listed(self.source, self.split)
         return view.select_frames(store, self.split)
 
     def name_store(self) -> str:
@@ -313,6 +325,14 @@ class Dataset:
 
     def fingerprint_videos(self, kinds: Sequence[str] | None = None) -> dict[str, dict[str, str]]:
         return hashing.fingerprint_videos(self.source, self.split, kinds)
+
+    def hash_stored_videos(self) -> str:
+        """Return a hash of all arrays of its videos in its store, whatever else that holds."""
+        assert self.source.store is not None
+        if any(video.fingerprint is None for video in self.videos):  # an earlier release's manifest
+            return self.source.store.fingerprint
+        videos = [(video.name, video.fingerprint) for video in self.videos]
+        return hashlib.sha256(ascii(videos).encode()).hexdigest()[:16]
 
     def hash_images_per_video(self) -> dict[str, str | None]:
         return hashing.hash_images_per_video(self.source, self.split)

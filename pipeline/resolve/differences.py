@@ -9,6 +9,7 @@ source file is read here.
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum
+from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
@@ -97,6 +98,8 @@ class StoreRequirements:
     """Whether the caller is a training stage that wants the unchanged pixels of the files."""
     soft_masks: bool = False
     """Whether the grey levels of masks are read."""
+    cache: Path | None = None
+    """The folder with the stores of read-only data; by default the user's cache."""
 
 
 class InputHashes(NamedTuple):

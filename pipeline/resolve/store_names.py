@@ -9,6 +9,7 @@ NAME is the dataset. For a *part* of a dataset, such as a selection, it is `DATA
 *stem* is `FOLDER/NAME`, the path without size and suffix.
 """
 
+import hashlib
 import math
 import os
 import re
@@ -16,10 +17,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Literal
 
+from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError
+from vsodpipe.io.fingerprints import locate_cache
 from vsodpipe.manifest.schema import Source, Split
+from vsodpipe.redaction import redact
 
 StageSize = tuple[int, int] | Literal["exact"]
 """The (height, width) of a stage's store, or "exact" if the store has the pixels of the files."""
@@ -51,6 +55,16 @@ def is_part(source: Source, split: Split) -> bool:
 def locate_store_folder(source: Source) -> str:
     """Return the folder or URL of the stores of a manifest: its root, or where its store lies."""
     return source.root if source.store is None else os.path.dirname(source.store.url)
+
+
+def locate_derived(location: str, cache: Path | None) -> str:
+    """Return the local folder for what is derived from the read-only data at a path or URL.
+
+    It is in `cache`, or else in the user's cache, and may not exist yet.
+    """
+    location = redact(location) if "://" in location else os.path.realpath(location)
+    key = hashlib.sha256(os.fsencode(location)).hexdigest()[:16]
+    return os.path.abspath((cache or locate_cache()) / record_files.DERIVED_CACHE / key)
 
 
 def format_sized_store_path(stem: str, size: StageSize, mark: object = None) -> str:

@@ -8,7 +8,7 @@ import hashlib
 import logging
 import os
 import re
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Collection, Iterator
 from itertools import pairwise
 from pathlib import Path
 
@@ -16,7 +16,6 @@ import numpy as np
 
 from vsodpipe.arrays import FILE_KINDS, get_array, is_map_kind
 from vsodpipe.datasets import card, catalogue
-from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
@@ -25,11 +24,10 @@ from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest import inheritance, schema
 from vsodpipe.manifest.schema import Manifest, Source, Split, Video
 from vsodpipe.resolve import store_names
-from vsodpipe.store import view
 from vsodpipe.store.reader import Store
 from vsodpipe.store.spare_metadata import DamagedMetadataError
 from vsodpipe.store.stored_frames import StoredFrames
-from vsodpipe.store.zarr_format import UnfinishedUpdateError
+from vsodpipe.store.updates import UnfinishedUpdateError
 
 log = logging.getLogger(__name__)
 
@@ -45,8 +43,8 @@ def open_stores(root: Path, only: Collection[str] = ()) -> dict[str, Store]:
 
     Args:
         root: The data root.
-        only: Names of the datasets or groups to open; by default all. If given, a damaged or
-            half-updated store raises an error instead of a warning.
+        only: Names of the datasets or groups to open; by default all. If given, a damaged store
+            raises an error instead of a warning.
 
     Returns:
         The stores by file name without suffix.
@@ -149,6 +147,7 @@ def describe_store(store: Store, data: Path | None = None) -> Source:
             dataset=store.dataset,
             split=find_split_name(store, catalogue.data_root(data)),
             origin=origin if origin != store.dataset else None,
+            arrays=store.arrays,
             flow=store.attributes["flow"] if store.holds("flow") else None,
             masks=str(WHITE_ON_BLACK) if "gt" in store.arrays else None,
             selections=part.selections,
@@ -161,10 +160,13 @@ def describe_store(store: Store, data: Path | None = None) -> Source:
     return Source(manifest, store.url, root, is_built=True)
 
 
-def describe_videos(store: Store) -> Iterator[Video]:
-    """Yield the videos of a store as its manifest lists them, with fingerprints of their pixels."""
+def describe_videos(store: Store, only: Collection[str] | None = None) -> Iterator[Video]:
+    """Yield the videos of a store as its manifest lists them, with fingerprints of their pixels.
+
+    `only` are the arrays to describe; by default all.
+    """
     # Flow vectors and flow images have the same kind. If a store has both, the images win.
-    array_by_kind = {get_array(name).kind: name for name in store.arrays}
+    array_by_kind = {get_array(name).kind: name for name in only or store.arrays}
     arrays = {
         kind: name
         for kind, name in array_by_kind.items()
@@ -178,6 +180,8 @@ def describe_videos(store: Store) -> Iterator[Video]:
     video_has_kind = {
         kind: np.logical_or.reduceat(presence[kind], starts).tolist() for kind in arrays
     }
+    fingerprints = store.fingerprint_videos(range(len(store.videos)), only)
+    sizes, first_rows = store.locate_videos()
     for video_index, (start, stop) in enumerate(pairwise(store.offsets.tolist())):
         video = store.videos[video_index]
         video_presence = {
@@ -188,27 +192,14 @@ def describe_videos(store: Store) -> Iterator[Video]:
         # invalid, so the frames of such a video are created, and thus validated, at once.
         yield Video.model_construct(
             name=make_name_key(video),
-            size=store.stored_size(start),
+            size=sizes[video_index],
             contents={
                 kind: hashlib.sha256(checksums[kind][start:stop].tobytes()).hexdigest()[:16]
                 for kind in video_presence
             },
             cuts=tuple(store.cuts(video_index)) if store.attributes["has_cuts"] else None,
             ends=ends.get(video),
+            fingerprint=fingerprints[video_index],
+            row=first_rows[video_index],
             frames=tuple(frames) if ":" in video else frames,
         )
-
-
-def open_unchanged(
-    url: str, fingerprint: str, manifest: Path | None, open_url: Callable[[str], Store] = Store
-) -> Store:
-    """Open a store, and raise DataError unless it still has the `fingerprint` from a manifest.
-
-    `manifest` is the local manifest file, if any; the error says how to rewrite that file.
-    """
-    store = open_url(url)
-    if store.fingerprint != fingerprint and manifest is not None:
-        if command := manifest_commands.format_rewrite(manifest):
-            raise DataError(f"{url}: has changed since {manifest} was written. Run: {command}")
-    view.check_fingerprint(store, fingerprint)
-    return store

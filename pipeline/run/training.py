@@ -23,6 +23,7 @@ from vsodpipe.score import saved
 from vsodpipe.train import continuing, run_folder
 from vsodpipe.train import job as train_job
 from vsodpipe.train.job import A2S_V2
+from vsodpipe.train.own_videos import OtherDataError
 
 DEFAULT_NETWORK = "dbsnet"
 REFERENCE = "objects"
@@ -174,7 +175,7 @@ def check_run(network: Network, source: Source) -> None:
         return
     try:
         stages = run_folder.read_saved_stages(run, own_file.register_network(network.model), source)
-    except run_folder.OtherDataError:
+    except OtherDataError:
         raise explain_other_data(network) from None
     if difference := continuing.describe_recipe_mismatch(stages, network.stages):
         raise _explain_misfit(network, f"has other settings ({difference})")

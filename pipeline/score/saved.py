@@ -137,9 +137,9 @@ def build_record(folder: Folder) -> EvalRecord:
     }
     inputs: dict[str, str] = {}
     maps = {"/".join(title): file for title, file in folder.matched.files.items()}
-    if folder.dataset.source.store is not None:  # whose fingerprint covers its masks
+    if folder.dataset.is_stored:
         (maps_digest,) = fingerprints.compute_fingerprints([maps])
-        inputs = {"maps": maps_digest, "masks": folder.dataset.source.store.fingerprint}
+        inputs = {"maps": maps_digest, "masks": folder.dataset.hash_stored_videos()}
     elif folder.dataset.has_local_files:
         groups = [maps, {name: Path(file) for name, file in masks.items()}]
         inputs = dict(

@@ -57,7 +57,7 @@ class ShardCache:
     def fetch_file(self, url: str, tag: str = "") -> Path:
         """Return the local copy of `url`, downloading it if necessary.
 
-        `tag` distinguishes versions of a file, such as the fingerprint of its store. Open the copy
+        `tag` distinguishes versions of a file, such as a hash of its content. Open the copy
         at once: other readers may evict it, so on FileNotFoundError call this again. Raises
         the errors of `remote` if the download fails.
         """

@@ -7,7 +7,7 @@ from typing import Literal
 
 from vsodpipe.errors import DataError, RefusedError
 from vsodpipe.io import remote
-from vsodpipe.store import hdf5_format, schema, spare_metadata, zarr_format
+from vsodpipe.store import hdf5_format, schema, spare_metadata, updates, zarr_format
 from vsodpipe.store.cache import ShardCache
 from vsodpipe.store.fetch import Files
 from vsodpipe.store.zip_files import ZipFiles
@@ -56,25 +56,54 @@ def _detect_remote(url: str) -> Container | None:
     return None
 
 
+def name_root(container: Container) -> str:
+    """Return the file of a store that an update replaces last."""
+    return zarr_format.METADATA_FILE if container == "zarr" else ""
+
+
 def open_container(
-    url: str, container: Container, cache: Path | None, cache_bytes: int
+    url: str, container: Container, cache: Path | None, cache_bytes: int, allow_damage: bool
 ) -> tuple[Files, schema.Parts]:
-    """Return the files and the metadata of a store. Raises DataError if it is not a valid one."""
-    if container == "zarr":
-        zarr_format.check_update_finished(url)
-    try:
-        return _load_container(url, container, cache, cache_bytes)
-    except DataError:
-        if container == "zarr":
-            spare_metadata.check_metadata(url)
-        elif cache and ShardCache(cache, cache_bytes).discard_file(url):
-            return _load_container(url, container, cache, cache_bytes)
-        raise
+    """Return the files and the metadata of a store. Raises DataError if it is not a valid one.
+
+    During an update, they are all of the old store or all of the new one.
+    """
+    root = name_root(container)
+    revision = updates.read_revision(url, root)
+    may_discard = container != "zarr"
+    for _ in range(updates.MAX_ATTEMPTS):
+        before = revision
+        try:
+            files = (ZipFiles if container == "zip" else Files)(url, cache, cache_bytes, revision)
+            parts = _load_parts(files, container, allow_damage)
+        except DataError:
+            if (revision := updates.read_revision(url, root)) != before:
+                continue
+            if container == "zarr":
+                spare_metadata.check_metadata(url)
+            if not (may_discard and cache):
+                raise
+            if not ShardCache(cache, cache_bytes).discard_file(url, revision.root or ""):
+                raise
+            may_discard = False
+        else:
+            if (revision := updates.read_revision(url, root)) == before:
+                return files, parts
+    raise updates.make_restless_error(url)
 
 
-def _load_container(
-    url: str, container: Container, cache: Path | None, cache_bytes: int
-) -> tuple[Files, schema.Parts]:
-    files = (ZipFiles if container == "zip" else Files)(url, cache, cache_bytes)
-    load = hdf5_format.load if container == "hdf5" else zarr_format.load
-    return files, load(files)
+def _load_parts(files: Files, container: Container, allow_damage: bool) -> schema.Parts:
+    """Read the metadata, and start over whenever a staged file is moved meanwhile."""
+    if container == "hdf5":
+        return hdf5_format.load(files)
+    while True:
+        staged_count = len(files.staged)
+        try:
+            parts = zarr_format.load(files)
+            if not allow_damage:
+                zarr_format.check_shard_sizes(files, parts)
+            return parts
+        except DataError:
+            files.staged.refresh()
+            if len(files.staged) == staged_count:
+                raise

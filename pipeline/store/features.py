@@ -9,7 +9,7 @@ images, and ID is a hash of that. A store can have the features of several encod
 import hashlib
 import json
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -18,13 +18,16 @@ from numpy.typing import NDArray
 
 from vsodpipe.errors import DataError
 from vsodpipe.store import shards
-from vsodpipe.store.fetch import Files
+from vsodpipe.store.fetch import Files, ReplacedError
 from vsodpipe.store.schema import SHARD_BYTES
 
 PREFIX = "features_"
 DTYPE = np.dtype("<f2")
 MAX_SHARD_FRAMES = 32
 """Maximum frames per shard. Encoders are slow, and an interruption loses unfinished shards."""
+
+MovedReader = Callable[[Sequence[int], NDArray[np.float16]], bool]
+"""Does what `FeatureArray.read_into` does, or returns False if the store was not updated."""
 
 
 @dataclass(frozen=True)
@@ -95,16 +98,39 @@ class FeatureArray:
         self._sizes = sizes
         self._indices: dict[int, NDArray[np.uint64]] = {}
         self._selection: NDArray[np.int64] | None = None
+        self.read_moved: MovedReader | None = None
+        """Reads the features once an update of the store has taken this array away."""
+        self._has_moved = False
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**vars(self), "read_moved": None}  # which holds the encoder
 
     def select(self, frames: NDArray[np.int64]) -> "FeatureArray":
         """Return an array of only these `frames`, numbered from 0."""
         selected = FeatureArray(self._files, self.layout, self._sizes)
         selected._selection = frames
+        selected.read_moved = self.read_moved
         return selected
 
     def read_into(self, frames: Sequence[int], out: NDArray[np.float16]) -> None:
         """Read the features of `frames[i]` into `out[i]`. Raises DataError if they are damaged."""
-        self._files.read_with_repair(lambda: self._read_frames(frames, out))
+        if self._selection is not None:
+            frames = self._selection[list(frames)].tolist()
+        if self._has_moved and self.read_moved and self.read_moved(frames, out):
+            return
+        discarded: set[str] = set()
+        while True:
+            try:
+                return self._read_frames(frames, out)
+            except ReplacedError:  # a repaired shard has the same index
+                self._files = Files(self._files.location, None, 0)
+            except DataError as error:
+                if self._files.discard_copy(error, discarded):
+                    continue
+                if not (self.read_moved and self.read_moved(frames, out)):
+                    raise
+                self._has_moved = True
+                return None
 
     def is_intact(self, frames: Sequence[int]) -> bool:
         """Return whether the features of `frames` match their checksums."""
@@ -115,8 +141,6 @@ class FeatureArray:
         return True
 
     def _read_frames(self, frames: Sequence[int], out: NDArray[np.float16]) -> None:
-        if self._selection is not None:
-            frames = self._selection[list(frames)].tolist()
         ranges = [self._locate_chunk(frame) for frame in frames]
         for (file, _, _), chunk, slot in zip(
             ranges, self._files.read_ranges(ranges), out, strict=True

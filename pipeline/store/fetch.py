@@ -10,11 +10,11 @@ import shutil
 import tempfile
 import weakref
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -24,10 +24,9 @@ from vsodpipe.io import remote
 from vsodpipe.io.files import read_bytes
 from vsodpipe.io.remote.seekable_file import RemoteFile
 from vsodpipe.redaction import redact
+from vsodpipe.store import updates
 from vsodpipe.store.cache import ShardCache
 from vsodpipe.store.shards import CorruptError, Data, corruption_error
-
-T = TypeVar("T")
 
 log = logging.getLogger(__name__)
 
@@ -43,6 +42,10 @@ Range = tuple[str, int, int]
 
 _kept_open: deque[tuple[weakref.ref["Files"], str]] = deque()
 """The store and name of each file that this process keeps open, the oldest first."""
+
+
+class ReplacedError(DataError):
+    """A local file is not the one that its reader has opened before."""
 
 
 class _OpenFile:
@@ -69,7 +72,13 @@ class _OpenFile:
 class Files:
     """Reads the files below a folder or URL. A store in a single file has the file name ""."""
 
-    def __init__(self, url: str, cache: Path | None, cache_bytes: int) -> None:
+    def __init__(
+        self,
+        url: str,
+        cache: Path | None,
+        cache_bytes: int,
+        revision: updates.Revision | None = None,
+    ) -> None:
         self.url = url
         self.is_local = "://" not in url
         self.location = os.path.abspath(url) if self.is_local else url
@@ -78,8 +87,12 @@ class Files:
         if cache:
             check_local("cache", cache, "Name a folder on a disk of this machine.")
         self.cache = ShardCache(cache, cache_bytes) if cache and not self.is_local else None
-        self.stamp = ""
-        """Fingerprint of the store, so that cached files of another version are not used."""
+        self.revision = revision or updates.Revision(None)
+        """The state of the store that these files belong to."""
+        self.staged = updates.StagedFiles(self.location, self.revision.staged_files)
+        self.tags: dict[str, str] = {}
+        """A hash of the content of shards, by name, under which the cache keeps them."""
+        self._first_stamps: dict[str, str] = {}
         self._opened: dict[str, _OpenFile] = {}
 
     def __getstate__(self) -> dict[str, Any]:
@@ -87,18 +100,14 @@ class Files:
 
     def path(self, name: str) -> str:
         """Return the path or URL of a file."""
-        return remote.join_url(self.url, name)
+        return remote.join_url(self.url, self.staged.locate(name))
 
     def _resolve_path(self, name: str) -> str:
-        return os.path.join(self.location, name) if name else self.location
+        return os.path.join(self.location, self.staged.locate(name)) if name else self.location
 
-    def read_identity(self, name: str) -> tuple[int, ...] | None:
-        """Return what changes when a local file is replaced; None if it is missing or remote."""
-        try:
-            status = os.stat(self._resolve_path(name)) if self.is_local else None
-        except OSError:
-            return None
-        return status and (status.st_ino, status.st_size, status.st_mtime_ns)
+    def _get_tag(self, name: str) -> str:
+        """Return what tells the versions of a file apart in the cache."""
+        return self.tags.get(name) or self.revision.root or ""
 
     def read_whole(self, names: Sequence[str]) -> Sequence[Data]:
         """Return the content of several files at once. Raises DataError if one is missing."""
@@ -154,24 +163,24 @@ class Files:
         """Whether files are read from the local disk, possibly through the cache."""
         return self.is_local or self.cache is not None
 
-    def read_with_repair(self, read: Callable[[], T]) -> T:
-        """Return `read()`. Each cached file that it finds corrupt is downloaded once more."""
-        renewed = set()
-        while True:
-            try:
-                return read()
-            except CorruptError as error:
-                if self.cache is None or error.file in renewed:
-                    raise
-                renewed.add(error.file)
-                for url in (error.file, self.path("")):  # a shard, or the archive around it
-                    self.cache.discard_file(url, self.stamp)
+    def discard_copy(self, error: Exception, discarded: set[str]) -> bool:
+        """Take the file that `error` calls corrupt out of the cache; return whether to read again.
+
+        `discarded` collects these files, so that each is downloaded only once more.
+        """
+        if self.cache is None or not isinstance(error, CorruptError) or error.file in discarded:
+            return False
+        discarded.add(error.file)
+        name = next((name for name in list(self.tags) if self.path(name) == error.file), "")
+        for url in (error.file, self.path("")):  # a shard, or the archive around it
+            self.cache.discard_file(url, self._get_tag(name))
+        return True
 
     def prefetch(self, names: Sequence[str]) -> None:
         """Download remote files to the cache, if there is one."""
         if self.cache is not None:
             for name in names:
-                self.cache.fetch_file(self.path(name), self.stamp)
+                self.cache.fetch_file(self.path(name), self._get_tag(name))
 
     def _open_file(self, name: str) -> _OpenFile:
         """Return an open file.
@@ -183,6 +192,12 @@ class Files:
         if file is not None:
             return file
         file = self._open_new_file(name)
+        if self.is_local:  # its frames are verified only once, and its index is read only once
+            stamp = updates.format_stamp(os.fstat(file.descriptor))
+            if self._first_stamps.setdefault(name, stamp) != stamp:
+                raise ReplacedError(
+                    f"{self.path(name)}: was replaced while it was read. Run again."
+                )
         # cached files are opened each time, to update their last use
         if self.cache is None and hasattr(os, "preadv"):
             self._opened[name] = file
@@ -205,7 +220,7 @@ class Files:
         try:
             while self.cache is not None:
                 with suppress(FileNotFoundError):  # evicted in the meantime
-                    return _OpenFile(self.cache.fetch_file(self.path(name), self.stamp))
+                    return _OpenFile(self.cache.fetch_file(self.path(name), self._get_tag(name)))
             return _OpenFile(self._resolve_path(name))
         except OSError as error:
             raise DataError(

@@ -24,7 +24,7 @@ class ReadAhead:
     """
 
     def __init__(self, store: Store, indices: Sequence[int], keys: Sequence[str]) -> None:
-        self._store = store
+        self.store = store
         self._keys = keys
         length = max(1, min(BLOCK_FRAMES, BLOCK_BYTES * len(store) // store.nbytes))
         blocks = (indices[start : start + length] for start in range(0, len(indices), length))
@@ -34,11 +34,11 @@ class ReadAhead:
         self._latest = self._fetch_block(indices[0])
 
     def _fetch_block(self, first: int) -> dict[tuple[str, int], bytes]:
-        return self._store.read_chunks(dict.fromkeys(self._keys, self._blocks[first]))
+        return self.store.read_chunks(dict.fromkeys(self._keys, self._blocks[first]))
 
     def read(self, index: int, key: str) -> NDArray[Any]:
         """Return a frame of the array `key`. Errors as in `Store.read`."""
-        store = self._store
+        store = self.store
         store.require([index], key)
         chunk = self._latest.get((key, index)) or self._previous.get((key, index))
         if chunk is None and index in self._blocks:

@@ -7,8 +7,10 @@
 flow_picture (RGB) from them; flow_backward_picture is always rendered.
 
 Missing, truncated or changed data raises an error: the checksum of each frame is verified on first
-read, for a remote store on every read, and a store that was packed anew since it was opened is
-refused. Stores can be pickled, and used after a fork.
+read, and for a remote store on every read. Stores can be pickled, and used after a fork.
+
+An open store keeps its videos and frame numbers. If it is updated meanwhile, frames are read from
+their new places, and only those of a changed or removed video raise an error.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -21,13 +23,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import find_array, get_array
-from vsodpipe.errors import DataError, counted, unknown
+from vsodpipe.errors import DataError, RemoteError, counted, unknown
 from vsodpipe.flows import colour
 from vsodpipe.flows.flow_options import FlowOptions
 from vsodpipe.io.files import summarise_error
-from vsodpipe.store import containers, schema, shards, zarr_format
+from vsodpipe.io.text import make_name_key
+from vsodpipe.store import containers, schema, shards, updates
 from vsodpipe.store.features import FeatureArray, FeatureLayout
-from vsodpipe.store.fetch import Files
+from vsodpipe.store.fetch import Files, ReplacedError
 from vsodpipe.store.tables import StoreTables
 
 __all__ = ["Store"]
@@ -76,6 +79,39 @@ class _Run:
         return is_adjacent and len(self.slots) < most
 
 
+@dataclass(frozen=True)
+class Successor:
+    """A later state of an open store, which finds the frames of the earlier one."""
+
+    store: "Store"
+    _shifts: dict[int, int] = field(default_factory=dict)
+    """By how many frames each video has moved, once it is known to be unchanged."""
+
+    def locate_frames(self, earlier: "Store", indices: Indices) -> NDArray[np.int64]:
+        """Return the new indices of frames of `earlier`. Raises DataError for changed ones."""
+        frames = np.asarray(indices, np.int64)
+        if self.store.fingerprint == earlier.fingerprint:
+            return frames
+        videos = (np.searchsorted(earlier.offsets, frames, "right") - 1).tolist()
+        for video in videos:
+            if video not in self._shifts:
+                self._shifts[video] = self._measure_shift(earlier, video)
+        return frames + np.array([self._shifts[video] for video in videos], np.int64)
+
+    def _measure_shift(self, earlier: "Store", video: int) -> int:
+        name = earlier.videos[video]
+        number = self.store.video_numbers.get(make_name_key(name))
+        if number is not None:
+            fingerprints = self.store.fingerprint_videos([number], earlier.arrays)
+            if fingerprints == earlier.fingerprint_videos([video]):
+                return int(self.store.offsets[number] - earlier.offsets[video])
+        raise DataError(
+            f"{earlier.url}: was packed anew while it was open, and its video {name} "
+            f"{'was removed' if number is None else 'has changed'}. Run the command again, or "
+            "create the dataset again."
+        )
+
+
 @cache
 def _parse_radius(rule: str) -> float | None:
     return FlowOptions(colour=rule).parse_radius()
@@ -115,24 +151,42 @@ class Store(StoreTables):
         self.url = url.rstrip("/")
         self.container = containers.detect_container(self.url) or "zarr"
         """zarr, zip or hdf5."""
-        self._root = zarr_format.METADATA_FILE if self.container == "zarr" else ""
-        # before the metadata is read, so that a pack in between is noticed
-        self._identity = Files(self.url, None, 0).read_identity(self._root)
-        self._files, parts = containers.open_container(self.url, self.container, cache, cache_bytes)
-        if self.container != "hdf5" and not allow_damage:
-            zarr_format.check_shard_sizes(self._files, parts)
+        self._root = containers.name_root(self.container)
+        self._files, parts = containers.open_container(
+            self.url, self.container, cache, cache_bytes, allow_damage
+        )
         super().__init__(self.url, parts.about, parts.tables)
         self._pixels = parts.pixels
-        self._files.stamp = self.fingerprint
+        self._successor: Successor | None = None
+        self.is_newer_than_manifest = False
+        """Whether it was opened for a manifest, and has been updated since that was written."""
         self._checked = {array: np.zeros(len(self), bool) for array in self.arrays}
         self._longest_motions: dict[int, float] = {}
         self.features: FeatureArray | None = None
         """The cached features of a frozen encoder, after `open_features`."""
 
-    def open_features(self, layout: FeatureLayout, sizes: Mapping[int, int]) -> FeatureArray:
-        """Make one of the store's feature arrays its `features`; see `FeatureArray`."""
-        self.features = FeatureArray(self._files, layout, sizes)
+    def open_features(
+        self, layout: FeatureLayout, sizes: Mapping[int, int], folder: str | None = None
+    ) -> FeatureArray:
+        """Make a feature array of the store, or of another local `folder`, its `features`."""
+        files = self._files if folder in (None, self.url) else Files(str(folder), None, 0)
+        self.features = FeatureArray(files, layout, sizes)
         return self.features
+
+    def reopen(self) -> "Store":
+        """Return the store as it is now, with the same cache."""
+        cache = self._files.cache
+        arguments = (cache.folder, cache.limit) if cache else ()
+        try:
+            store = Store(self._files.location, *arguments, allow_damage=True)
+        except updates.UnfinishedUpdateError:
+            raise
+        except DataError as error:
+            raise DataError(
+                f"{self.url}: was removed or damaged while it was open. {error}"
+            ) from error
+        store._files.cache = cache or store._files.cache
+        return store
 
     def __repr__(self) -> str:
         contents = f"{counted(len(self), 'frame')} from {counted(len(self.videos), 'video')}"
@@ -242,7 +296,6 @@ class Store(StoreTables):
         groups = set(self._group[frames].tolist())
         if len(groups) > 1:
             raise DataError(f"{self.url}: cannot read frames of {len(groups)} sizes as one batch.")
-        group = groups.pop()
         for key, out in outs.items():
             shape, dtype = self.frame_shape(key, int(frames[0]))
             if out.shape != (len(frames), *shape) or out.dtype != np.dtype(dtype):
@@ -250,52 +303,69 @@ class Store(StoreTables):
                     f"{key}: expected {dtype} {(len(frames), *shape)}, got {out.dtype} {out.shape}"
                 )
             out[~self._has[self.name_source(key)][frames]] = 0
-        self._read_checked(lambda: self._read_frames(frames, group, outs))
+        self._read_latest(
+            lambda store, located: store._read_frames(located["img"], outs), {"img": frames}
+        )
 
-    def _read_checked(self, read: Callable[[], T]) -> T:
-        """Return `read()`. Raises DataError if the store was packed anew since it was opened."""
-        while True:
-            identity = self._identity
+    def _read_latest(
+        self,
+        read: Callable[["Store", dict[str, NDArray[np.int64]]], T],
+        wanted: Mapping[str, Indices],
+    ) -> T:
+        """Call `read` with the latest known state of the store, and the `wanted` frames there.
+
+        It is called again if an update has come in between, or a cached file was damaged.
+        """
+        discarded: set[str] = set()
+        attempts = 0
+        while attempts < updates.MAX_ATTEMPTS + len(discarded):
+            attempts += 1
+            latest = self._successor or Successor(self)
+            files = latest.store._files
+            staged_count = len(files.staged)
             try:
-                result = self._files.read_with_repair(read)
-            except DataError as error:
-                if self._files.read_identity(self._root) != identity:
-                    self._check_fingerprint()
-                elif not self._files.is_local and isinstance(error, shards.CorruptError):
-                    self._check_fingerprint()
-                elif self.container == "zarr" and self._files.is_local:
-                    zarr_format.check_update_finished(self._files.location)
-                raise
-            latest = self._files.read_identity(self._root)
-            if latest == identity:
+                located = {
+                    key: latest.locate_frames(self, indices) for key, indices in wanted.items()
+                }
+                result = read(latest.store, located)
+            except (DataError, RemoteError) as error:
+                files.staged.refresh()
+                if len(files.staged) < staged_count:
+                    continue
+                if (newer := latest.store._reopen_if_updated(error)) is not None:
+                    self._successor = Successor(newer)
+                elif not files.discard_copy(error, discarded):
+                    raise
+                continue
+            # Local frames are verified only once, and a copy may have overwritten their open files.
+            if (
+                not files.is_local
+                or updates.read_stamp(files.location, self._root) == files.revision.root
+            ):
                 return result
-            # Metadata may be rewritten, or the store copied again, with the same frames.
-            self._check_fingerprint()
-            for checked in self._checked.values():
-                checked[:] = False
-            self._identity = latest
+            self._successor = Successor(self.reopen())
+        raise updates.make_restless_error(self.url)
 
-    def _check_fingerprint(self) -> None:
-        """Raise DataError unless the store at the URL still has the content that was opened."""
+    def _reopen_if_updated(self, error: Exception) -> "Store | None":
+        """Return the store as it is now, if an update may have caused the `error` of a read."""
+        files = self._files
         try:
-            _, parts = containers.open_container(self._files.location, self.container, None, 0)
-        except zarr_format.UnfinishedUpdateError:
-            raise
-        except DataError as error:
-            raise DataError(
-                f"{self.url}: was removed or damaged while it was open. {error}"
-            ) from error
-        if parts.about.fingerprint != self.fingerprint:
-            raise DataError(
-                f"{self.url}: was packed anew while it was open, and holds other data now. Run "
-                "the command again, or create the dataset again."
-            )
+            revision = updates.read_revision(files.location, self._root)
+        except RemoteError:  # an outage, which `error` tells of
+            return None
+        if isinstance(error, RemoteError) and revision.root is None:  # access has ended
+            return None
+        if revision != files.revision or isinstance(error, ReplacedError):
+            return self.reopen()
+        if not files.is_local and isinstance(error, shards.CorruptError):
+            newer = self.reopen()  # the stamps of some servers miss a change
+            return newer if newer.fingerprint != self.fingerprint else None
+        return None
 
-    def _read_frames(
-        self, frames: NDArray[np.int64], group: int, outs: Mapping[str, NDArray[Any]]
-    ) -> None:
+    def _read_frames(self, frames: NDArray[np.int64], outs: Mapping[str, NDArray[Any]]) -> None:
         """Read raw frames on a disk directly into `outs`; fetch all others at once and decode."""
         coded = []
+        group = int(self._group[frames[0]])
         chunks = [chunk for key in outs for chunk in self._locate_chunks(key, group, frames)]
         for run in self._plan_reads(chunks, len(frames)):
             if run.codec != "raw" or run.key not in self.arrays or not self._files.is_on_disk:
@@ -369,15 +439,27 @@ class Store(StoreTables):
 
     def _locate_chunks(self, key: str, group: int, frames: NDArray[np.int64]) -> list[_Chunk]:
         """Return the shard and row of each of `frames` that has array `key`."""
+        slots = np.flatnonzero(self.has(key)[frames])
+        if not len(slots):  # the array may have left the store with the last video that had it
+            return []
         pixels = self._get_array(key, group)
-        slots = np.flatnonzero(self._has[self.name_source(key)][frames])
         if pixels.codec == "h264":  # in order, each group is read and decoded once
             slots = slots[np.argsort(frames[slots], kind="stable")]
         rows = self._row[frames[slots]]
+        if not self._files.is_local:
+            for shard in set((rows // pixels.shard).tolist()):
+                self._tag_shard(key, group, shard)
         return [
             _Chunk(key, pixels, slot, shard=row // pixels.shard, row=row % pixels.shard)
             for slot, row in zip(slots.tolist(), rows.tolist(), strict=True)
         ]
+
+    def _tag_shard(self, key: str, group: int, shard: int) -> None:
+        """Let the cache keep a shard under its content, so that the copy outlasts updates."""
+        if self.container == "zarr":
+            file = self._get_array(key, group).files[shard]
+            if file not in self._files.tags:
+                self._files.tags[file] = self.hash_shard(self.name_source(key), group, shard)
 
     def _load_shard_indices(self, chunks: Sequence[_Chunk]) -> None:
         """Read the index of each shard that `chunks` need for the first time, all at once."""
@@ -406,7 +488,19 @@ class Store(StoreTables):
 
         Consecutive frames share a request, and all requests run in parallel.
         """
-        return self._read_checked(lambda: self._read_chunks(wanted))
+        for key in wanted:
+            self._get_array(key, 0)
+
+        def read(store: Store, located: Mapping[str, Indices]) -> dict[tuple[str, int], bytes]:
+            chunks = store._read_chunks(located)
+            return {
+                (key, int(index)): chunks[key, int(place)]
+                for key in wanted
+                for index, place in zip(wanted[key], located[key], strict=True)
+                if (key, int(place)) in chunks
+            }
+
+        return self._read_latest(read, wanted)
 
     def _read_chunks(self, wanted: Mapping[str, Indices]) -> dict[tuple[str, int], bytes]:
         indices = {key: np.asarray(frames, np.int64) for key, frames in wanted.items()}
@@ -432,8 +526,12 @@ class Store(StoreTables):
 
     def prefetch(self, indices: Sequence[int], keys: Sequence[str]) -> None:
         """Download the shards with these frames to the cache, if there is one."""
+        if (latest := self._successor) is not None:
+            latest.store.prefetch(latest.locate_frames(self, indices).tolist(), keys)
+            return
         for key in keys:
             for group, shard in sorted({self.shard_of(index) for index in indices}):
+                self._tag_shard(key, group, shard)
                 files = self._get_array(key, group).files
                 self._files.prefetch([files[shard if len(files) > 1 else 0]])
 

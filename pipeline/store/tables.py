@@ -3,7 +3,9 @@
 A store may have millions of frames, so whatever is kept for each of them is in an array.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+import hashlib
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import cached_property
 from itertools import pairwise
 from typing import Self, overload
 
@@ -11,6 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from vsodpipe.arrays import get_array
+from vsodpipe.io.text import make_name_key
 from vsodpipe.manifest.validation import MAX_NAME, check_plain_text, check_single_name
 from vsodpipe.store import schema, shards
 
@@ -99,6 +102,59 @@ class StoreTables:
         self._has = {a: tables[f"has_{a}"] for a in self.arrays if a != "img"}
         self._has["img"] = np.ones(len(self._names), bool)
         self._group, self._row = self._locate_frames(tables)
+        self._orders = [tables.get(group.named("order")) for group in self.groups]
+
+    @cached_property
+    def video_numbers(self) -> dict[str, int]:
+        """The position of each video in `videos`, by the name that manifests give it."""
+        return {make_name_key(name): number for number, name in enumerate(self.videos)}
+
+    def fingerprint_videos(
+        self, videos: Sequence[int], arrays: Collection[str] | None = None
+    ) -> list[str]:
+        """Return for some videos a hash of their frames' names, sizes, cuts and `arrays`.
+
+        By default, all arrays count. Nothing in a hash depends on the store's other videos.
+        """
+        numbers = np.asarray(videos, np.int64)
+        starts = self.offsets[numbers]
+        stored_sizes = np.array([group.size for group in self.groups])[self._group[starts]]
+        sizes = np.hstack([self._sizes[numbers], stored_sizes]).astype("<i4")
+        rule = (self.attributes.get("flow") or {}).get("colour", "frame")
+        columns = [
+            (
+                f"{name} {rule}" if name == "flow" and self._renders_flow else name,
+                self.checksums(name),
+            )
+            for name in sorted(self.arrays)
+            if arrays is None or name in arrays
+        ]
+        spans = zip(starts.tolist(), self.offsets[numbers + 1].tolist(), strict=True)
+        fingerprints = []
+        for video, size, (start, stop) in zip(videos, sizes, spans, strict=True):
+            # The padding of the names depends on the longest name in the store.
+            names = self._names.table[start:stop].tobytes().replace(b"\0", b"")
+            parts = [size.tobytes(), names, str(self.cuts(video)).encode()]
+            for label, checksums in columns:
+                data = checksums[start:stop].tobytes()
+                if data.lstrip(b"\0"):  # frames that lack an array have the checksum 0
+                    parts += (label.encode(), data)
+            fingerprints.append(hashlib.sha256(b"/".join(parts)).hexdigest()[:16])
+        return fingerprints
+
+    def hash_shard(self, array: str, group: int, shard: int) -> str:
+        """Return a hash of the content of a shard."""
+        capacity = self.groups[group].shard
+        rows = slice(shard * capacity, (shard + 1) * capacity)
+        order = self._orders[group]
+        checksums = self.checksums(array)[rows if order is None else order[rows]]
+        return f"{capacity} {hashlib.sha256(checksums.tobytes()).hexdigest()}"
+
+    def locate_videos(self) -> tuple[list[tuple[int, int]], list[int]]:
+        """Return the stored size of each video, and its first row among the frames of that size."""
+        starts = self.offsets[:-1]
+        sizes = [self.groups[group].size for group in self._group[starts].tolist()]
+        return sizes, self._row[starts].tolist()
 
     def checksums(self, key: str) -> NDArray[np.uint32]:
         """Return the CRC-32C of each stored frame of array `key`."""
@@ -265,11 +321,10 @@ class StoreTables:
         return numbers
 
     def number_shards(self, indices: NDArray[np.int64]) -> NDArray[np.int32]:
-        """Return the shard of each of these frames, numbered over all size groups."""
-        firsts = np.cumsum([0, *(group.shards for group in self.groups)], dtype=np.int32)
+        """Return for each of these frames a number that only the frames of its shard have."""
         lengths = np.array([group.shard for group in self.groups], np.int32)
         groups = self._group[indices]
-        return firsts[groups] + self._row[indices] // lengths[groups]
+        return self._row[indices] // lengths[groups] * np.int32(len(self.groups)) + groups
 
     def _find_video(self, index: int) -> int:
         return int(np.searchsorted(self.offsets, index, "right")) - 1

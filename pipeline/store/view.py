@@ -1,8 +1,10 @@
 """Finding in a store what a manifest lists: a part, read like a store of its own, or one frame."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import lru_cache
+from itertools import pairwise
 from typing import Any
+from weakref import WeakValueDictionary
 
 import numpy as np
 from numpy.typing import NDArray
@@ -14,6 +16,9 @@ from vsodpipe.store.reader import Indices, Store
 from vsodpipe.store.stored_frames import StoredFrames
 from vsodpipe.store.tables import FrameNames
 
+_opened: WeakValueDictionary[tuple[str, str], Store] = WeakValueDictionary()
+"""The stores from `open_once`, by their URL and the fingerprint that they turned out to have."""
+
 
 def select_frames(store: Store, split: Split) -> Store:
     """Return `store` with the name, videos, frames and cuts of `split`; no pixel is copied.
@@ -21,6 +26,8 @@ def select_frames(store: Store, split: Split) -> Store:
     Cached features have to be opened before. Raises DataError for a frame that is not in the store.
     """
     indices = locate_frames(store, split)
+    if store.is_newer_than_manifest:
+        return StoreView(store, split, indices)
     is_whole = len(indices) == len(store) and bool((indices[1:] > indices[:-1]).all())
     is_same = is_whole and store.dataset == split.dataset and split.weight is None
     return store if is_same and not lacks_cuts(store, split) else StoreView(store, split, indices)
@@ -76,6 +83,7 @@ class StoreView(Store):
 
     def __init__(self, whole: Store, split: Split, indices: NDArray[np.int64]) -> None:
         vars(self).update(vars(whole))
+        vars(self).pop("video_numbers", None)
         self.whole = whole
         self.split = split
         self._indices = indices
@@ -91,10 +99,33 @@ class StoreView(Store):
         self._numbers = whole._numbers[indices]
         self._group = whole._group[indices]
         self._row = whole._row[indices]
+        if whole.is_newer_than_manifest:
+            self._restore_listed_state()
+
+    def _restore_listed_state(self) -> None:
+        """Give the view the arrays and the shards that it had when its manifest was written.
+
+        The arrays decide the keys of a sample, and the shards the shuffle of a remote store.
+        """
+        whole = self.whole
+        self.arrays = tuple(a for a in whole.arrays if a in (self.split.arrays or whole.arrays))
+        self.maps = {key: array for key, array in whole.maps.items() if array.name in self.arrays}
+        self.source_crc32c = self.source_crc32c[:, [*map(whole.arrays.index, self.arrays)]]
+        _, first_rows = whole.locate_videos()
+        for video, (start, stop) in zip(self.split.videos, pairwise(self.offsets), strict=True):
+            if video.row is not None:
+                self._row[start:stop] += video.row - first_rows[whole.video_numbers[video.name]]
 
     def cuts(self, video: int) -> list[int]:
         """Return the frames of a video that begin a new shot, as the manifest lists them."""
         return list(self.split.videos[video].cuts or ())
+
+    def fingerprint_videos(
+        self, videos: Sequence[int], arrays: Collection[str] | None = None
+    ) -> list[str]:
+        """Return the hashes of the whole videos, also if the view has only some of their frames."""
+        numbers = [self.whole.video_numbers[self.videos[video]] for video in videos]
+        return self.whole.fingerprint_videos(numbers, arrays)
 
     def checksums(self, key: str) -> NDArray[np.uint32]:
         """Return the CRC-32C of each stored frame of array `key`."""
@@ -123,20 +154,20 @@ class StoreView(Store):
 
 
 @lru_cache(maxsize=8)
-def open_shared(url: str, fingerprint: str) -> Store:
-    """Open the store of a manifest, once in each process. Raises DataError if it has changed."""
+def open_once(url: str, fingerprint: str) -> Store:
+    """Open a store once in each process, for all who know it by the same `fingerprint`."""
     store = Store(url)
-    check_fingerprint(store, fingerprint)
+    _opened[url, store.fingerprint] = store
     return store
 
 
-def check_fingerprint(store: Store, fingerprint: str) -> None:
-    """Raise DataError unless `store` is the one that a manifest was written for."""
+def open_shared(url: str, fingerprint: str) -> Store:
+    """Open a store once in each process. Raises DataError unless it has the `fingerprint`."""
+    store = _opened.get((url, fingerprint)) or open_once(url, fingerprint)
     if store.fingerprint != fingerprint:
-        raise DataError(
-            f"{store.url}: has changed since its manifest was written. Write that again, with the "
-            "same vsodpipe manifest or vsodpipe pack command."
-        )
+        open_once.cache_clear()
+        raise DataError(f"{url}: has changed since its manifest was written. {REWRITE}")
+    return store
 
 
 def locate_listed(store: Store, relative: str) -> tuple[int, int, str]:
@@ -161,15 +192,10 @@ def locate_names(store: Store, video_name: str, names: Sequence[str]) -> tuple[i
 
 
 def locate_video(store: Store, name: str) -> int:
-    number = _number_videos(store).get(name)
+    number = store.video_numbers.get(name)
     if number is None:
         raise _make_missing_error(store, name)
     return number
-
-
-@lru_cache(maxsize=8)
-def _number_videos(store: Store) -> dict[str, int]:
-    return {name: number for number, name in enumerate(store.videos)}
 
 
 @lru_cache(maxsize=8)

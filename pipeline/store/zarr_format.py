@@ -1,23 +1,18 @@
 """zarr stores: writing their metadata and tables with zarr, and loading them without it.
 
 The attributes of the root say all that the reader has to know; the rest of the metadata is for
-other programs. Opening looks for an unfinished update, reads zarr.json, and then all tables in
-parallel.
+other programs. Opening reads zarr.json, and then all tables in parallel.
 """
 
 import json
-import os
 import warnings
-from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 
-from vsodpipe import record_files
 from vsodpipe.arrays import get_array
-from vsodpipe.errors import DataError, MissingFileError, RemoteError, shell
-from vsodpipe.io import remote
+from vsodpipe.errors import DataError
 from vsodpipe.io.files import summarise_error
 from vsodpipe.store import schema, shards
 from vsodpipe.store.fetch import Files
@@ -27,44 +22,6 @@ if TYPE_CHECKING:
 
 METADATA_FILE = "zarr.json"
 """The file with the attributes of a store."""
-COMMIT = f"{record_files.PACK_JOURNAL}/commit.json"
-"""Exists while an update moves its files into place; see `pack.transaction.journal`."""
-_COMMIT_START = b'{"keep":'
-STAGED = f"{record_files.PACK_JOURNAL}/staged"
-"""The folder of the files that this step has yet to move. The root is the last of them."""
-
-
-class UnfinishedUpdateError(DataError):
-    """Some files of the store at `url` are from before an update, and some from after it."""
-
-    def __init__(self, url: str) -> None:
-        finish = f", or only finish the update: {shell('vsodpipe', 'store', url, '--check')}"
-        remedy = "Run that vsodpipe pack command again (or that call of write_store)" + (
-            "." if remote.is_web_url(url) else finish
-        )
-        super().__init__(
-            f"{url}: an update was interrupted in its last step, or is in it right now. {remedy}"
-        )
-        self.url = url
-
-    def __reduce__(self) -> tuple[type["UnfinishedUpdateError"], tuple[str]]:
-        return type(self), (self.url,)
-
-
-def check_update_finished(url: str) -> None:
-    """Raise UnfinishedUpdateError if the last step of an update has begun, but not ended."""
-    commit, root = (remote.join_url(url, name) for name in (COMMIT, f"{STAGED}/{METADATA_FILE}"))
-    exists = remote.is_file if "://" in url else os.path.isfile
-    # a server may refuse what it does not have, and the update may end meanwhile
-    with suppress(RemoteError, MissingFileError):
-        if not (exists(commit) and exists(root)):
-            return
-        # some web servers answer every path, with a page of their own
-        if (
-            not remote.is_web_url(url)
-            or remote.read_file(commit, len(_COMMIT_START)) == _COMMIT_START
-        ):
-            raise UnfinishedUpdateError(url)
 
 
 def name_shard_file(array: str, number: int) -> str:

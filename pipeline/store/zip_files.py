@@ -21,6 +21,7 @@ from vsodpipe.io.files import remove, summarise_error
 from vsodpipe.redaction import redact
 from vsodpipe.store.fetch import Files, Range, make_temporary_folder
 from vsodpipe.store.shards import Data, corruption_error
+from vsodpipe.store.updates import Revision
 from vsodpipe.store.zarr_format import METADATA_FILE
 
 log = logging.getLogger(__name__)
@@ -38,8 +39,10 @@ _PART_BYTES = 2**20
 class ZipFiles(Files):
     """The files of the store in a zip archive, at its top or in a folder."""
 
-    def __init__(self, url: str, cache: Path | None, cache_bytes: int) -> None:
-        super().__init__(url, cache, cache_bytes)
+    def __init__(
+        self, url: str, cache: Path | None, cache_bytes: int, revision: Revision | None = None
+    ) -> None:
+        super().__init__(url, cache, cache_bytes, revision)
         self._members = self._list_members()
         self._starts: dict[str, int] = {}
         self._extracted: Files | None = None

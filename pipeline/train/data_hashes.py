@@ -8,7 +8,7 @@ supported.
 
 import hashlib
 import json
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from vsodpipe.arrays import USUAL_MAPS
@@ -19,8 +19,10 @@ from vsodpipe.models.provenance import (
 from vsodpipe.models.recipe import Stage
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 
-_UNHASHED_FIELDS = ("root", "store", "files")
+_UNHASHED_FIELDS = ("root", "store", "files", "arrays")
 """Fields of a `Split` that are not hashed: they give its location, or cover unlisted videos."""
+_UNHASHED_VIDEO_FIELDS = ("fingerprint", "row")
+"""Fields of a `Video` that earlier releases lack. `own_videos` compares the fingerprints."""
 _DEFAULT_KINDS = ("img", "gt", "flow", *USUAL_MAPS)
 """The kinds of files whose presence is hashed if a video does not list its `contents`."""
 
@@ -28,8 +30,15 @@ Encoder = Callable[[Dataset], Iterator[bytes]]
 """Serialises the manifest entry of a dataset for hashing."""
 
 
+def _dump_entry(dataset: Dataset, *unhashed_video_fields: str) -> bytes:
+    left_out: dict[str, Any] = dict.fromkeys(_UNHASHED_FIELDS, True)
+    # pydantic's syntax for the fields of every item
+    left_out["videos"] = {"__all__": {*_UNHASHED_VIDEO_FIELDS, *unhashed_video_fields}}
+    return dataset.split.model_dump_json(exclude=left_out, exclude_none=True).encode()
+
+
 def _encode_text(dataset: Dataset) -> Iterator[bytes]:
-    yield dataset.split.model_dump_json(exclude={*_UNHASHED_FIELDS}, exclude_none=True).encode()
+    yield _dump_entry(dataset)
 
 
 def _encode_compactly(dataset: Dataset) -> Iterator[bytes]:
@@ -40,9 +49,7 @@ def _encode_compactly(dataset: Dataset) -> Iterator[bytes]:
     if not dataset.is_stored:
         yield from _encode_text(dataset)
         return
-    left_out: dict[str, Any] = dict.fromkeys(_UNHASHED_FIELDS, True)
-    left_out["videos"] = {"__all__": {"frames"}}  # pydantic's syntax for a field of every item
-    yield dataset.split.model_dump_json(exclude=left_out, exclude_none=True).encode()
+    yield _dump_entry(dataset, "frames")
     for video in dataset.videos:
         yield "/".join([*video.list_names(), ""]).encode()
         yield from (video.list_present(kind).tobytes() for kind in video.contents or _DEFAULT_KINDS)
@@ -68,20 +75,29 @@ def hash_manifest_entries(
 ) -> dict[str, str]:
     """Return hashes of the datasets that `stages` may train on, and may validate on."""
 
-    def hash_chosen(split_names: Container[str | None], names: Container[str]) -> str:
-        """Hash the datasets that have one of the splits (None: no split), or one of the names."""
+    def hash_datasets(datasets: Sequence[Dataset]) -> str:
         digest = hashlib.sha256()
-        for dataset in list_datasets(source):
-            if dataset.split.split in split_names or dataset.name in names:
-                for part in encode(dataset):
-                    digest.update(part)
+        for dataset in datasets:
+            for part in encode(dataset):
+                digest.update(part)
         return digest.hexdigest()
 
-    trained_names = {name for stage in stages for name in stage.data.datasets}
+    training, validation = select_hashed(source, stages)
     return {
-        "training_data_sha256": hash_chosen(("train", None), trained_names),
-        "validation_data_sha256": hash_chosen(("val",), {s.validate.split for s in stages}),
+        "training_data_sha256": hash_datasets(training),
+        "validation_data_sha256": hash_datasets(validation),
     }
+
+
+def select_hashed(source: Source, stages: Sequence[Stage]) -> tuple[list[Dataset], list[Dataset]]:
+    """Return the datasets that `stages` may train on, and those that they may validate on."""
+    trained_names = {name for stage in stages for name in stage.data.datasets}
+    validated_names = {stage.validate.split for stage in stages}
+    datasets = list_datasets(source)
+    return (
+        [d for d in datasets if d.split.split in ("train", None) or d.name in trained_names],
+        [d for d in datasets if d.split.split == "val" or d.name in validated_names],
+    )
 
 
 def hash_contents(dataset: Dataset) -> str | None:

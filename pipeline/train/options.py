@@ -166,7 +166,9 @@ def prepare_job(
         manifest = options.manifest
         source = open_source(manifest, reporter) if isinstance(manifest, str) else manifest
     folder, is_started = ranks.run_on_main(lambda: _find_run(options, name))
-    saved_stages = run_folder.share_saved_stages(ranks, folder, name, source) if is_started else ()
+    saved_stages: tuple[Stage, ...] = ()
+    if is_started:
+        saved_stages, source = run_folder.share_saved_run(ranks, folder, name, source, reporter)
     with ranks.fail_together():
         stages = _build_recipe(options, name, source, device, reporter, saved_stages)
     job = Job(

@@ -8,6 +8,8 @@ stores.
 into `DAVIS.exact.zarr` if the stage needs the original pixels. `StageStore.find` looks for a
 suitable store, and `StageStore.provide` packs one if necessary. The run then *claims* the store in
 the *ledger*, a record of which runs use which store, so that no other training repacks the store.
+
+If features are needed and the data is read-only, they and the store go to a cache folder.
 """
 
 import os
@@ -24,9 +26,11 @@ from rich import filesize
 from torch import nn
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.errors import DataError, UsageError, unwritable
 from vsodpipe.io.files import shorten_location
 from vsodpipe.io.images import JPEG_SUFFIXES
+from vsodpipe.io.output import OutputFolder
+from vsodpipe.io.sync import make_folders
 from vsodpipe.models.checkpoint import Checkpoint
 from vsodpipe.models.provenance import TrainingProvenance
 from vsodpipe.models.recipe import Data, Stage
@@ -43,6 +47,7 @@ from vsodpipe.pack.transaction import journal
 from vsodpipe.provenance import remedies
 from vsodpipe.provenance.records import store_record
 from vsodpipe.provenance.records.store_record import parse_settings
+from vsodpipe.redaction import redact
 from vsodpipe.resolve import store_names
 from vsodpipe.resolve.choice import (
     StoreChoice,
@@ -131,6 +136,26 @@ class StageStore:
         return self.dataset.locate_stem()
 
     @property
+    def _cache(self) -> Path | None:
+        """`--cache-dir`, unless the store has flow vectors for `test`, which lacks that option."""
+        return self.job.cache if self.data.features else None
+
+    def _choose_stem(self, store: Store | None) -> str:
+        """Return the stem of `store`, or for a new one: beside the data, or else in the cache."""
+        derived = store_names.locate_derived(self.dataset.location, self._cache)
+        if store is not None:
+            is_cached = os.path.dirname(store.url) == derived
+        else:
+            is_cached = not OutputFolder(os.path.dirname(self.stem)).is_writable()
+        if not is_cached:
+            return self.stem
+        try:
+            make_folders(Path(derived))
+        except OSError as error:
+            raise unwritable(derived, error) from error
+        return f"{derived}/{self.dataset.name_store()}"
+
+    @property
     def size(self) -> store_names.StageSize:
         """The size in the name of the store: (height, width) or "exact"."""
         is_exact = needs_exact_store(self.data) and not self.dataset.is_stored
@@ -155,7 +180,7 @@ class StageStore:
         damaged store that `train` can pack again counts as missing.
         """
         need = derive_requirements(self.dataset.split, self.data, is_required=is_required)
-        choice = choose_store(self.dataset, need, self.job.open_store)
+        choice = choose_store(self.dataset, replace(need, cache=self._cache), self.job.open_store)
         url = choice.store.url if choice.store else ""
         is_repairable = store_names.is_sized(url) and Path(url, journal.DAMAGED).exists()
         return StoreChoice(store=None, accepted=[], refused=[]) if is_repairable else choice
@@ -167,14 +192,21 @@ class StageStore:
         """
         if store is not None and not self._needs_claim(store):
             return store
-        store_ledger = ledger.Ledger(os.path.dirname(self.stem), self.dataset.split.original_name)
-        if "://" in self.stem or not store_ledger.is_writable:  # no claim is possible
-            return store or self._pack(self._choose_url())
+        stem = self._choose_stem(store)
+        if store is None and stem != self.stem:
+            folder = redact(shorten_location(os.path.dirname(self.stem)))
+            self.reporter.say(
+                f"note: {folder} cannot be written, so the "
+                f"store for this stage goes to {os.path.dirname(stem)}"
+            )
+        store_ledger = ledger.Ledger(os.path.dirname(stem), self.dataset.split.original_name)
+        if "://" in stem or not store_ledger.is_writable:  # no claim is possible
+            return store or self._pack(self._choose_url(stem))
         with store_ledger.hold(self.reporter.say):
             if store is None or _read_fingerprint(store.url) != store.fingerprint:
                 store = self.find().store  # another training may have packed meanwhile
             if store is None:
-                url = self._choose_url()
+                url = self._choose_url(stem)
                 if not os.path.exists(url):
                     store_ledger.note_made(url)
                 store = self._pack(url)
@@ -192,10 +224,10 @@ class StageStore:
         # `train` updates a store of the user only to keep its cached encoder features.
         return bool(self.data.features) or has_features(store.url)
 
-    def _choose_url(self) -> str:
+    def _choose_url(self, stem: str) -> str:
         """Return where to pack: an existing store that may be updated, or the next free name."""
-        existing_urls = store_names.list_sized_stores(self.stem, self.size)
-        if self.data.features:  # an update of NAME.zarr keeps its cached features
+        existing_urls = store_names.list_sized_stores(stem, self.size)
+        if self.data.features and stem == self.stem:  # an update of NAME.zarr keeps its features
             default_url = for_stage.choose_target(self.dataset, self.data, self._settings)
             if has_features(default_url):
                 existing_urls.insert(0, default_url)
@@ -203,11 +235,11 @@ class StageStore:
             if self._is_safe_to_overwrite(url):
                 return url
 
-        url = store_names.format_sized_store_path(self.stem, self.size)
+        url = store_names.format_sized_store_path(stem, self.size)
         number = 1
         while os.path.exists(url):
             number += 1
-            url = store_names.format_sized_store_path(self.stem, self.size, number)
+            url = store_names.format_sized_store_path(stem, self.size, number)
         return url
 
     def _is_safe_to_overwrite(self, url: str) -> bool:
@@ -352,7 +384,8 @@ def _pack_with_features(stage_store: StageStore, encoder: nn.Module) -> Store:
     if is_remote and not job.ranks.is_main:
         job.ranks.barrier()
     store = stage_store.provide(stage_store.find().store)
-    add_features(store, encoder, stage_store.data, job.compute, stage_store.reporter)
+    fallback = store_names.locate_derived(store.url, job.cache)
+    add_features(store, encoder, stage_store.data, job.compute, stage_store.reporter, fallback)
     if is_remote and job.ranks.is_main:
         job.ranks.barrier()
     return store

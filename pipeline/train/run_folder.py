@@ -14,10 +14,11 @@ Only rank 0 has the folder, which holds:
 """
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict
 from pathlib import Path
+from typing import Any
 
 import torch
 
@@ -31,23 +32,20 @@ from vsodpipe.models import checkpoint, recipe, trained
 from vsodpipe.models.provenance import RunRecord, TrainingProvenance, read_run_json
 from vsodpipe.runtime import locks
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.train import checks, data_hashes, logs
+from vsodpipe.train import checks, data_hashes, logs, own_videos
 from vsodpipe.train.distributed import (
     Distributed,
     is_communication_error,
     parse_stage,
     share_checkpoints,
 )
+from vsodpipe.train.own_videos import OtherDataError
 from vsodpipe.train.settings import Job, Position, StageRun
 from vsodpipe.train.state import TrainState
 
 _NEW_RUN_REMEDY = "For a new run, choose another folder with --run."
 _FIRST_FILES = ("checkpoints", "checkpoints/last.pt", record_files.RECIPE)
 """Files that `train` writes before run.json."""
-
-
-class OtherDataError(DataError):
-    """A run was started with other training or validation data."""
 
 
 @contextmanager
@@ -110,6 +108,7 @@ def write_metadata(job: Job, provenance: TrainingProvenance) -> None:
         "vsodpipe": __version__,
         "torch": str(torch.__version__),
         **provenance,
+        "listed": own_videos.record_videos(job.source, job.stages),
     }
     write_bytes(job.run / record_files.RUN, json.dumps(record, indent=1).encode() + b"\n")
 
@@ -199,14 +198,27 @@ def _read_last_file(job: Job) -> checkpoint.Checkpoint:
         raise WeightsError(f"{job.last}: is corrupt. {remedy}") from error
 
 
-def share_saved_stages(
-    ranks: Distributed, run: Path, model: str, source: Source
-) -> tuple[recipe.Stage, ...]:
-    """Return the stages in the run folder of rank 0; see `read_saved_stages`."""
-    payloads = ranks.run_on_main(
-        lambda: [recipe.to_dict(s) for s in read_saved_stages(run, model, source)]
-    )
-    return tuple(parse_stage(model, values) for values in payloads)
+def share_saved_run(
+    ranks: Distributed, run: Path, model: str, source: Source, reporter: Reporter
+) -> tuple[tuple[recipe.Stage, ...], Source]:
+    """Return the stages and the data of the run on rank 0. Errors as in `read_saved_stages`."""
+    payloads, record, is_finished = ranks.run_on_main(lambda: _read_run(run, model))
+    stages = tuple(parse_stage(model, values) for values in payloads)
+    with ranks.fail_together():
+        own_source = source if is_finished else own_videos.restore_videos(run, record, source)
+    ranks.run_on_main(lambda: _check_data(run, stages, own_source))
+    if new_videos := own_videos.list_new_videos(source, own_source):
+        reporter.say(
+            f"note: {run} continues on its own videos, without {few(new_videos)}. To train on all "
+            f"of {source.file}, start a new run with {shell('--init', run)}"
+        )
+    return stages, own_source
+
+
+def _read_run(run: Path, model: str) -> tuple[list[dict[str, Any]], RunRecord, bool]:
+    """Return the stages of a run as plain values, its `run.json`, and whether it is finished."""
+    stages = read_recipe(run, model)
+    return [*map(recipe.to_dict, stages)], read_run_json(run), _is_finished(run, stages)
 
 
 def check_new(run: Path) -> None:
@@ -255,15 +267,25 @@ def read_saved_stages(run: Path, model: str, source: Source) -> tuple[recipe.Sta
     """Return the saved stages of a run folder.
 
     Raises DataError if `run` is not a valid run folder, or has another model or other
-    training data. Test data may change, and validation data once the run has finished.
+    training data. Test data may change, and validation data once the run has finished. Until then,
+    the manifest may get further videos.
     """
     stages = read_recipe(run, model)
-    is_finished = bool(stages) and (run / "checkpoints" / f"{stages[-1].name}.pt").is_file()
-    if not data_hashes.has_same_data(read_run_json(run), source, stages, is_finished):
+    if not _is_finished(run, stages):
+        source = own_videos.restore_videos(run, read_run_json(run), source)
+    _check_data(run, stages, source)
+    return stages
+
+
+def _is_finished(run: Path, stages: Sequence[recipe.Stage]) -> bool:
+    return bool(stages) and (run / "checkpoints" / f"{stages[-1].name}.pt").is_file()
+
+
+def _check_data(run: Path, stages: Sequence[recipe.Stage], source: Source) -> None:
+    if not data_hashes.has_same_data(read_run_json(run), source, stages, _is_finished(run, stages)):
         raise OtherDataError(
             f"{source.file} is not the manifest that {run} was started with. {_NEW_RUN_REMEDY}"
         )
-    return stages
 
 
 def read_recipe(run: Path, model: str) -> tuple[recipe.Stage, ...]:

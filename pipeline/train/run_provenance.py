@@ -217,6 +217,10 @@ def check_unchanged(
         )
     stores = describe_stores(clips)
     old = provenance.get("stores", stores)
+    for reader in (reader for stage_clips in clips for reader in stage_clips.readers):
+        # New videos may have new sizes. The run's own videos were compared one by one.
+        if reader.packing and reader.packing.is_newer_than_manifest and reader.dataset in old:
+            stores[reader.dataset] = old[reader.dataset]
     if repacked := derived.list_changed_keys(old, stores):
         changes = few([derived.describe_change(name, old, stores) for name in repacked])
         raise DataError(

@@ -150,7 +150,7 @@ def test_http_fetches_what_it_needs(packed: Path) -> None:
     local = reader.Store(str(packed))
     with serve_folder(packed.parent) as (url, asked):
         opened = reader.Store(f"{url}/t.zarr")
-        assert len(asked) == 7 + len(opened.arrays), "the journal, the root and the tables"
+        assert len(asked) == 8 + len(opened.arrays), "the journal twice, the root and the tables"
         asked.clear()
         np.testing.assert_array_equal(read_batch(opened), read_batch(local))
         assert all(wanted for _, wanted in asked)

@@ -7,30 +7,45 @@ content depends on. So shards that exist are kept, and an interrupted run contin
 import hashlib
 import json
 import os
-from collections.abc import Callable
-from contextlib import nullcontext
-from dataclasses import dataclass
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
+from rich import filesize
 from torch import nn
 
-from vsodpipe.errors import counted
+from vsodpipe.errors import DataError, counted, unwritable
 from vsodpipe.io.output import OutputFolder
+from vsodpipe.io.sync import make_folders
 from vsodpipe.models import frozen
 from vsodpipe.models.recipe import Data
 from vsodpipe.pack.features import encoder_worker, outgrown_features
-from vsodpipe.pack.features.feature_index import fingerprint_images, register_array
+from vsodpipe.pack.features.feature_index import (
+    fingerprint_images,
+    read_array_metadata,
+    register_array,
+)
+from vsodpipe.provenance.records.store_record import read_attributes
+from vsodpipe.redaction import redact
 from vsodpipe.runtime import cluster, locks
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store import features, shards
-from vsodpipe.store.reader import Store
+from vsodpipe.store.fetch import Files
+from vsodpipe.store.reader import Store, Successor
+from vsodpipe.store.updates import COMMIT
 
 TOLERANCE = 0.02
 """Relative difference up to which stored features count as those of an encoder. Devices differ by
 less, also with TF32."""
+
+_RENEWING = threading.Lock()
+"""Held by the thread of a loader that looks for moved features."""
 
 
 @dataclass(frozen=True)
@@ -42,7 +57,12 @@ class ComputeResources:
 
 
 def add_features(
-    store: Store, encoder: nn.Module, data: Data, compute: ComputeResources, reporter: Reporter
+    store: Store,
+    encoder: nn.Module,
+    data: Data,
+    compute: ComputeResources,
+    reporter: Reporter,
+    fallback: str | None = None,
 ) -> features.FeatureLayout:
     """Compute the missing features that a training stage reads, and open them in `store`.
 
@@ -52,6 +72,7 @@ def add_features(
         data: The data section of the stage's recipe, which has the normalisation.
         compute: The device and the cluster.
         reporter: Gets the progress.
+        fallback: A local folder that gets the features if the store cannot take them.
 
     Raises:
         DataError: If the store is damaged or cannot be written. See also `encode_frames`.
@@ -78,19 +99,96 @@ def add_features(
             number: _count_shard_bytes(layout, len(shard_frames))
             for number, shard_frames in frames_by_shard.items()
         }
-        writer = encoder_worker.FeatureWriter(store, layout, encoder, data, device)
-        is_local = "://" not in store.url
-        with locks.hold_lock(Path(store.url), reporter.say) if is_local else nullcontext():
-            output = OutputFolder(store.url)
-            # Reuse the features from before the last update of the store.
-            outgrown_features.adopt_features(output, make_layout, len(store), frames_by_shard)
-            missing_shards = _prune_and_list_missing(writer, frames_by_shard, shard_bytes, reporter)
-            _write_shards(writer, missing_shards, len(frames), compute, reporter)
-            register_array(output, layout.name, layout.encode_metadata())
+        writer = encoder_worker.FeatureWriter(store, layout, encoder, data, device, store.url)
+        with _hold_folder(writer, shard_bytes, frames[0], fallback, reporter) as folder:
+            if folder is not None:
+                writer = replace(writer, folder=folder)
+                output = OutputFolder(folder)
+                if folder == fallback:
+                    outgrown_features.mark_outgrown(output, store, layout)
+                # Reuse the features from before the last update of the store.
+                outgrown_features.adopt_features(output, make_layout, len(store), frames_by_shard)
+                missing = _prune_and_list_missing(writer, frames_by_shard, shard_bytes, reporter)
+                _write_shards(writer, missing, len(frames), compute, reporter)
+                if folder != fallback and _is_settled(store):  # a bucket has no lock
+                    register_array(output, layout.name, layout.encode_metadata())
     finally:
         encoder.cpu()
-    store.open_features(layout, shard_bytes)
+    array = store.open_features(layout, shard_bytes, writer.folder)
+    array.read_moved = _MovedFeatures(store, encoder, data, device, fallback)
     return layout
+
+
+@contextmanager
+def _hold_folder(
+    writer: encoder_worker.FeatureWriter,
+    shard_bytes: dict[int, int],
+    first_frame: int,
+    fallback: str | None,
+    reporter: Reporter,
+) -> Iterator[str | None]:
+    """Lock and yield the folder for the features; None if a read-only store has them already."""
+    store = writer.store
+    output = OutputFolder(store.url)
+    if fallback is None or output.is_writable():
+        is_local = "://" not in store.url
+        with locks.hold_lock(Path(store.url), reporter.say) if is_local else nullcontext():
+            if _is_settled(store):
+                yield store.url
+                return
+        if fallback is None:
+            raise DataError(f"{store.url}: another process has packed it meanwhile. Run again.")
+        reason = "is being updated"
+    else:
+        is_stored = writer.layout.name in read_array_metadata(output)
+        if is_stored and _is_reproduced(writer, shard_bytes, first_frame):
+            yield None
+            return
+        reason = "cannot be written"
+    reporter.say(
+        f"note: {redact(store.url)} {reason}, so its features "
+        f"({filesize.decimal(sum(shard_bytes.values()))}) are kept in {fallback}"
+    )
+    try:
+        make_folders(Path(fallback))
+    except OSError as error:
+        raise unwritable(fallback, error) from error
+    with locks.hold_lock(Path(fallback), reporter.say):
+        yield fallback
+
+
+def _is_settled(store: Store) -> bool:
+    """Return whether the store is still as it was opened, and in the last step of no update."""
+    if OutputFolder(store.url).read(COMMIT) is not None:
+        return False
+    return (read_attributes(store.url) or {}).get("fingerprint") == store.fingerprint
+
+
+@dataclass
+class _MovedFeatures:
+    """Lets a training go on after another one has taken its features into an updated store."""
+
+    store: Store
+    encoder: nn.Module
+    data: Data
+    device: str
+    fallback: str | None
+    _successor: Successor | None = None
+
+    def __call__(self, frames: Sequence[int], out: NDArray[np.float16]) -> bool:
+        with _RENEWING:
+            if self._successor is None:
+                latest = self.store.reopen()
+                if latest.fingerprint == self.store.fingerprint:
+                    return False
+                compute = ComputeResources(self.device)
+                reporter = Reporter(quiet=True)
+                add_features(latest, self.encoder, self.data, compute, reporter, self.fallback)
+                self._successor = Successor(latest)
+        array = self._successor.store.features
+        assert array is not None
+        array.read_into(self._successor.locate_frames(self.store, frames).tolist(), out)
+        return True
 
 
 def _select_frames(store: Store, data: Data) -> list[int]:
@@ -144,29 +242,44 @@ def _prune_and_list_missing(
     """
     store = writer.store
     layout = writer.layout
-    output = OutputFolder(store.url)
+    output = OutputFolder(writer.folder)
     files = set(output.list_files(layout.name))
     stored_shards = [number for number in frames_by_shard if layout.shard_file(number) in files]
     frames_by_stored_shard = {number: frames_by_shard[number] for number in stored_shards}
     damaged = _find_damaged_shards(writer, frames_by_stored_shard, shard_bytes)
     if damaged:
-        reporter.say(f"note: {store.url} has {counted(len(damaged), 'damaged shard')} of features.")
+        reporter.say(
+            f"note: {output.url} has {counted(len(damaged), 'damaged shard')} of features."
+        )
         output.remove(map(layout.shard_file, damaged))
         stored_shards = [number for number in stored_shards if number not in damaged]
-    if stored_shards:
-        frames = frames_by_shard[stored_shards[0]][:1]
-        fresh = encoder_worker.encode_frames(
-            writer.encoder, store, frames, writer.data, writer.device
-        ).astype(np.float32)
-        cached = np.empty(fresh.shape, np.float16)
-        Store(store.url).open_features(layout, shard_bytes).read_into(frames, cached)
-        if np.linalg.norm(fresh - cached) > TOLERANCE * np.linalg.norm(fresh):
-            reporter.say(f"{store.url}: the encoder gives other features than it did before.")
-            # The compared shard goes last, so that an interrupted job finds the difference again.
-            output.remove([layout.shard_file(number) for number in stored_shards[1:]])
-            output.remove([layout.shard_file(stored_shards[0])])
-            stored_shards = []
+    if stored_shards and not _is_reproduced(
+        writer, shard_bytes, frames_by_shard[stored_shards[0]][0]
+    ):
+        reporter.say(f"{store.url}: the encoder gives other features than it did before.")
+        # The compared shard goes last, so that an interrupted job finds the difference again.
+        output.remove([layout.shard_file(number) for number in stored_shards[1:]])
+        output.remove([layout.shard_file(stored_shards[0])])
+        stored_shards = []
     return [frames_by_shard[number] for number in sorted(frames_by_shard.keys() - stored_shards)]
+
+
+def _open_array(
+    writer: encoder_worker.FeatureWriter, shard_bytes: dict[int, int]
+) -> features.FeatureArray:
+    return features.FeatureArray(Files(writer.folder, None, 0), writer.layout, shard_bytes)
+
+
+def _is_reproduced(
+    writer: encoder_worker.FeatureWriter, shard_bytes: dict[int, int], frame: int
+) -> bool:
+    """Return whether the encoder still gives the features that are stored for a frame."""
+    fresh = encoder_worker.encode_frames(
+        writer.encoder, writer.store, [frame], writer.data, writer.device
+    ).astype(np.float32)
+    cached = np.empty(fresh.shape, np.float16)
+    _open_array(writer, shard_bytes).read_into([frame], cached)
+    return bool(np.linalg.norm(fresh - cached) <= TOLERANCE * np.linalg.norm(fresh))
 
 
 def _find_damaged_shards(
@@ -177,7 +290,7 @@ def _find_damaged_shards(
     """Return the damaged shards: on a disk by their checksums, at a URL by their sizes."""
     if not frames_by_shard:
         return set()
-    output = OutputFolder(writer.store.url)
+    output = OutputFolder(writer.folder)
     if not output.is_local:
         file_sizes = output.measure_files()  # None where the server tells no size
         return {
@@ -185,7 +298,7 @@ def _find_damaged_shards(
             for n in frames_by_shard
             if file_sizes[writer.layout.shard_file(n)] not in (None, shard_bytes[n])
         }
-    array = Store(output.url).open_features(writer.layout, shard_bytes)
+    array = _open_array(writer, shard_bytes)
     return {number for number, frames in frames_by_shard.items() if not array.is_intact(frames)}
 
 
@@ -204,12 +317,15 @@ def _write_shards(
     to_compute = sum(map(len, missing_shards))
     reporter.say(
         f"{store.url}: computing the features of the frozen encoder, once "
-        f"({to_compute * layout.frame_bytes / 1e6:.0f} MB, on {compute.cluster or compute.device})"
+        f"({filesize.decimal(to_compute * layout.frame_bytes)}, "
+        f"on {compute.cluster or compute.device})"
     )
     task: Callable[..., None] = writer
     if compute.cluster is not None:
         task = encoder_worker.RemoteFeatureWriter(
             url=store.url if "://" in store.url else os.path.abspath(store.url),
+            fingerprint=store.fingerprint,
+            folder=writer.folder if "://" in writer.folder else os.path.abspath(writer.folder),
             layout=layout,
             encoder=encoder_worker.serialize_encoder(writer.encoder),
             data=writer.data,

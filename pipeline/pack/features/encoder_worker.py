@@ -21,7 +21,7 @@ from vsodpipe.flows.compute.workers import choose_device
 from vsodpipe.io.output import OutputFolder
 from vsodpipe.models.recipe import Data
 from vsodpipe.runtime import cluster, own_code
-from vsodpipe.store import features, shards
+from vsodpipe.store import features, shards, view
 from vsodpipe.store.reader import Store
 
 GPU_BATCH = 8
@@ -63,6 +63,8 @@ class FeatureWriter:
     encoder: nn.Module
     data: Data
     device: str
+    folder: str
+    """The store, or the local folder that keeps the features of a read-only store."""
 
     def __call__(self, frames: Sequence[int], advance: Callable[[], None]) -> None:
         """Write the shard of `frames`; `advance` is called for each of them."""
@@ -76,7 +78,7 @@ class FeatureWriter:
                 chunks[frame % frames_per_shard] = features.encode_chunk(values)
                 advance()
         file = self.layout.shard_file(frames[0] // frames_per_shard)
-        OutputFolder(self.store.url).write(file, shards.build_shard(chunks, frames_per_shard))
+        OutputFolder(self.folder).write(file, shards.build_shard(chunks, frames_per_shard))
 
 
 @dataclass(frozen=True)
@@ -84,6 +86,8 @@ class RemoteFeatureWriter:
     """A picklable stand-in for a `FeatureWriter`, from which each worker builds the real one."""
 
     url: str
+    fingerprint: str
+    folder: str
     layout: features.FeatureLayout
     encoder: bytes
     """From `serialize_encoder`."""
@@ -119,4 +123,5 @@ def _build_writer(spec: RemoteFeatureWriter) -> FeatureWriter:
     """Load the encoder onto this worker's device. The cache keeps it there between tasks."""
     device = choose_device(spec.device, spec.threads)
     encoder = pickle.loads(spec.encoder).to(device)  # from the client, like every task of dask
-    return FeatureWriter(Store(spec.url), spec.layout, encoder, spec.data, device)
+    store = view.open_shared(spec.url, spec.fingerprint)
+    return FeatureWriter(store, spec.layout, encoder, spec.data, device, spec.folder)

@@ -7,6 +7,9 @@ removed. Two steps save its features:
    `zarr.json` by `outgrown.json`, which maps the new frame indices to the old rows.
 2. When the same encoder caches features again, `adopt_features` moves or copies these rows into
    the new array.
+
+No commit knows of the features of a read-only store in a cache folder. For these, `mark_outgrown`
+does the first step.
 """
 
 import json
@@ -23,6 +26,7 @@ from pydantic import NonNegativeInt, TypeAdapter
 from vsodpipe import record_files
 from vsodpipe.errors import DataError
 from vsodpipe.io.output import OutputFolder
+from vsodpipe.pack.features.feature_index import fingerprint_images
 from vsodpipe.store import schema, shards
 from vsodpipe.store.features import PREFIX, FeatureLayout
 from vsodpipe.store.reader import Store
@@ -92,6 +96,33 @@ def plan_kept_features(
     # zarr keeps the shards of an array in ARRAY/c/
     folders = tuple(f"{name.partition('/')[0]}/c/" for name in markers)
     return {name for name in feature_files if name.startswith(folders)}, markers
+
+
+def mark_outgrown(output: OutputFolder, store: Store, layout: FeatureLayout) -> None:
+    """In a cache folder, begin the array `layout`, and map the frames of `store` to the others.
+
+    The `zarr.json` of each array there has the first row of each video, by the hash of its images.
+    """
+    checksums = store.checksums("img")
+    spans = list(pairwise(store.offsets.tolist()))
+    hashes = [fingerprint_images(checksums[start:stop]) for start, stop in spans]
+    arrays = _read_arrays(output, output.match_files(f"{PREFIX}*/*"), METADATA_FILE)
+    for folder in arrays.keys() - {layout.name}:
+        metadata = json.loads(output.read(f"{folder}/{METADATA_FILE}") or b"")
+        first_rows = metadata["attributes"].get("videos", {})
+        runs = [
+            (start, first_rows[images], stop - start)
+            for images, (start, stop) in zip(hashes, spans, strict=True)
+            if images in first_rows
+        ]
+        marker = f"{folder}/{record_files.OUTGROWN_FEATURES}"
+        if arrays[folder].provenance.get("images") == layout.provenance["images"]:
+            output.remove([marker])  # it is up to date, and serves another stage
+        else:
+            output.write(marker, json.dumps(asdict(replace(arrays[folder], runs=runs))).encode())
+    metadata = json.loads(layout.encode_metadata())
+    metadata["attributes"]["videos"] = dict(zip(hashes, store.offsets.tolist(), strict=False))
+    output.write(f"{layout.name}/{METADATA_FILE}", json.dumps(metadata).encode())
 
 
 def _find_old_indices(

@@ -6,6 +6,7 @@
 4. `finish_commit` moves the staged files, the root's metadata last, and deletes obsolete files.
 
 If step 4 is interrupted, the next job repeats it. `abandon_work` undoes a job that will not commit.
+Readers see the new store from step 3 on; see `store/updates.py`.
 
 The metadata has two parts. The *attributes* are the JSON in the root of the store. The *tables* are
 arrays with a row for each frame or video, such as names and checksums; see `store/tables.toml`.
@@ -36,7 +37,8 @@ from vsodpipe.pack.transaction.journal import PackJournal, ShardNote
 from vsodpipe.pack.writer.layout import Shard, ShardLayout, StoredState, add_soft_array
 from vsodpipe.store import features, hdf5_format, schema, shards, spare_metadata, zarr_format
 from vsodpipe.store.reader import Store
-from vsodpipe.store.zarr_format import COMMIT, METADATA_FILE, STAGED
+from vsodpipe.store.updates import COMMIT, STAGED
+from vsodpipe.store.zarr_format import METADATA_FILE
 
 HDF5_FILE = "store.h5"
 """Name of an HDF5 store while it lies beside the shards that it is assembled from."""

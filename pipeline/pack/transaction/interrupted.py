@@ -8,7 +8,7 @@ from vsodpipe.pack.maintenance import damage
 from vsodpipe.pack.transaction import commit, destination
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.store.spare_metadata import DamagedMetadataError
-from vsodpipe.store.zarr_format import COMMIT, UnfinishedUpdateError
+from vsodpipe.store.updates import COMMIT, UnfinishedUpdateError, refuse_unfinished
 
 T = TypeVar("T")
 
@@ -23,7 +23,8 @@ def open_after_finishing(open_stores: Callable[[], T], say: Callable[[str], None
     repaired_urls = set()
     while True:
         try:
-            return open_stores()
+            with refuse_unfinished():
+                return open_stores()
         except (UnfinishedUpdateError, DamagedMetadataError) as error:
             if error.url in repaired_urls or remote.is_web_url(error.url):
                 raise

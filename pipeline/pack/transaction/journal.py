@@ -19,7 +19,8 @@ from typing import Any, NotRequired, TypedDict
 from vsodpipe import record_files
 from vsodpipe.io.files import is_leftover, remove
 from vsodpipe.io.output import OutputFolder
-from vsodpipe.store.zarr_format import METADATA_FILE, STAGED
+from vsodpipe.store.updates import STAGED
+from vsodpipe.store.zarr_format import METADATA_FILE
 
 OWNER = f"{record_files.PACK_JOURNAL}/owner"
 DAMAGED = f"{record_files.PACK_JOURNAL}/damaged.json"

@@ -38,6 +38,7 @@ def write_manifest(url: str) -> Path:
     split = {
         "dataset": name,
         "split": store.attributes["split"],
+        "arrays": store.arrays,
         "flow": store.attributes["flow"],
         "masks": str(WHITE_ON_BLACK) if "gt" in store.arrays else None,
         "selections": store.attributes.get(inheritance.ATTRIBUTE, {}).get("selections"),

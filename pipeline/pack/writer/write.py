@@ -30,7 +30,7 @@ from vsodpipe.provenance.records.store_record import check_settings
 from vsodpipe.runtime.cluster import Cluster, split_tasks
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.settings import check_frame_count
-from vsodpipe.store.zarr_format import COMMIT
+from vsodpipe.store.updates import COMMIT
 
 MAX_SHARDS_PER_TASK = 4
 """Maximum shards that one task writes. A worker uploads one while it computes the next."""

@@ -12,6 +12,7 @@ served at the resulting URL, so that manifests work without changes.
 import os
 import zipfile
 from collections.abc import Iterator
+from email.utils import formatdate
 from importlib import resources
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -22,7 +23,7 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, Response, StreamingResponse
 from starlette.routing import BaseRoute, Mount, Route
 from starlette.staticfiles import NotModifiedResponse, StaticFiles
-from starlette.types import Scope
+from starlette.types import Receive, Scope, Send
 
 from vsodpipe import record_files
 from vsodpipe.errors import use_slashes
@@ -30,6 +31,7 @@ from vsodpipe.io import images
 from vsodpipe.manifest.saving import make_root_relative
 from vsodpipe.manifest.schema import resolve_root
 from vsodpipe.service.server.settings import Settings
+from vsodpipe.store.updates import COMMIT, STAGED
 
 MEDIA_TYPES = {
     **dict.fromkeys(images.JPEG_SUFFIXES, "image/jpeg"),
@@ -99,7 +101,8 @@ class ServedFolder(StaticFiles):
     """Serves the files of one folder.
 
     Hidden files, including unfinished ones, are not served. Links may only lead outside the folder
-    if they point to images, as imports create them.
+    if they point to images, as imports create them. The files that a committed update of a store
+    has yet to move are served, since they are part of the store.
     """
 
     def __init__(self, folder: os.PathLike[str]) -> None:
@@ -113,7 +116,7 @@ class ServedFolder(StaticFiles):
         """Return the real path and status of a file, None for files that are not served."""
         try:
             real = os.path.realpath(os.path.join(self._root, path), strict=True)
-            if _is_hidden(path) or not self._may_serve(real):
+            if self._is_private(path) or not self._may_serve(real):
                 return "", None
             return real, os.stat(real)
         except OSError:
@@ -124,7 +127,14 @@ class ServedFolder(StaticFiles):
             return os.path.splitext(real)[1].lower() in images.IMAGE_SUFFIXES
         inside = Path(real).relative_to(self._root).as_posix()
         # imported links point to the unpacked archives
-        return not _is_hidden(inside.removeprefix(f"{record_files.SOURCES_FOLDER}/"))
+        return not self._is_private(inside.removeprefix(f"{record_files.SOURCES_FOLDER}/"))
+
+    def _is_private(self, path: str) -> bool:
+        path = use_slashes(path)
+        store, is_staged, name = path.partition(f"/{STAGED}/")
+        if is_staged and os.path.isfile(os.path.join(self._root, store, COMMIT)):
+            return _is_hidden(f"{store}/{name}")
+        return _is_hidden(path.removesuffix(f"/{COMMIT}"))
 
     def file_response(
         self,
@@ -136,22 +146,40 @@ class ServedFolder(StaticFiles):
         """Return the response for a file; Starlette handles ranges."""
         kind = MEDIA_TYPES.get(os.path.splitext(full_path)[1].lower(), "application/octet-stream")
         headers = {
-            # the inode tells apart versions written within one clock tick
-            "etag": f'"{stat_result.st_ino:x}-{stat_result.st_mtime_ns:x}-{stat_result.st_size:x}"',
+            "etag": _format_etag(stat_result),
+            "last-modified": formatdate(stat_result.st_mtime, usegmt=True),
             "cache-control": "private, no-cache",
             "x-content-type-options": "nosniff",
             "content-security-policy": _REPORT_POLICY if kind == "text/html" else _FILE_POLICY,
         }
-        answer = _LargeChunkFileResponse(
-            full_path, status_code, headers, kind, stat_result=stat_result
-        )
+        answer = _ReplaceableFileResponse(full_path, status_code, headers, kind)
         if self.is_not_modified(answer.headers, Headers(scope=scope)):
             return NotModifiedResponse(answer.headers)
         return answer
 
 
-class _LargeChunkFileResponse(FileResponse):
+class _ReplaceableFileResponse(FileResponse):
+    """Describes the file that it has opened: an update may replace or move it after the lookup."""
+
     chunk_size = 2**20
+
+    def set_stat_headers(self, stat_result: os.stat_result) -> None:
+        self.headers["etag"] = _format_etag(stat_result)
+        del self.headers["last-modified"]
+        super().set_stat_headers(stat_result)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        try:
+            await super().__call__(scope, receive, send)
+        except (RuntimeError, FileNotFoundError) as error:
+            if "content-length" in self.headers:  # the file was found
+                raise
+            raise HTTPException(404, "no such file.") from error
+
+
+def _format_etag(status: os.stat_result) -> str:
+    # the inode tells apart versions written within one clock tick
+    return f'"{status.st_ino:x}-{status.st_mtime_ns:x}-{status.st_size:x}"'
 
 
 def _is_hidden(path: str) -> bool:

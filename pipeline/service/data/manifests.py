@@ -5,10 +5,14 @@ from typing import Any
 
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError
-from vsodpipe.manifest.schema import read_outline
+from vsodpipe.manifest.schema import CompactSplit, VideoReference, read_outline
+from vsodpipe.resolve import snapshot
 from vsodpipe.resolve.compact import locate_store
 from vsodpipe.service.data.inventory import Inventory, read_dataset_names
 from vsodpipe.service.data.stores import open_store
+
+_Listing = tuple[str, str, CompactSplit]
+"""The URL of a store, its fingerprint in a manifest, and one dataset there."""
 
 
 def describe_manifests(inventory: Inventory, folder: Path, dataset: str) -> list[dict[str, Any]]:
@@ -24,19 +28,29 @@ def describe_manifests(inventory: Inventory, folder: Path, dataset: str) -> list
     return sorted(rows, key=lambda manifest: -manifest["modified"])
 
 
-def _has_changed(store: tuple[str, str]) -> bool:
-    """Return whether a local store, given with its earlier fingerprint, has changed or is gone."""
-    url, fingerprint = store
+def _has_changed(listing: _Listing) -> bool:
+    """Return whether one of the listed videos of a local store has changed, or is gone."""
+    url, fingerprint, split = listing
+    if "://" in url:
+        return False
     try:
-        return "://" not in url and open_store(Path(url)).fingerprint != fingerprint
+        return bool(snapshot.describe_changes(open_store(Path(url)), fingerprint, split))
     except (DataError, OSError):
         return True
 
 
-def _describe_manifest(file: Path) -> tuple[dict[str, Any], set[tuple[str, str]]]:
-    """Return what a manifest has, and its stores with their fingerprints."""
+def _describe_manifest(file: Path) -> tuple[dict[str, Any], list[_Listing]]:
+    """Return what a manifest has, and what it lists of each store."""
     outline = read_outline(file)
-    stores = set(filter(None, (locate_store(outline, split, file) for split in outline.datasets)))
+    stores = []
+    for split in outline.datasets:
+        if reference := locate_store(outline, split, file):
+            # without their frames, since the result stays in memory
+            videos = [
+                VideoReference(name=video.name, ranges="0", fingerprint=video.fingerprint)
+                for video in split.videos
+            ]
+            stores.append((*reference, CompactSplit.model_validate(dict(split, videos=videos))))
     splits = [
         {
             "dataset": split.dataset,

@@ -5,6 +5,7 @@ upload goes last, so a job that fails or is cancelled loses nothing. The manifes
 selected again: that would move quantiles, and with them other frames and the sides of a split.
 """
 
+import json
 import os
 import time
 from collections.abc import Iterator, Sequence
@@ -131,33 +132,48 @@ def finish_removal(removal: UploadRemoval, settings: Settings) -> bool:
 def _find_manifests(
     removal: UploadRemoval, settings: Settings
 ) -> Iterator[tuple[Path, Outline, list[Split | CompactSplit]]]:
-    """Yield the manifests of the store as it was before the removal, and their datasets in it."""
+    """Yield the manifests that a removal would outdate, and their datasets in the store."""
     path = os.path.realpath(settings.data / removal.store_name)
 
-    def is_own(place: tuple[str, str] | None) -> bool:
-        return place is not None and (os.path.realpath(place[0]), place[1]) == (
-            path,
-            removal.fingerprint,
-        )
+    def is_own(outline: Outline, split: Split | CompactSplit, file: Path) -> bool:
+        place = locate_store(outline, split, file)
+        if place is None or os.path.realpath(place[0]) != path:
+            return False
+        if _is_snapshot(split):
+            return any(video.name == removal.video for video in split.videos)
+        return place[1] == removal.fingerprint
 
+    names = [
+        json.dumps(Path(path).name, ensure_ascii=is_ascii)[1:].encode()
+        for is_ascii in (True, False)
+    ]
     for file in sorted(settings.manifests.glob("*.json")) if removal.fingerprint else ():
         try:
             # parsing the large manifests of other datasets would take seconds
-            if str(removal.fingerprint).encode() not in file.read_bytes():
+            data = file.read_bytes()
+            if not any(name in data for name in names):
                 continue
             outline = schema.read_outline(file)
         except (OSError, DataError):  # no command reads it either
             continue
-        if splits := [s for s in outline.datasets if is_own(locate_store(outline, s, file))]:
+        if splits := [s for s in outline.datasets if is_own(outline, s, file)]:
             yield file, outline, splits
 
 
+def _is_snapshot(split: Split | CompactSplit) -> bool:
+    """Return whether a dataset outlasts updates of other videos, unlike in earlier releases."""
+    return all(video.fingerprint for video in split.videos)
+
+
 def _update_manifests(removal: UploadRemoval, store: Store | None, settings: Settings) -> None:
-    """Take the video out of the manifests, and let them refer to the `store` as it is now."""
+    """Take the video out of the manifests. Those of earlier releases get the `store` as it is."""
     contents = {} if store is None else {v.name: v.contents for v in describe_videos(store)}
     fingerprint = removal.fingerprint if store is None else store.fingerprint
 
     def update_split(split: Split | CompactSplit) -> Split | CompactSplit:
+        if _is_snapshot(split):
+            others = tuple(video for video in split.videos if video.name != removal.video)
+            return split.model_copy(update={"videos": others})
         videos = tuple(
             video.model_copy(update={"contents": contents[video.name]})
             if isinstance(video, Video)
@@ -172,7 +188,7 @@ def _update_manifests(removal: UploadRemoval, store: Store | None, settings: Set
     for file, outline, own in manifests:
         splits = (update_split(split) if split in own else split for split in outline.datasets)
         values: dict[str, Any] = {"datasets": tuple(split for split in splits if split.videos)}
-        if any(split.root is None for split in own):
+        if any(split.root is None and not _is_snapshot(split) for split in own):
             values["store"] = fingerprint
         if values["datasets"]:
             write_bytes(file, schema.dump(outline.model_copy(update=values)))

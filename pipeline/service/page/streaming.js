@@ -43,7 +43,7 @@ export const createStreaming = (dataset) => {
   return h("div", { class: "card streaming" },
     h("div", { class: "line" }, h("span", { class: "what" }, h("b", {}, `Stream ${source.title}`), address),
       h("span", { class: "buttons" }, createCopyButton("Copy URL", url, address), createCopyButton("Copy code", program, code))),
-    source.isOutdated && h("p", { class: "warning" }, "The store has changed since this manifest was written. Save the selection again."),
+    source.isOutdated && h("p", { class: "warning" }, "Videos of this manifest have changed since it was written. Save the selection again."),
     Boolean(findUnsavedExpression(dataset.name, manifest)) && h("p", { class: "warning" }, "The filter is not in this code yet. Save it as a manifest."),
     code,
     state.machine.token && h("p", { class: "note" }, "First set ", h("code", {}, `VSODPIPE_SERVER=${location.origin}`), " and ", h("code", {}, "VSODPIPE_TOKEN"), "."));

@@ -53,6 +53,8 @@ class StoreFacts(NamedTuple):
     """The provenance of its cached features, if they are in use."""
     flow_records: dict[str, dict[str, Any] | None]
     """How its flow was computed, for the forms "picture" and "vectors"."""
+    is_newer_than_manifest: bool
+    """Whether it is the store of a manifest, and other videos in it have changed since."""
 
 
 class ClipReader(Protocol):

@@ -136,7 +136,7 @@ def _open_splits(source: NameOrPath | Store) -> list[tuple[str | None, Reader]]:
             log.warning(str(change))
         return [(stores.find_split_name(store, catalogue.data_root(None)), StoreReader(store))]
     assert not isinstance(source, Store)
-    manifest_source = names.open_source(source)
+    manifest_source = names.open_source(source, say=_warn_once)
     changes.warn_of_changes(manifest_source, None, log.warning)
     readers = []
     for dataset in list_datasets(manifest_source):

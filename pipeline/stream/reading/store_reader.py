@@ -84,7 +84,7 @@ class StoreReader(Reader):
         features = None if store.features is None else dict(store.features.layout.provenance)
         attributes = store.attributes
         records = {"picture": attributes["flow"], "vectors": attributes["flow_vectors"]["record"]}
-        return StoreFacts(store.url, pixels, features, records)
+        return StoreFacts(store.url, pixels, features, records, store.is_newer_than_manifest)
 
     def holds(self, key: str) -> bool:
         return self.store.holds(key)
@@ -98,6 +98,8 @@ class StoreReader(Reader):
         """Whether the store has masks, and the original mask files did not tell objects apart."""
         # early versions stored no object IDs, even if the mask files had them
         store = self._whole_store
+        if "object_ids" in store.arrays and "object_ids" not in self.store.arrays:
+            return "gt" in self.store.arrays  # the IDs came after the manifest was written
         encodings = {store.attributes.get("packed_from", {}).get("inputs", {}).get(MASK_READING)}
         if not any(encodings):
             with suppress(DataError):  # only a store that was packed from videos lists them

@@ -13,7 +13,7 @@ from vsodpipe.pack.transaction.commit import finish_commit
 from vsodpipe.pack.transaction.journal import PackJournal
 from vsodpipe.pack.writer.shard_writer import ShardWriter
 from vsodpipe.provenance.records import store_record
-from vsodpipe.store.zarr_format import COMMIT
+from vsodpipe.store.updates import COMMIT
 
 VIDEOS = ("a.mp4", "b.mp4", "--masks", "masks", "--engine", "dis", "--preset", "ultrafast")
 

@@ -143,8 +143,7 @@ def test_only_new_and_changed_videos_are_read(project, monkeypatch):
         summary = project.pack()  # with the size and the engine of the store
     assert summary["computed"] == 1 and project.frames_read == ["c"] * 3
     assert "img/c/2/0/0/0" in written and FIRST_SHARD not in written
-    with pytest.raises(DataError, match="packed anew while it was open"):
-        reader.read(1, 5, "img")
+    assert (reader.read(1, 5, "img") == Store(project.url).read(1, 5, "img")).all()
     project.add("a", 2, seed=0)
     project.pack()
     assert project.frames_read == ["a"] * 2
