@@ -85,6 +85,7 @@ def test_both_versions_are_read_alike(monkeypatch, options):
 def test_a_selection_of_a_selection_has_the_frames_of_the_store(low_limit):
     join(where="frame > 1")
     video = join(FILE, where="frame != 5")["datasets"][0]["videos"][0]
+    assert video.pop("fingerprint") and video.pop("row") == 0
     assert video == {"name": "a", "ranges": "2-4 6-15", "cuts": "3 5", "ends": ["00015"]}
     part, whole = (VideoDataset(name, keys=["img"]) for name in (FILE, "city.zarr"))
     assert len(part) == 6 * 13 and part[3]["img"].equal(whole[6]["img"])

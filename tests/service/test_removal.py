@@ -101,7 +101,7 @@ def test_manifests_lose_the_video_and_nothing_else(
     code, _, err = vsodpipe(*shlex.split(job["command"])[1:])
     assert code == 0, err
     manifests = client.get("/api/data/toy/manifests").json()["manifests"]
-    assert [m["name"] for m in manifests if not m["is_outdated"]] == ["toy.json"]
+    assert [m["name"] for m in manifests if not m["is_outdated"]] == ["toy.json", "without.json"]
     for _ in range(2):  # as after a crash
         assert removal.finish_removal(planned, settings)
     assert list_frames() == {row for row in before if row[2] != video or row[1] == "twin"}
@@ -109,7 +109,7 @@ def test_manifests_lose_the_video_and_nothing_else(
     assert schema.read_outline("manifests/large.json").version == 2
     manifests = client.get("/api/data/toy/manifests").json()["manifests"]
     current = [m["name"] for m in manifests if not m["is_outdated"]]
-    assert current == ["large.json", "without.json", "mixed.json", "toy.json"]
+    assert current == ["large.json", "mixed.json", "toy.json", "without.json"]
     code, _, err = vsodpipe("manifest", "--check", "large", "mixed", "toy")
     assert code == 0, err
 

@@ -118,11 +118,12 @@ def test_unusable_archives_are_refused(packed, tmp_path, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("reader", ["open", "pickled", "files closed", "overwritten in place"])
-def test_a_store_that_is_packed_anew_is_noticed(packed, source, tmp_path, monkeypatch, reader):
+def test_a_store_that_is_packed_anew_is_followed(packed, source, tmp_path, monkeypatch, reader):
     if reader == "files closed":
         monkeypatch.setattr(fetch, "MAX_OPEN_FILES", 1)
     store = Store(str(packed))
-    read_batch(store)
+    batch = read_batch(store)
+    chunk = store.chunk(0, "img")
     if reader == "overwritten in place":
         pack_train(source, tmp_path / "new.zarr", split=reverse_videos(source))
         shutil.copytree(tmp_path / "new.zarr", packed, dirs_exist_ok=True)
@@ -130,28 +131,25 @@ def test_a_store_that_is_packed_anew_is_noticed(packed, source, tmp_path, monkey
         pack_train(source, packed, split=reverse_videos(source), force=True)
     if reader == "pickled":
         store = pickle.loads(pickle.dumps(store))
-    for read in (lambda: read_batch(store), lambda: store.chunk(0, "img")):
-        with pytest.raises(DataError, match="t.zarr: was packed anew"):
-            read()
+    assert (read_batch(store) == batch).all() and store.chunk(0, "img") == chunk
+    assert Store(str(packed)).chunk(0, "img") != chunk
 
 
 @pytest.mark.slow
-def test_a_single_file_or_a_remote_store_that_is_packed_anew_is_noticed(packed, source, tmp_path):
+def test_a_single_file_or_a_remote_store_that_is_packed_anew_is_followed(packed, source, tmp_path):
     memory = fsspec.filesystem("memory")
     pack_train(source, tmp_path / "t.h5", container="hdf5")
     pack_train(source, "memory://anew/t.zarr")
     urls = [make_zip(packed, tmp_path / "t.zip"), str(tmp_path / "t.h5"), "memory://anew/t.zarr"]
     stores = [Store(url) for url in urls] + [Store(urls[-1], tmp_path / "cache", cache_bytes=1)]
-    for store in stores:
-        read_batch(store)
+    batches = [read_batch(store) for store in stores]
     options = {"split": reverse_videos(source), "force": True}
     pack_train(source, packed, **options)
     make_zip(packed, tmp_path / "t.zip")
     pack_train(source, tmp_path / "t.h5", container="hdf5", **options)
     pack_train(source, "memory://anew/t.zarr", **options)
-    for store in stores:
-        with pytest.raises(DataError, match="was packed anew"):
-            read_batch(store)
+    for store, batch in zip(stores, batches, strict=True):
+        assert (read_batch(store) == batch).all()
     memory.rm("/anew", recursive=True)
 
 

@@ -431,7 +431,7 @@ def test_train_test_eval_and_report_take_the_manifest(pack, vsodpipe):
 def test_a_manifest_notices_that_its_store_has_changed(pack):
     old = shutil.copy(pack()["manifest"], "manifests/old.json")
     pack("--force", "--stride", "2")
-    with pytest.raises(DataError, match="has changed since its manifest was written"):
+    with pytest.raises(DataError, match="has changed since .*old.json was written: .* changed"):
         vp.VideoDataset(old)[0]
 
 

@@ -25,6 +25,7 @@ from vsodpipe.pack.transaction import commit
 from vsodpipe.stats import measure
 from vsodpipe.store import features
 from vsodpipe.store.reader import Store
+from vsodpipe.store.updates import refuse_unfinished
 
 NATIVE = (24, 32)
 FIRST_SHARD = "img/c/0/0/0/0"
@@ -244,23 +245,25 @@ def test_a_store_stays_readable_until_it_is_replaced(project, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("remedy", ["again", "check"])
-def test_readers_name_an_interrupted_update_and_how_to_finish_it(project, monkeypatch, remedy):
+def test_an_interrupted_update_is_readable_and_can_be_finished(project, monkeypatch, remedy):
     project.create()
     opened = Store(project.url)
     project.add("a", 5, seed=0)  # as many frames, so that old and new files would fit together
     with monkeypatch.context() as patch:
         interrupt_after(patch, "move", 1, f"staged/{FIRST_SHARD}")
         project.pack(code=130)
-    for read in (lambda: Store(project.url), lambda: opened.read(0, 0, "img")):
-        with pytest.raises(DataError, match="an update was interrupted") as caught:
-            read()
-        assert "corrupt" not in str(caught.value)
+    content = read_store(project.url)
+    with pytest.raises(DataError, match="its video a has changed"):
+        opened.read(0, 0, "img")
+    with pytest.raises(DataError, match="an update was interrupted") as caught, refuse_unfinished():
+        Store(project.url)
     if remedy == "check":
         command = shlex.split(str(caught.value).rpartition(": vsodpipe ")[2])
         code, _, err = project.vsodpipe(*command)
         assert code == 0 and "finished its interrupted update" in err
     else:
         project.pack()
+    assert read_store(project.url) == content
     project.assert_fresh()
 
 
@@ -342,8 +345,7 @@ def test_a_web_server_that_answers_every_path_has_no_interrupted_update(project,
         project.add("a", 5, seed=0)
         interrupt_after(monkeypatch, "move", 1, f"staged/{FIRST_SHARD}")
         project.pack(code=130)
-        with pytest.raises(DataError, match="an update was interrupted"):
-            Store(url)
+        assert read_store(url) == read_store(project.url)
 
 
 @pytest.mark.slow
