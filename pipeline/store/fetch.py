@@ -103,7 +103,7 @@ class Files:
         return remote.join_url(self.url, self.staged.locate(name))
 
     def _resolve_path(self, name: str) -> str:
-        return os.path.join(self.location, self.staged.locate(name)) if name else self.location
+        return f"{self.location}/{self.staged.locate(name)}" if name else self.location
 
     def _get_tag(self, name: str) -> str:
         """Return what tells the versions of a file apart in the cache."""

@@ -142,7 +142,8 @@ def _index_pixels(
     """Return the shards of a pixel array."""
     role = get_array(array).role
     sizes = group.bytes[array]
-    names = [name_shard_file(group.named(array), number) for number in range(group.shards)]
+    folder, _, inner = name_shard_file(group.named(array), 0).rpartition("/c/0")
+    names = [f"{folder}/c/{number}{inner}" for number in range(group.shards)]
     codec = schema.codec(array, about.compression, "zarr")
     return schema.PixelArray(
         codec, role.dtype, role.shape(group.size), group.shard, names, sizes, {}

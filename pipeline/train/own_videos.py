@@ -40,7 +40,8 @@ def record_videos(source: Source, stages: Sequence[Stage]) -> dict[str, Any]:
     }
 
 
-def _describe_dataset(dataset: Dataset) -> dict[str, Any]:
+def _describe_dataset(dataset: Dataset) -> str:
+    """Return a `CompactSplit` as JSON text, which takes one line of `run.json` for all videos."""
     store = dataset.store
     lengths = (store.offsets[1:] - store.offsets[:-1]).tolist()
     is_old_manifest = any(video.fingerprint is None for video in dataset.videos)
@@ -59,7 +60,7 @@ def _describe_dataset(dataset: Dataset) -> dict[str, Any]:
     fields = dict(
         dataset.split, videos=references, root=".", store=dataset.source.store.fingerprint
     )
-    return CompactSplit.model_validate(fields).model_dump(mode="json", exclude_none=True)
+    return CompactSplit.model_validate(fields).model_dump_json(exclude_none=True)
 
 
 def restore_videos(run: Path, record: RunRecord, source: Source) -> Source:
@@ -79,7 +80,7 @@ def restore_videos(run: Path, record: RunRecord, source: Source) -> Source:
             datasets.append(_keep_named_videos(dataset, record))
             continue
         with schema.valid(f"{run / record_files.RUN}: corrupt", "Start a new run."):
-            own = _restore_stored(run, dataset, CompactSplit.model_validate(entry))
+            own = _restore_stored(run, dataset, CompactSplit.model_validate_json(entry))
         datasets.append(own if is_same_command or _is_within(own.split, dataset.split) else dataset)
     manifest = source.manifest.model_copy(update={"datasets": tuple(d.split for d in datasets)})
     roots = {dataset.name: dataset.root for dataset in datasets}

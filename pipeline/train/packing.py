@@ -57,6 +57,7 @@ from vsodpipe.resolve.choice import (
 )
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.store_inputs import has_vector_files
+from vsodpipe.runtime import locks
 from vsodpipe.runtime.cores import count_cores, use_cores
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
@@ -384,6 +385,12 @@ def _pack_with_features(stage_store: StageStore, encoder: nn.Module) -> Store:
     if is_remote and not job.ranks.is_main:
         job.ranks.barrier()
     store = stage_store.provide(stage_store.find().store)
+    if "://" not in store.url and os.access(store.url, os.W_OK):
+        # Wait for a running update, after which the features belong to the new store.
+        with locks.hold_lock(Path(store.url), stage_store.reporter.say):
+            is_updated = _read_fingerprint(store.url) != store.fingerprint
+        if is_updated:
+            store = stage_store.provide(stage_store.find().store)
     fallback = store_names.locate_derived(store.url, job.cache)
     add_features(store, encoder, stage_store.data, job.compute, stage_store.reporter, fallback)
     if is_remote and job.ranks.is_main:

@@ -20,6 +20,7 @@ from vsodpipe.models import checkpoint
 from vsodpipe.pack.features.encoder_worker import FeatureWriter
 from vsodpipe.store import features, schema
 from vsodpipe.train import epoch_loop
+from vsodpipe.train.packing import StageStore
 
 pytestmark = pytest.mark.slow
 
@@ -145,6 +146,14 @@ def test_a_run_goes_on_while_another_takes_its_features_into_the_updated_store(t
     train("alone", manifest=BUCKET)
     train("disturbed", manifest=BUCKET, meanwhile=update)
     assert_same_weights("alone", "disturbed")
+
+
+def test_a_run_that_starts_during_an_update_puts_its_features_into_the_store(train, monkeypatch):
+    provide = StageStore.provide
+    add_videos(DISK, 3)
+    monkeypatch.setattr(StageStore, "provide", lambda *a: (add_videos(DISK, 1), provide(*a))[1])
+    assert "are kept in" not in train("run", manifest=DISK)
+    assert list(Path(DISK).glob("features_*/zarr.json"))
 
 
 def test_maps_and_scores_outlast_an_update(train, vsodpipe):
