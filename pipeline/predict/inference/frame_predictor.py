@@ -194,13 +194,13 @@ class FramePredictor:
         """
         if self.follows:
             return math.inf
-        # It uses internals of torch, whose changes must not stop inference without RAFT.
-        from vsodpipe.runtime.peak_memory import PeakMemory
-
         data = self.stage.data
         frames = group_length(data) if models.load(self.model).SAMPLING == "clip" else None
         self._load_networks()
         try:
+            # It uses internals of torch, whose changes must not stop inference.
+            from vsodpipe.runtime.peak_memory import PeakMemory
+
             # The user's network may keep a state between calls.
             network = deepcopy(self.network) if models.is_own(self.model) else self.network
             with torch.random.fork_rng(devices=[]), eval_mode(network), PeakMemory() as memory:
