@@ -6,7 +6,7 @@ interrupted run resumes within a video. `review.py` only summarises, warns and a
 """
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import nullcontext
 from dataclasses import asdict, dataclass, replace
 from functools import partial
@@ -44,6 +44,8 @@ class JobOptions(EngineOptions, FlowOptions):
     device: str = "auto"
     data: Path | None = None
     force: bool = False
+    left_out: Collection[str] = ()
+    """The fields of `FlowOptions` that only have their default, and so follow existing flow."""
 
 
 def run(options: JobOptions, reporter: Reporter) -> Outcome:
@@ -59,10 +61,9 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
         root = _locate_for_workers(catalogue.data_root(options.data), options)
         dataset, all_videos = _find_videos(options, root, reporter)
 
-        # 2. Create the engine. If none was named, continue with that of any existing flow.
-        if not options.force and not options.engine_arguments:
-            videos = [*dataset.videos, *all_videos]
-            options = replace(options, **continuation.inherit_engine(videos, options, reporter))
+        # 2. Create the engine. Settings that are left out are those of any existing flow.
+        videos = [*dataset.videos, *all_videos]
+        options = replace(options, **continuation.inherit_settings(videos, options, reporter))
         engine, spec = create_job_engine(options, reporter)
         if options.dry_run:
             plan = estimate.estimate_job(dataset, engine, options, force=options.force)
@@ -79,6 +80,7 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
     if options.preview is not None:
         preview.write_preview(options.preview, preview.find_flow_images(dataset, engine, options))
         text.append(f"Preview: {options.preview}")
+    review.note_unlisted_direction(dataset, options, reporter)
     next_command = "" if options.out else review.propose_next(options.names, options, root)
     return Outcome({"dataset": dataset.name, **vars(summary)}, tuple(text), next_command)
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.catalogue import VideoFiles
+from vsodpipe.datasets.catalogue import Dataset, VideoFiles
 from vsodpipe.datasets.hints import flow_hints, manifest_commands, next_step
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.datasets.naming import folders, frame_names
@@ -164,6 +164,17 @@ def warn_of_results(
         reporter.warn(
             f"there seem to be cuts in {few(descriptions)}, and flow across a cut is meaningless. "
             "Split the videos there, or let vsodpipe pack --engine compute the flow of each shot."
+        )
+
+
+def note_unlisted_direction(dataset: Dataset, options: FlowOptions, reporter: Reporter) -> None:
+    """Say that backward flow images reach no training, if the dataset has forward ones too."""
+    is_backward = options.direction == "backward" and options.is_flow_image
+    if is_backward and any(video.has_flow_images for video in dataset.videos):
+        reporter.warn(
+            f"{dataset.name} also has forward flow, which manifests list instead. To train on "
+            "backward flow, import the dataset into another data root with --data, and compute "
+            "only that direction there."
         )
 
 

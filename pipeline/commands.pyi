@@ -28,6 +28,7 @@ def import_(
     own: bool = False,
     masks: str | Path | None = None,
     class_: str | Path | Iterable[str | Path] | None = None,
+    void: str | Path | Iterable[str | Path] | None = None,
     map: str | Path | Iterable[str | Path] | None = None,
     stride: int | None = None,
     damaged: bool = False,
@@ -48,9 +49,11 @@ def import_(
             (default: found near the videos).
         class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
             a list.
+        void: Unlabelled pixels: a number or R,G,B in mask images, or none; or a list.
         map: Add maps of your own as the key NAME; or a list. NAME:ROLE sets the role: image, mask,
             labels, scalar, float or float3 (default: detected). FOLDER may be a pattern. The names
-            flow, flow_backward and occlusion take flow that you already have.
+            flow, flow_backward and occlusion take flow that you already have. An import takes maps
+            only with own.
         stride: Import every Nth frame (default: as the card says).
         damaged: With own: accept video files with corrupt frames.
         masks_as: What counts as foreground in the masks (default: detected).
@@ -77,12 +80,12 @@ def flow(
     memory: float | None = None,
     max_side: int | None = None,
     direction: Literal["forward", "backward", "both"] = "forward",
-    gap: int = 1,
-    tail: Literal["backward", "repeat", "zero", "none"] = "backward",
+    gap: int | None = None,
+    tail: Literal["backward", "repeat", "zero", "none"] | None = None,
     format: Literal["jpg", "png", "flo", "kitti", "vectors"]
     | Iterable[Literal["jpg", "png", "flo", "kitti", "vectors"]]
     | None = None,
-    colour: str | Path = "frame",
+    colour: str | Path | None = None,
     occlusion: bool = False,
     out: str | Path | None = None,
     video: str | Path | Iterable[str | Path] | None = None,
@@ -113,12 +116,12 @@ def flow(
         memory: Limit of RAFT's peak memory, RAM or VRAM (default: what is free).
         max_side: Compute flow on frames downscaled to this longest side, in pixels.
         direction: forward: frame t to t+gap; backward: t to t-gap.
-        gap: Distance between the two frames of a pair.
-        tail: Flow of the last frame; backward: to the frame before it.
+        gap: Distance between the two frames of a pair (default: 1).
+        tail: Flow of the last frame (default: backward, to the frame before it).
         format: Flow images (jpg, png), a file of vectors per frame (flo, kitti), or one zarr array
             per video (vectors); or a list (default: jpg).
         colour: Normalisation of flow images: by the largest motion of the frame or of the video, or
-            radius:N for N pixels.
+            radius:N for N pixels (default: frame).
         occlusion: Also write occlusion masks as PNG (255: occluded).
         out: Output folder (default: next to the frames).
         video: Only this video; or a list.
@@ -152,6 +155,7 @@ def manifest(
     out: str | Path = "manifests",
     data: str | Path | None = None,
     class_: str | Path | Iterable[str | Path] | None = None,
+    void: str | Path | Iterable[str | Path] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Write manifests: checked lists of frames, masks and flow, for training and evaluation.
@@ -177,6 +181,7 @@ def manifest(
         data: Data root (default: $VSODPIPE_DATA or ./datasets).
         class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
             a list.
+        void: Unlabelled pixels: a number or R,G,B in mask images, or none; or a list.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe manifest --json` prints. Raises VsodpipeError.
@@ -286,6 +291,7 @@ def eval(
     | None = None,
     frames: Literal["trim", "all", "non-empty"] | None = None,
     resize: bool = False,
+    skip_void: bool = False,
     partial: bool = False,
     masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
     workers: int | None = None,
@@ -297,6 +303,7 @@ def eval(
     quoted: str | Path | None = None,
     percent: bool = False,
     class_: str | Path | Iterable[str | Path] | None = None,
+    void: str | Path | Iterable[str | Path] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Evaluate saliency maps or optical flow of one or more methods, per video and in total.
@@ -309,6 +316,7 @@ def eval(
         protocol: Evaluation protocol (default: that of the dataset).
         frames: Frames to evaluate (default: as the protocol says).
         resize: Resize saliency maps to the size of the ground truth.
+        skip_void: Leave void pixels out; by default, they are background.
         partial: Evaluate even if some saliency maps are missing.
         masks_as: What counts as foreground in the masks (default: detected).
         workers: Number of processes (default: one per core).
@@ -321,6 +329,7 @@ def eval(
         percent: Print 86.8 for 0.868 in tables; MAE stays a fraction.
         class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
             a list.
+        void: Unlabelled pixels: a number or R,G,B in mask images, or none; or a list.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe eval --json` prints. Raises VsodpipeError.
@@ -344,6 +353,7 @@ def report(
     | None = None,
     frames: Literal["trim", "all", "non-empty"] | None = None,
     resize: bool = False,
+    skip_void: bool = False,
     partial: bool = False,
     workers: int | None = None,
     quoted: str | Path | None = None,
@@ -358,6 +368,7 @@ def report(
         protocol: Evaluation protocol (default: that of the dataset).
         frames: Frames to evaluate (default: as the protocol says).
         resize: Resize saliency maps to the size of the ground truth.
+        skip_void: Leave void pixels out; by default, they are background.
         partial: Evaluate even if some saliency maps are missing.
         workers: Number of processes (default: one per core).
         quoted: CSV file of published results to show beside yours; see docs/evaluation.md.
@@ -413,6 +424,7 @@ def pack(
     force: bool = False,
     unlabelled: Literal["skip", "empty"] | None = None,
     class_: str | Path | Iterable[str | Path] | None = None,
+    void: str | Path | Iterable[str | Path] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Pack videos or a dataset, with masks and flow, into a zarr or HDF5 store.
@@ -453,7 +465,8 @@ def pack(
         masks_as: What counts as foreground in the masks (default: detected).
         map: Add maps of your own as the key NAME; or a list. NAME:ROLE sets the role: image, mask,
             labels, scalar, float or float3 (default: detected). FOLDER may be a pattern. The names
-            flow, flow_backward and occlusion take flow that you already have.
+            flow, flow_backward and occlusion take flow that you already have. An import takes maps
+            only with --own.
         stride: Store every Nth frame of a video.
         fps: Store at most this many frames per second.
         skip_bad: List videos that cannot be read, and continue without them.
@@ -466,6 +479,7 @@ def pack(
             mask (default: skip).
         class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
             a list.
+        void: Unlabelled pixels: a number or R,G,B in mask images, or none; or a list.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe pack --json` prints. Raises VsodpipeError.
@@ -666,6 +680,7 @@ def stats(
     data: str | Path | None = None,
     force: bool = False,
     class_: str | Path | Iterable[str | Path] | None = None,
+    void: str | Path | Iterable[str | Path] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Measure motion, image quality and masks, and find duplicates. Motion is in percent of the
@@ -686,6 +701,7 @@ def stats(
         force: Measure all videos again.
         class_: The foreground: a number or R,G,B in mask images, or a class of exported labels; or
             a list.
+        void: Unlabelled pixels: a number or R,G,B in mask images, or none; or a list.
         quiet: Print warnings and errors only.
 
     Returns what `vsodpipe stats --json` prints. Raises VsodpipeError.

@@ -74,6 +74,9 @@ def find_existing_flow(dataset: Dataset, reporter: Reporter) -> FoundFlow:
     alternative_folders = _find_alternative_folders(dataset)
     if len(alternative_folders) == 1 and not foreign_files and not any(records.values()):
         return _adopt_alternative_folder(dataset, alternative_folders[0], reporter)
+    has_forward = foreign_files or any(records.values())
+    if not has_forward and any(video.has_backward_images for video in dataset.videos):
+        return _adopt_backward_flow(dataset, reporter)
     if alternative_folders:
         used_name = dataset.videos[0].flow_base.name
         reporter.warn(
@@ -95,6 +98,19 @@ def _find_alternative_folders(dataset: Dataset) -> list[str]:
                 if collect_files_by_video([replace(video, flow_base=folder)]):
                     names.add(folder.name)
     return sorted(names)
+
+
+def _adopt_backward_flow(dataset: Dataset, reporter: Reporter) -> FoundFlow:
+    """Give each frame its image of `flow --direction backward`."""
+    reporter.say(f"note: {dataset.name} has only backward flow, so that is its flow")
+    videos = []
+    records: dict[str, Mapping[str, Any] | None] = {}
+    for video in dataset.videos:
+        records[video.name] = flow_record.read_metadata(video.backward_folder)
+        files = {file.stem: file for file in folders.list_images(video.backward_folder)}
+        frames = tuple(replace(frame, flow=files.get(frame.name)) for frame in video.frames)
+        videos.append(replace(video, frames=frames))
+    return _attach_flow(replace(dataset, videos=tuple(videos)), records, {}, reporter)
 
 
 def _adopt_alternative_folder(dataset: Dataset, name: str, reporter: Reporter) -> FoundFlow:

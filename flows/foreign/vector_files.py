@@ -45,6 +45,8 @@ def read_with_validity(file: Path) -> tuple[Flow, NDArray[np.bool_]]:
         flow = read_flo(file, allow_half=True)
     else:
         values = _load_array(file)
+        if values.ndim == 4 and len(values) == 1:  # a batch, as flow networks return it
+            values = values[0]
         if values.ndim == 3 and values.shape[0] == 2 and values.shape[2] != 2:
             values = values.transpose(1, 2, 0)
         if values.ndim != 3 or values.shape[2] != 2 or values.dtype.kind not in "fi":
@@ -56,7 +58,7 @@ def read_with_validity(file: Path) -> tuple[Flow, NDArray[np.bool_]]:
 
 
 def _load_array(file: Path) -> NDArray[Any]:
-    """Return the single array of a `.pfm`, `.npy` or `.npz` file. Raises DataError if invalid."""
+    """Return the flow array of a `.pfm`, `.npy` or `.npz` file. Raises DataError if invalid."""
     try:
         if file.suffix.lower() == ".pfm":
             values = cv2.imread(str(file), cv2.IMREAD_UNCHANGED)
@@ -68,9 +70,9 @@ def _load_array(file: Path) -> NDArray[Any]:
         with zipfile.ZipFile(file) as archive:
             names = archive.namelist()
             size = sum(info.file_size for info in archive.infolist())
-        if len(names) != 1 or size > _MAX_NPZ_BYTES:
-            raise ValueError(f"expected one array, got {', '.join(names[:5])}")
-        (array,) = numpy_files.load_arrays(file).values()
-        return array
+        if (len(names) != 1 and "flow.npy" not in names) or size > _MAX_NPZ_BYTES:
+            raise ValueError(f"expected one array, or one named flow, got {', '.join(names[:5])}")
+        arrays = numpy_files.load_arrays(file)
+        return arrays["flow" if len(arrays) > 1 else next(iter(arrays))]
     except (OSError, ValueError, EOFError, zipfile.BadZipFile, cv2.error) as error:
         raise DataError(f"{file}: not an array of flow ({summarise_error(error)}).") from error

@@ -181,6 +181,14 @@ ClassOption = Annotated[
         "repeatable.",
     ),
 ]
+VoidOption = Annotated[
+    list[str] | None,
+    Option(
+        "--void",
+        metavar="VALUE",
+        help="Unlabelled pixels: a number or R,G,B in mask images, or none; repeatable.",
+    ),
+]
 MapOption = Annotated[
     list[str] | None,
     Option(
@@ -188,11 +196,15 @@ MapOption = Annotated[
         metavar="NAME=FOLDER",
         help="Add maps of your own as the key NAME; repeatable. NAME:ROLE sets the role: image, "
         "mask, labels, scalar, float or float3 (default: detected). FOLDER may be a pattern. "
-        "The names flow, flow_backward and occlusion take flow that you already have.",
+        "The names flow, flow_backward and occlusion take flow that you already have. "
+        "An import takes maps only with --own.",
     ),
 ]
 ResizeOption = Annotated[
     bool, Option("--resize", help="Resize saliency maps to the size of the ground truth.")
+]
+SkipVoidOption = Annotated[
+    bool, Option("--skip-void", help="Leave void pixels out; by default, they are background.")
 ]
 PartialOption = Annotated[
     bool, Option("--partial", help="Evaluate even if some saliency maps are missing.")
@@ -283,6 +295,8 @@ def _load_job(job: str, options: dict[str, Any]) -> tuple[Callable[..., Outcome]
         run = getattr(import_module(f"vsodpipe.{module}"), name)  # imports torch, unlike --help
     options_class = get_type_hints(run)["options"]
     values = {key: value for key, value in options.items() if value is not None}
+    if hasattr(options_class, "left_out"):  # the job tells a default from the same value as given
+        values["left_out"] = options.keys() - values.keys()
     return run, options_class(**values)
 
 

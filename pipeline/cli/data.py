@@ -116,6 +116,7 @@ def import_(
         ),
     ] = None,
     classes: app.ClassOption = None,
+    void: app.VoidOption = None,
     maps: app.MapOption = None,
     stride: Annotated[
         int | None, Option(min=1, help="Import every Nth frame (default: as the card says).")
@@ -241,6 +242,7 @@ def manifest(
     out: Annotated[Path, Option(help="Output folder.")] = Path("manifests"),
     data: app.DataOption = None,
     classes: app.ClassOption = None,
+    void: app.VoidOption = None,
 ) -> None:
     """Write manifests: checked lists of frames, masks and flow, for training and evaluation."""
 

@@ -37,13 +37,13 @@ FormatsOption = Annotated[
     ),
 ]
 ColourOption = Annotated[
-    str,
+    str | None,
     Option(
         "--colour",
         "--color",
         metavar="RULE",
         help="Normalisation of flow images: by the largest motion of the frame or of the video, or "
-        "radius:N for N pixels.",
+        "radius:N for N pixels (default: frame).",
         autocompletion=completion.suggest_values("frame", "video", "radius:"),
     ),
 ]
@@ -57,12 +57,15 @@ def flow(
     direction: Annotated[
         choices.Direction, Option(help="forward: frame t to t+gap; backward: t to t-gap.")
     ] = "forward",
-    gap: Annotated[int, Option(min=1, help="Distance between the two frames of a pair.")] = 1,
+    gap: Annotated[
+        int | None, Option(min=1, help="Distance between the two frames of a pair (default: 1).")
+    ] = None,
     tail: Annotated[
-        choices.Tail, Option(help="Flow of the last frame; backward: to the frame before it.")
-    ] = "backward",
+        choices.Tail | None,
+        Option(help="Flow of the last frame (default: backward, to the frame before it)."),
+    ] = None,
     formats: FormatsOption = None,
-    colour: ColourOption = "frame",
+    colour: ColourOption = None,
     occlusion: Annotated[
         bool, Option("--occlusion", help="Also write occlusion masks as PNG (255: occluded).")
     ] = False,

@@ -126,6 +126,7 @@ def eval_(
     protocol: app.ProtocolOption = None,
     frames: app.FramesOption = None,
     resize: app.ResizeOption = False,
+    skip_void: app.SkipVoidOption = False,
     partial: app.PartialOption = False,
     masks_as: app.MasksAsOption = None,
     workers: app.EvalWorkersOption = None,
@@ -159,6 +160,7 @@ def eval_(
         bool, Option("--percent", help="Print 86.8 for 0.868 in tables; MAE stays a fraction.")
     ] = False,
     classes: app.ClassOption = None,
+    void: app.VoidOption = None,
 ) -> None:
     """Evaluate saliency maps or optical flow of one or more methods, per video and in total."""
 
@@ -183,6 +185,7 @@ def report(
     protocol: app.ProtocolOption = None,
     frames: app.FramesOption = None,
     resize: app.ResizeOption = False,
+    skip_void: app.SkipVoidOption = False,
     partial: app.PartialOption = False,
     workers: app.EvalWorkersOption = None,
     quoted: QuotedOption = None,

@@ -43,6 +43,7 @@ def stats(
     data: app.DataOption = None,
     force: Annotated[bool, Option("--force", help="Measure all videos again.")] = False,
     classes: app.ClassOption = None,
+    void: app.VoidOption = None,
 ) -> None:
     """Measure motion, image quality and masks, and find duplicates.
 

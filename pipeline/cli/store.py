@@ -195,6 +195,7 @@ def pack(
     force: app.ForceOption = False,
     unlabelled: UnlabelledOption = None,
     classes: app.ClassOption = None,
+    void: app.VoidOption = None,
 ) -> None:
     """Pack videos or a dataset, with masks and flow, into a zarr or HDF5 store."""
 

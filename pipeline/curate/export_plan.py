@@ -21,6 +21,7 @@ from vsodpipe.io import images
 from vsodpipe.manifest import freshness, inheritance
 from vsodpipe.manifest.layouts.table import LAYOUTS, Layout, MaskReading, PathScheme
 from vsodpipe.manifest.schema import Frame, Split, Video
+from vsodpipe.provenance import readings
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter
@@ -80,6 +81,7 @@ def plan_export(names: Sequence[str], layout: str, root: Path, reporter: Reporte
                     "Download them first."
                 )
             if split.dataset not in plan.datasets:
+                readings.warn_of_other_readings(dataset, reporter.warn)
                 scheme = _choose_scheme(layout, split, cards)
                 if scheme.flow is not None:
                     dataset.require_flow()

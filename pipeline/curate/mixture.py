@@ -16,6 +16,7 @@ from vsodpipe.curate.inputs import open_names, sort_splits
 from vsodpipe.curate.options import ManifestOptions, build_command, list_hold_out_options
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import manifest_commands
+from vsodpipe.datasets.masks.mask_options import ReadingUpdate
 from vsodpipe.errors import DataError, shell
 from vsodpipe.manifest import freshness, subset
 from vsodpipe.manifest.schema import Source, read_outline
@@ -88,7 +89,9 @@ def _is_whole_group(source: Source, root: Path) -> bool:
     groups = {name: catalogue.get_group_and_split(cards, name)[0] for name in locate_datasets(root)}
     if {name for name in groups if groups[name] == source.manifest.name} != set(source.names()):
         return False
-    whole = open_groups([source.manifest.name], root, Reporter(quiet=True))[source.manifest.name]
+    quiet = Reporter(quiet=True)
+    reading = ReadingUpdate(recall=lambda name, _: source.split(name).chosen_reading, say=quiet.say)
+    whole = open_groups([source.manifest.name], root, quiet, reading)[source.manifest.name]
     pairs = zip(list_datasets(source), list_datasets(whole, source.names()), strict=True)
     return all(
         part.root == full.root

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe.runtime import own_code
-from vsodpipe.runtime.option_fields import collect_given
+from vsodpipe.runtime.option_fields import collect_given, inherit_options
 
 DEFAULT_ENGINE = "raft_large"
 _PUBLISHED_WEIGHTS = re.compile("[A-Z0-9_]+")
@@ -64,6 +64,14 @@ class EngineOptions:
         if (weights := find_weights_file(self.weights)) is not None:
             files["weights"] = str(weights)
         return files
+
+    def replaces_engine(self, recorded: "EngineOptions") -> bool:
+        return self.engine not in (None, recorded.engine)
+
+    def inherit_engine(self, recorded: "EngineOptions") -> dict[str, Any]:
+        """Return the `recorded` options that an update keeps; none if it names another engine."""
+        displaced = recorded.engine_arguments if self.replaces_engine(recorded) else ()
+        return inherit_options(self.engine_arguments, recorded.engine_arguments, displaced)
 
 
 RECORDED_OPTIONS = {

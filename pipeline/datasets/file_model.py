@@ -11,6 +11,7 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
+from vsodpipe import record_files
 from vsodpipe.datasets.naming.folders import list_entries
 from vsodpipe.io import images as io_images
 from vsodpipe.io import video as video_files
@@ -78,6 +79,15 @@ class VideoFiles:
     def is_still(self) -> bool:
         """Whether it is a still image, whose given flow is a file of its name in `flow_base`."""
         return len(self.frames) == 1 and self.frames[0].name == self.flow_inner
+
+    @property
+    def backward_folder(self) -> Path:
+        return self.flow_beside("_BACKWARD")
+
+    @property
+    def has_backward_images(self) -> bool:
+        """Whether `vsodpipe flow` has written images of backward flow."""
+        return (self.backward_folder / record_files.FLOW).is_file()
 
     @property
     def has_flow_images(self) -> bool:

@@ -29,6 +29,7 @@ from vsodpipe.datasets.video_layouts import (
 from vsodpipe.errors import DataError, shell
 from vsodpipe.io import images as io_images
 
+DAVIS_FOLDERS = {"img": "JPEGImages", "gt": "Annotations", "flow": "JPEGFlows"}
 MIN_STILL_SIZES = 3
 """Sizes among images that show them to be no video; two may be a video with a faulty frame."""
 MEASURED_STILLS = 16
@@ -139,9 +140,17 @@ def has_still_images(folder: Path, name: str) -> bool:
     """Return whether `folder` has still images, by the card of `name`, or else by their sizes."""
     card_and_split = find_card(name, folder.parent)
     if card_and_split is None:
-        return (folder / "RGB").is_dir() and _has_many_sizes(folder / "RGB")
+        image_folder = _locate_stills(folder, "img")
+        return image_folder.is_dir() and _has_many_sizes(image_folder)
     card, _ = card_and_split
-    return card.kind == "image" and bool(list_images(folder / "RGB"))
+    return card.kind == "image" and bool(list_images(_locate_stills(folder, "img")))
+
+
+def _locate_stills(folder: Path, kind: str) -> Path:
+    """Return RGB, GT or FLOW in `folder`; without RGB, the folders with the names of DAVIS."""
+    if kind in DAVIS_FOLDERS and not (folder / "RGB").is_dir():
+        return folder / DAVIS_FOLDERS[kind]
+    return folder / arrays.get_file_array(kind).folder
 
 
 def _has_many_sizes(image_folder: Path) -> bool:
@@ -158,7 +167,7 @@ def scan_still_images(folder: Path) -> tuple[VideoFiles, ...]:
     """Return each still image in `folder` as a video of one frame, with its own size and flow."""
     files_by_kind: dict[str, dict[str, Path]] = {}
     for kind in ("img", "gt", *dict(folders.list_map_folders(folder))):
-        kind_folder = folder / arrays.get_file_array(kind).folder
+        kind_folder = _locate_stills(folder, kind)
         files = list_images(kind_folder)
         file_by_stem = {path.stem: path for path in files}
         if len(file_by_stem) < len(files):
@@ -170,10 +179,11 @@ def scan_still_images(folder: Path) -> tuple[VideoFiles, ...]:
         files_by_kind[kind] = {
             frame_name: file_by_stem[name] for name, frame_name in matches.items()
         }
-    names_with_flow = {path.name for path in list_entries(folder / "FLOW")}
+    flow_base = _locate_stills(folder, "flow")
+    names_with_flow = {path.name for path in list_entries(flow_base)}
     videos = []
     for image_name in sorted(files_by_kind["img"], key=io_images.natural_key):
-        flow_folder = folder / "FLOW" / image_name
+        flow_folder = flow_base / image_name
         frame_files = {
             kind: by_name[image_name]
             for kind, by_name in files_by_kind.items()
@@ -182,7 +192,7 @@ def scan_still_images(folder: Path) -> tuple[VideoFiles, ...]:
         if image_name in names_with_flow and (flows := _list_flow_files(flow_folder)):
             frame_files["flow"] = flows[0]
         frame = FrameFiles.from_files(image_name, frame_files)
-        videos.append(VideoFiles(image_name, folder / "FLOW", image_name, (frame,)))
+        videos.append(VideoFiles(image_name, flow_base, image_name, (frame,)))
     return tuple(videos)
 
 

@@ -4,7 +4,6 @@
 `next_step.propose_command` choose the command.
 """
 
-from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,19 +15,10 @@ from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest.schema import Source, Split
 
 
-def propose_after(source: Source, network: Sequence[str] = (), command: str = "") -> str:
-    """Return the next shell command for the data of `source`.
-
-    Args:
-        source: The manifest.
-        network: Command-line words for the network and its training options, if already chosen.
-        command: The command that rewrites the manifest. Needed only if it has options that the
-            manifest does not record, such as `--masks-as`.
-    """
+def propose_after(source: Source) -> str:
+    """Return the next shell command for the data of a manifest."""
     datasets = [inspect_dataset(source, split) for split in source.manifest.datasets]
-    manifest = inspect_manifest(source)
-    manifest = replace(manifest, command=command or manifest.command)
-    return next_step.propose_command(datasets, manifest, network=network)
+    return next_step.propose_command(datasets, inspect_manifest(source))
 
 
 def inspect_dataset(source: Source, split: Split) -> DatasetProgress:

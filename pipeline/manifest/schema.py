@@ -40,7 +40,9 @@ from pydantic import (
 from pydantic.dataclasses import dataclass as pydantic_dataclass
 
 from vsodpipe import arrays
+from vsodpipe.datasets.masks.class_values import recall_reading
 from vsodpipe.datasets.masks.mask_decoding import WHITE_ON_BLACK, MaskEncoding
+from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.errors import DataError, unknown, use_slashes
 from vsodpipe.flows.records import record as flow_record
 from vsodpipe.flows.records.remedy import explain_unlisted_flow, format_flow_remedy
@@ -275,6 +277,8 @@ class _SplitHead(_StrictModel):
     flow: FlowRecord | None = None
     masks: MaskEncodingText | None = None
     """How masks are read, such as `grey background=0 foreground=255`; if absent, it is detected."""
+    reading: MaskReading | None = None
+    """The options that have chosen `masks`, which an update keeps; absent if there were none."""
     files: Text | None = None
     """A hash of the file names in the dataset's folder; absent for lists, layouts and stores."""
     weight: Annotated[float, Field(gt=0, allow_inf_nan=False)] | None = None
@@ -287,6 +291,11 @@ class _SplitHead(_StrictModel):
         if self.store is not None and self.root is None:
             raise ValueError("store: expected a root, the path or URL of the store")
         return self
+
+    @property
+    def chosen_reading(self) -> MaskReading:
+        """The options for its masks, also if an earlier version has written the manifest."""
+        return self.reading or recall_reading(self.masks)
 
     @property
     def original_name(self) -> str:

@@ -20,7 +20,6 @@ from typing import Any
 import torch
 
 from vsodpipe import models, record_files
-from vsodpipe.arrays import VECTOR_ARRAYS
 from vsodpipe.datasets.catalogue import FrameFiles, VideoFiles, data_option, data_root
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.naming import folders
@@ -50,7 +49,7 @@ from vsodpipe.runtime import devices, locks
 from vsodpipe.runtime.background import check_cancelled, map_in_threads, run_behind
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads, use_cores
 from vsodpipe.runtime.progress import Counter, Reporter
-from vsodpipe.score.map_records import MapDetails, get_details
+from vsodpipe.score.map_records import VECTOR_INPUT, MapDetails, get_details
 from vsodpipe.stream import loader
 from vsodpipe.stream.reading.readers import FileReader, find_sparse_maps, is_zero_flow
 
@@ -227,16 +226,9 @@ def _make_records(
     inputs = {key.removeprefix("ref_") for key in saved.stage.data.inputs} - {"img"}
     flow: Mapping[str, Any] | None = split.flow if "flow" in inputs else None
     vectors: dict[str, str] = {}
-    if isinstance(files, stored.StoredVectors):
+    if isinstance(files, stored.VectorReader):
         flow = files.record
-        numbers = [files.store.video_numbers[name] for name in files.videos]
-        read_arrays = {
-            "img",
-            *VECTOR_ARRAYS,
-            *(a.name for key, a in files.store.maps.items() if key in inputs),
-        }
-        fingerprints = files.store.fingerprint_videos(numbers, read_arrays)
-        vectors = dict(zip(files.videos, fingerprints, strict=True))
+        vectors = files.fingerprint_clips(inputs)
     elif _computes_flow(saved, files) and predictor.flow is not None:
         flow = None
         settings["engine"] = dict(predictor.flow.engine.fingerprint)
@@ -261,11 +253,12 @@ def _make_records(
         provenance["unfinished"] = unfinished
         reporter.warn(f"{saved.file}: unfinished training: {unfinished}.")
     seen, selecting = _find_leaked_videos(saved, dataset, reporter)
+    own_vectors = dataset.fingerprint_vectors() if vectors else {}
     records = {}
     for video in split.videos:
         other_inputs = {f"{key} pictures": value for key, value in contents[video.name].items()}
         if vectors:
-            other_inputs["store of flow vectors"] = vectors[video.name]
+            other_inputs[VECTOR_INPUT] = vectors[video.name]
         # relative to the maps, so that the whole project can be moved
         checkpoint_path = make_relative(saved.file, folder / video.name)
         manifest = redact(str(source.file))
@@ -277,6 +270,8 @@ def _make_records(
             "manifest": manifest,
             **provenance,
         }
+        if own_vectors:
+            origin["vectors"] = own_vectors[video.name]
         if video.name in seen:
             origin["trained_on"] = True
         if video.name in selecting:
@@ -504,7 +499,7 @@ def _computes_flow(saved: checkpoint.Checkpoint, files: FileReader) -> bool:
     data = saved.stage.data
     if is_zero_flow("flow", files, data) and not flow_settings.chooses_own_flow(saved):
         return False
-    return data.flow == "vectors" and not isinstance(files, stored.StoredVectors)
+    return data.flow == "vectors" and not isinstance(files, stored.VectorReader)
 
 
 @dataclass(frozen=True)

@@ -27,7 +27,7 @@ from vsodpipe.flows.records import record as flow_record
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import inheritance
 from vsodpipe.manifest.schema import Source, Video
-from vsodpipe.provenance import dataset_changes, origin_changes, video_changes
+from vsodpipe.provenance import dataset_changes, origin_changes, readings, video_changes
 from vsodpipe.provenance.dataset_changes import format_commands
 from vsodpipe.provenance.records import stored_maps
 from vsodpipe.provenance.update_commands import (
@@ -68,10 +68,15 @@ class Change(NamedTuple):
         return f"{self.location}: {self.reason}. {format_commands(self.commands)}"
 
 
-def warn_of_changes(source: Source, datasets: Iterable[str] | None, warn: Warn) -> None:
-    """Warn if some `datasets` of a manifest, by default all, are older than their sources."""
+def warn_of_changes(source: Source, datasets: Sequence[str] | None, warn: Warn) -> None:
+    """Warn if some `datasets` of a manifest, by default all, are older than their sources.
+
+    Also warns if a manifest or store reads their masks in another way.
+    """
     for change in find_changes(source, datasets, warn):
         warn(str(change))
+    for dataset in list_datasets(source, datasets):
+        readings.warn_of_other_readings(dataset, warn)
 
 
 def find_changes(
@@ -93,7 +98,7 @@ def find_changes(
 
     is_store_by_path: dict[str, bool] = {}  # several datasets may share a store or folder
     for dataset in list_datasets(source, None if datasets is None else [*datasets]):
-        if change := find_stale_flow(dataset):
+        if change := find_stale_flow(dataset) or find_outdated_selection(dataset):
             yield change
         if dataset.is_stored:
             is_store_by_path[dataset.location] = True
@@ -157,6 +162,15 @@ def _has_deleted_frames(dataset: Dataset, video: Video) -> bool:
         return False
     # The copy of a selection lacks frames on purpose.
     return not inheritance.read_folder_record(image_file.parent).selections
+
+
+def find_outdated_selection(dataset: Dataset) -> Change | None:
+    """Return a Change if a selection was made from other masks, or another reading of them."""
+    with suppress(DataError):  # the reader reports missing and damaged files
+        if reason := readings.explain_outdated_selection(dataset):
+            file = Path(dataset.source.file)
+            return Change(str(file), reason, manifest_commands.list_commands(file))
+    return None
 
 
 def find_changed_list(source: Source) -> Change | None:

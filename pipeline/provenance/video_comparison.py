@@ -12,6 +12,8 @@ from typing import NamedTuple
 
 from vsodpipe.datasets.discovery import locations, mask_folders
 from vsodpipe.datasets.discovery.found import FoundVideo
+from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
+from vsodpipe.datasets.masks.void_masks import find_void_masks
 from vsodpipe.io import fingerprints
 from vsodpipe.provenance import source_checksums, video_search
 from vsodpipe.provenance.records import converted_labels
@@ -167,8 +169,15 @@ class VideoSources:
             # The table has a row for each frame of the store. `zip` stops at the video's end.
             first_row = store.offsets[number]
             checksums = store.source_crc32c[first_row:, store.arrays.index(kind)]
-            for files, checksum in zip(files_by_frame, checksums, strict=False):
+            void_frames = self.video.labels.list_void_frames() if kind == "gt" else ()
+            for position, (files, checksum) in enumerate(
+                zip(files_by_frame, checksums, strict=False)
+            ):
                 if not files or not all(map(os.path.isfile, files)):
+                    continue
+                if position in void_frames:  # the store has no mask, and so no checksum
+                    void = MaskEncoding.parse(self.video.labels.reading).named_void
+                    yield from set(files) - find_void_masks(files, void)
                     continue
                 source = files[0] if len(files) == 1 else files
                 if source_checksums.compute_source_crc(kind, source, "", no_vectors) != checksum:

@@ -14,7 +14,6 @@ from vsodpipe.datasets.engine_options import RECORDED_OPTIONS
 from vsodpipe.datasets.frame_selection import FRAME_OPTIONS
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.importing.import_record import read_calls
-from vsodpipe.datasets.masks.class_values import list_classes
 from vsodpipe.errors import few
 from vsodpipe.flows.records.record import is_given
 from vsodpipe.io.files import shorten_path
@@ -24,7 +23,7 @@ from vsodpipe.provenance.records.store_record import DECODE_KEYS, parse_settings
 from vsodpipe.provenance.records.stored_maps import read_stored_maps
 from vsodpipe.report.runs import locate_manifest
 from vsodpipe.resolve.dataset import Dataset, list_datasets
-from vsodpipe.resolve.store_inputs import read_chosen_encoding
+from vsodpipe.resolve.store_inputs import read_mask_reading
 from vsodpipe.store.settings import FLOW_WORDS, format_size
 
 
@@ -68,10 +67,13 @@ def build_manifest_commands(source: Source) -> Iterator[ShellCommand]:
     if not isinstance(file, Path) or file.suffix != ".json":
         return
     recorded_commands = manifest_commands.split_commands(source.manifest.made_by)
-    classes = next(filter(None, (list_classes(s.masks) for s in source.manifest.datasets)), ())
-    plain_command = ["vsodpipe", "manifest", source.manifest.name]
-    plain_command += [word for value in classes for word in ("--class", value)]
-    for words in recorded_commands or [plain_command]:
+    flags = {
+        split.dataset: split.chosen_reading.reading_flags for split in source.manifest.datasets
+    }
+    if len(set(map(tuple, flags.values()))) == 1:  # else each dataset needs its own command
+        flags = {source.manifest.name: next(iter(flags.values()))}
+    plain_commands = [["vsodpipe", "manifest", name, *map(str, flags[name])] for name in flags]
+    for words in recorded_commands or plain_commands:
         data_option = [] if "--data" in words else _build_data_option(source)
         yield ShellCommand(f"manifest {file}", [*words, "--out", str(file.parent), *data_option])
 
@@ -111,8 +113,7 @@ def _list_store_options(dataset: Dataset) -> list[str]:
     mapped_keys = {get_array(name).key for name in read_stored_maps(store.attributes)}
     for key in sorted(mapped_keys.intersection(given_flow.KEYS)):
         options += ["--map", f"{key}=FOLDER"]
-    for value in list_classes(read_chosen_encoding(store.attributes)):
-        options += ["--class", value]
+    options += map(str, read_mask_reading(store.attributes).reading_flags)
     for array in store.maps.values():
         if array.is_own:
             options += ["--map", f"{array.key}:{array.role.name}=FOLDER"]

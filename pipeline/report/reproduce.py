@@ -120,7 +120,11 @@ def _read_recorded_path(
         if name := get_details(record).get(key):
             if "://" in str(name):
                 return str(name)
-            return shorten_path(folder.path / video / str(name))
+            path = shorten_path(folder.path / video / str(name))
+            # A path leads out of the folder. Stores and datasets are recorded as they were typed.
+            is_typed = key == "manifest" and not path.exists()
+            is_typed = is_typed and (Path(str(name)).exists() or not str(name).startswith(".."))
+            return str(name) if is_typed else path
     return None
 
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.hints import flow_hints, manifest_commands
+from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import VsodpipeError, counted, few, shell
 from vsodpipe.flows.flow_options import FLOW_FORMATS, get_display_name
@@ -36,6 +37,8 @@ from vsodpipe.store.reader import Store
 from vsodpipe.store.updates import refuse_unfinished
 
 RUNS = Path("runs")
+_ANY_READING = MaskReading(masks_as="white")
+"""Opens a folder for its flow, also if its masks are ambiguous."""
 
 
 @dataclass
@@ -174,7 +177,9 @@ def _add_dataset(status: Status, folder: Path) -> None:
         locations_by_format[name] = [
             (video.flow_beside(flow_format.folder_suffix), video.name) for video in videos
         ]
-    flows = _read_flow_records(locations_by_format)
+    flows = _read_flow_records(locations_by_format) or _read_flow_records(
+        dict.fromkeys(FLOW_FORMATS, [(video.backward_folder, "") for video in videos])
+    )
     fault = None
     if any(len(records) < len(videos) for records in flows.values()):
         fault = "some of its videos have no flow"
@@ -199,7 +204,9 @@ def _read_flow_records(
     for name, candidates in locations.items():
         for flow_dir, video in candidates:
             record = flow_record.read_metadata(flow_dir, video)
-            if record and record.get("format") == FLOW_FORMATS[name].description:
+            if record is None or flow_record.is_given(record):  # no engine can compute it
+                continue
+            if record.get("format") == FLOW_FORMATS[name].description:
                 flows.setdefault(name, []).append(record)
     return flows
 
@@ -207,7 +214,7 @@ def _read_flow_records(
 def _has_current_flow(folder: Path) -> bool:
     """Return whether a dataset's flow was computed from its present frames; False on errors."""
     with suppress(VsodpipeError):
-        source = open_source(folder.name, data=folder.parent)
+        source = open_source(folder.name, data=folder.parent, reading=_ANY_READING)
         (dataset,) = list_datasets(source)
         return not (
             freshness.find_flow_fault(dataset.split, dataset.root)
@@ -267,7 +274,8 @@ def _add_manifest(status: Status, file: Path) -> None:
     flow_commands: list[str] = []
     try:
         source = open_source(file)
-        if change := changes.find_changed_list(source):
+        selections = filter(None, map(changes.find_outdated_selection, list_datasets(source)))
+        if change := changes.find_changed_list(source) or next(selections, None):
             status.add("manifest", file, summary, change.reason, change.commands)
             return
         local_datasets = [dataset for dataset in list_datasets(source) if not dataset.is_remote]

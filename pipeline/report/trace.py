@@ -19,6 +19,7 @@ from typing import Any
 from vsodpipe import record_files
 from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.importing import import_record
+from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, VsodpipeError, counted, few
 from vsodpipe.flows.records import record as flow_record
@@ -30,9 +31,11 @@ from vsodpipe.models import checkpoint, trained
 from vsodpipe.provenance import changes
 from vsodpipe.report.training_data import inspect_stage_data
 from vsodpipe.resolve.dataset import Dataset, list_datasets
+from vsodpipe.resolve.differences import is_decoded
 from vsodpipe.resolve.names import open_source
+from vsodpipe.resolve.store_inputs import read_mask_reading
 from vsodpipe.score import saved, tables
-from vsodpipe.score.map_records import get_details, get_settings
+from vsodpipe.score.map_records import VECTOR_INPUT, get_details, get_settings
 from vsodpipe.score.protocols import METRICS
 from vsodpipe.score.results import EvalResult
 from vsodpipe.store.reader import Store
@@ -181,13 +184,19 @@ def _find_changed_videos(
     split = source.split(dataset)
     frame_hashes = hashing.hash_images_per_frame(source, split)
     video_hashes = hashing.fingerprint_videos(source, split)
+    has_vectors = any(VECTOR_INPUT in record.inputs for record in records.values())
+    vector_hashes = Dataset(source, split).fingerprint_vectors() if has_vectors else {}
     changed = []
     for folder, record in records.items():
         current_hashes = dict(frame_hashes.get(folder.name, {}))
         for kind, digest in video_hashes.get(folder.name, {}).items():
             # A record has a key for each frame, and keys such as "flow pictures" for other inputs.
             current_hashes[f"{kind} pictures"] = digest
-        if any(current_hashes.get(name) != digest for name, digest in record.inputs.items()):
+        recorded = {name: digest for name, digest in record.inputs.items() if name != VECTOR_INPUT}
+        if folder.name in vector_hashes and (vectors := get_details(record).get("vectors")):
+            recorded[VECTOR_INPUT] = vectors
+            current_hashes[VECTOR_INPUT] = vector_hashes[folder.name]
+        if any(current_hashes.get(name) != digest for name, digest in recorded.items()):
             changed.append(folder.name)
     return changed
 
@@ -239,7 +248,10 @@ def _trace_store(path: Path) -> Iterator[Step]:
     """Yield a store, then its dataset: the folder beside the store, or else the store's content."""
     store = Store(str(path))
     has_folder = catalogue.is_dataset(path.with_name(store.dataset))
-    source = open_source(store.dataset if has_folder else path, data=path.parent)
+    reading = read_mask_reading(store.attributes)
+    if is_decoded(store):  # its values may be those of other masks than the folder's
+        reading = MaskReading(masks_as=reading.masks_as)
+    source = open_source(store.dataset if has_folder else path, data=path.parent, reading=reading)
     split = source.split(store.dataset) if has_folder else source.manifest.datasets[0]
     change = changes.find_store_change(store) if has_folder else None
     fault = None if change is None else str(change)

@@ -12,6 +12,7 @@ batches from such a store through `stream.reading.store_reader`.
 import hashlib
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
@@ -20,14 +21,15 @@ from typing import Any, Self
 import numpy as np
 from numpy.typing import NDArray
 
-from vsodpipe.arrays import Array, get_file_array
+from vsodpipe.arrays import VECTOR_ARRAYS, Array, get_file_array
 from vsodpipe.datasets import array_files
 from vsodpipe.datasets.masks import mask_decoding, mask_survey, mask_values, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding, Pixels
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.files import STEPS
 from vsodpipe.io import images
 from vsodpipe.io.files import read_bytes
+from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.manifest import freshness, hashing, maps, mask_encodings, schema
 from vsodpipe.manifest.schema import Frame, Source, Split, Video
 from vsodpipe.resolve import snapshot, store_inputs, store_names, stores
@@ -142,6 +144,17 @@ class Dataset:
         """The files of flow vectors, which no manifest lists. Raises DataError without them."""
         return store_inputs.find_vectors(self.split, self.root)
 
+    def find_flow_record(self, *, of_vectors: bool) -> Mapping[str, Any] | None:
+        """Return how its flow images or its vectors were made; None if it has none."""
+        if not of_vectors:
+            return self.split.flow
+        if self.is_stored:
+            record: dict[str, Any] | None = self.store.attributes["flow_vectors"]["record"]
+            return record
+        with suppress(DataError, UsageError):  # vectors are often deleted once they are packed
+            return self.vector_folders.record
+        return None
+
     # Its stores
 
     @cached_property
@@ -203,7 +216,11 @@ class Dataset:
         """Return the same frames, read from a `store` that was packed from this dataset."""
         whole = store.whole if isinstance(store, view.StoreView) else store
         stored_videos = stores.describe_videos(view.select_frames(whole, self.split))
-        fields = {"videos": tuple(stored_videos), "masks": str(mask_decoding.WHITE_ON_BLACK)}
+        fields = {
+            "videos": tuple(stored_videos),
+            "masks": str(mask_decoding.WHITE_ON_BLACK),
+            "reading": None,
+        }
         root = schema.name_store_root(whole.url, whole.fingerprint)
         source = replace(self.source, root=root, roots={})
         return type(self)(source, self.split.model_copy(update=fields))
@@ -270,6 +287,13 @@ class Dataset:
             values = array_files.read_array(array, self.locate_file(relative))
         return self._check_size(values, relative, size)
 
+    def read_void(self, frame: Frame) -> NDArray[np.bool_] | None:
+        """Return the unlabelled pixels (H, W) of an annotated frame; None if it has none."""
+        if not (frame.get_file("ignore") or "ignore" in objects.list_arrays(self.mask_encoding)):
+            return None
+        void = np.asarray(self.read_map(frame, get_file_array("ignore")), bool)
+        return void if void.any() else None
+
     def read_vectors(self, video: Video, frame: Frame) -> NDArray[np.float32]:
         """Return the flow (H, W, 2) of a frame, in pixels of that size."""
         if self.is_stored:
@@ -333,6 +357,18 @@ class Dataset:
             return self.source.store.fingerprint
         videos = [(video.name, video.fingerprint) for video in self.videos]
         return hashlib.sha256(ascii(videos).encode()).hexdigest()[:16]
+
+    def fingerprint_vectors(self) -> dict[str, str]:
+        """Return video -> a hash of its flow vectors; empty if the dataset has none."""
+        if self.find_flow_record(of_vectors=True) is None:
+            return {}
+        names = [video.name for video in self.videos]
+        if self.is_stored:
+            numbers = [view.locate_video(self.store, name) for name in names]
+            hashes = self.store.fingerprint_videos(numbers, VECTOR_ARRAYS)
+        else:
+            hashes = compute_fingerprints(self.vector_folders.index_files(n)["flow"] for n in names)
+        return dict(zip(names, hashes, strict=True))
 
     def hash_images_per_video(self) -> dict[str, str | None]:
         return hashing.hash_images_per_video(self.source, self.split)

@@ -18,6 +18,9 @@ from vsodpipe.arrays import SOFT_MASKS, get_array
 from vsodpipe.datasets import array_files, catalogue, given_flow
 from vsodpipe.datasets.hints import manifest_commands
 from vsodpipe.datasets.lists.videos import is_list
+from vsodpipe.datasets.masks import class_values
+from vsodpipe.datasets.masks.mask_options import are_values
+from vsodpipe.datasets.masks.void_masks import find_void_masks
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.foreign import given_vectors
 from vsodpipe.io import derived
@@ -56,15 +59,16 @@ def read_inputs(store: Store, dataset: Dataset) -> InputHashes:
 
     # How mask values are interpreted, and the settings of the flow, count as inputs too.
     mask_encoding = dataset.mask_encoding
+    reading = store_inputs.read_mask_reading(store.attributes)
     if not is_decoded(store):
         current_hashes[MASK_READING] = str(mask_encoding)
         current_hashes[FLOW_KIND] = str((split.flow or {}).get("fingerprint"))
         packed_hashes |= {
             key: _read_recorded_hashes(store).get(key, "") for key in (MASK_READING, FLOW_KIND)
         }
-    elif chosen_encoding := store_inputs.read_chosen_encoding(store.attributes):
-        packed_hashes[MASK_READING] = chosen_encoding
-        current_hashes[MASK_READING] = str(replace(mask_encoding, void=None))
+    elif reading.reading_arguments and (are_values(reading.classes) or not reading.classes):
+        packed_hashes[MASK_READING] = reading.describe()
+        current_hashes[MASK_READING] = split.chosen_reading.describe()
     elif split.masks is not None and catalogue.is_dataset(Path(dataset.root, store.dataset)):
         # For a decoded store, assume the encoding that is detected in the dataset's folder.
         with suppress(DataError, UsageError):  # a broken video need not be part of `split`
@@ -106,6 +110,7 @@ def fingerprint_files(store: Store, files: Files, split: Split, root: str) -> In
     has_own_flow = is_decoded(store) or store_inputs.has_mapped_flow(store.attributes)
     ignored_kinds = ("flow",) if has_only_vectors or has_own_flow else ()
     files_by_input: dict[str, dict[str, Path | str]] = {}
+    void = class_values.parse_void(store_inputs.read_mask_reading(store.attributes))
     for video_index, video in enumerate(store.videos):
         if video not in files:
             continue
@@ -113,6 +118,11 @@ def fingerprint_files(store: Store, files: Files, split: Split, root: str) -> In
             for kind, path in files[video].get(frame, {}).items():
                 if kind not in ignored_kinds:
                     files_by_input.setdefault(f"{video}/{kind}", {})[str(position)] = path
+        if void and (masks := files_by_input.pop(f"{video}/gt", None)):
+            annotated = store.annotated(video_index)
+            left_out = find_void_masks((f for n, f in masks.items() if not annotated[int(n)]), void)
+            if labelled := {n: file for n, file in masks.items() if file not in left_out}:
+                files_by_input[f"{video}/gt"] = labelled
         if f"{video}/gt" not in packed_hashes and any(store.annotated(video_index)):
             files_by_input.pop(f"{video}/gt", None)  # the stored masks came from `pack --masks`
     if "flow" in store.arrays and not has_own_flow:

@@ -1,11 +1,17 @@
 """Reading a dataclass of options by its fields, so that no list of their names is kept by hand."""
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import fields
 from typing import Any
 
-_FLAGS = {"container": "--format", "network": "--for", "maps": "--map", "classes": "--class"}
-"""The options of `import` and `pack` whose flags differ from their names."""
+_FLAGS = {
+    "container": "--format",
+    "network": "--for",
+    "maps": "--map",
+    "classes": "--class",
+    "formats": "--format",
+}
+"""The options whose flags differ from their names."""
 
 
 def collect_given(options: object, declaring_class: type) -> dict[str, Any]:
@@ -15,6 +21,17 @@ def collect_given(options: object, declaring_class: type) -> dict[str, Any]:
     """
     values = ((field, getattr(options, field.name)) for field in fields(declaring_class))
     return {field.name: value for field, value in values if value not in (None, field.default)}
+
+
+def inherit_options(
+    given: Container[str], recorded: Mapping[str, Any], displaced: Container[str] = ()
+) -> dict[str, Any]:
+    """Return the `recorded` settings of a result that its update keeps: all that are not `given`.
+
+    This is the one rule for masks, engines and stores; docs/changing.md states it for users.
+    `displaced` are settings that contradict a given one, as the preset of another engine does.
+    """
+    return {k: v for k, v in recorded.items() if k not in given and k not in displaced}
 
 
 def name_flag(option: str) -> str:

@@ -59,6 +59,8 @@ class EvalOptions:
     """Number of processes; None for one per core, if the memory allows it."""
     partial: bool = False
     """Evaluate only the existing maps if some are missing."""
+    skip_void: bool = False
+    """Leave void pixels out; by default, the protocol decides."""
 
     @property
     def words(self) -> list[str]:
@@ -69,6 +71,7 @@ class EvalOptions:
             *(["--frames", self.frames] if self.frames else []),
             *(["--resize"] if self.resize else []),
             *(["--partial"] if self.partial else []),
+            *(["--skip-void"] if self.skip_void else []),
         ]
 
     def of(self, folder: Folder) -> Protocol:
@@ -76,7 +79,12 @@ class EvalOptions:
         protocol = self.protocol or protocols.of(folder.dataset.split.original_name, folder.cards)
         protocol = protocols.get(protocol) if isinstance(protocol, str) else protocol
         sizes = "bilinear" if self.resize else protocol.sizes
-        return replace(protocol, frames=self.frames or protocol.frames, sizes=sizes)
+        return replace(
+            protocol,
+            frames=self.frames or protocol.frames,
+            sizes=sizes,
+            skips_void=self.skip_void or protocol.skips_void,
+        )
 
 
 def evaluate(folders: Sequence[Folder], options: EvalOptions, reporter: Reporter) -> EvalResult:
@@ -129,6 +137,7 @@ def by_folder(
             reporter.warn(
                 f"{dataset}: every mask of {few(empty)} is empty. See vsodpipe manifest --check."
             )
+    _report_void(folders, totals, options, reporter)
     results = {}
     for folder in folders:
         parts = totals[folder.path]
@@ -137,6 +146,24 @@ def by_folder(
             parts, options.of(folder), folder, details[folder.path], reporter
         )
     return results
+
+
+def _report_void(
+    folders: Sequence[Folder],
+    totals: Mapping[Path, Mapping[str, FrameTotals]],
+    options: EvalOptions,
+    reporter: Reporter,
+) -> None:
+    """Say once that void pixels count as background, or that `--skip-void` has found none."""
+    with_void = [f for f in folders if any(part.with_void for part in totals[f.path].values())]
+    counted = {f.dataset.name for f in with_void if not options.of(f).is_by_object}
+    if options.skip_void and not with_void:
+        reporter.warn("--skip-void: no evaluated mask has void pixels. Name them with --void.")
+    elif counted and not options.skip_void:
+        reporter.say(
+            f"note: the void pixels of {few(sorted(counted))} count as background. To leave them "
+            "out, add --skip-void."
+        )
 
 
 def _choose_workers(folders: Sequence[Folder]) -> int:

@@ -52,6 +52,7 @@ class Rules:
     """How the files of saliency maps are read."""
     is_by_object: bool = False
     assigns_proposals: bool = False
+    skips_void: bool = False
     has_binary_maps: bool = False
     """By object: whether predictions are saliency maps, whose foreground is the object 1."""
 
@@ -64,6 +65,7 @@ class Rules:
             a2s=protocol.flavour == "a2s",
             is_by_object=protocol.is_by_object,
             assigns_proposals=protocol.assigns_proposals,
+            skips_void=protocol.skips_void or protocol.assigns_proposals,
         )
 
 
@@ -99,6 +101,8 @@ class FrameTotals:
     """Frames whose map was resized to its mask."""
     ones: int = 0
     """Frames whose map has only the levels 0 and 1."""
+    with_void: int = 0
+    """Frames with void pixels."""
     objects: list[ObjectScores] = field(default_factory=list)
     """By object, the metrics of each frame, in place of `values` and `curves`."""
 
@@ -109,7 +113,7 @@ class FrameTotals:
         self.objects += other.objects
         for name, total in other.curves.items():
             self.curves[name] = self.curves.get(name, 0.0) + total
-        for name in ("scored", "empty", "full", "perfect", "resized", "ones"):
+        for name in ("scored", "empty", "full", "perfect", "resized", "ones", "with_void"):
             setattr(self, name, getattr(self, name) + getattr(other, name))
 
 
@@ -144,10 +148,10 @@ def evaluate_frame(frame: FrameToScore) -> FrameTotals:
     """Return the metrics of `frame`. Raises DataError if its files are unsuitable."""
     if frame.rules.is_by_object:
         proposals = _read_proposals(frame)
-        truth = read_objects(frame.dataset, frame.entry, with_void=frame.rules.assigns_proposals)
+        truth = read_objects(frame.dataset, frame.entry, with_void=frame.rules.skips_void)
         _check_map_size(frame, proposals.shape, truth.object_ids.shape)
         return evaluate_objects(proposals, truth, frame.rules)
-    return evaluate_map(*read_pair(frame), frame.rules)
+    return evaluate_map(*read_pair(frame), frame.rules, frame.dataset.read_void(frame.entry))
 
 
 def is_ground_truth(frame: FrameToScore) -> bool | None:
@@ -162,16 +166,33 @@ def is_ground_truth(frame: FrameToScore) -> bool | None:
     return scores.mae == 0 or scores.j == 1
 
 
-def evaluate_map(prediction: NDArray[np.uint8], gt: NDArray[np.bool_], rules: Rules) -> FrameTotals:
-    """Return the metrics of a map (H, W) against its mask (H, W), to whose size it is resized."""
+def evaluate_map(
+    prediction: NDArray[np.uint8],
+    gt: NDArray[np.bool_],
+    rules: Rules,
+    void: NDArray[np.bool_] | None = None,
+) -> FrameTotals:
+    """Return the metrics of a map (H, W) against its mask (H, W), to whose size it is resized.
+
+    `void` marks the mask's unlabelled pixels, if it has any.
+    """
+    skipped = void if rules.skips_void else None
+    if skipped is not None:
+        if skipped.all():
+            return FrameTotals(with_void=1)
+        gt = gt & ~skipped
     empty = not gt.any()
     if empty and rules.skip_empty:
         return FrameTotals(empty=1)
     resized = prediction.shape != gt.shape
     prediction = resize_map(prediction, gt.shape)
-    scores = frame_scores(prediction, gt, OF_MASKS if rules.a2s else ALL)
+    if skipped is not None:
+        prediction = prediction * ~skipped
+    scores = frame_scores(prediction, gt, OF_MASKS if rules.a2s else ALL, skipped)
     if rules.a2s:
-        scores = replace(a2s_scores(prediction, gt), j=scores.j, f_boundary=scores.f_boundary)
+        scores = replace(
+            a2s_scores(prediction, gt, void=skipped), j=scores.j, f_boundary=scores.f_boundary
+        )
     frame = ScoredFrame(prediction, gt, scores)
     return FrameTotals(
         {key: [metric.of_frame(frame)] for key, metric in METRICS.items() if metric.of_frame},
@@ -182,6 +203,7 @@ def evaluate_map(prediction: NDArray[np.uint8], gt: NDArray[np.bool_], rules: Ru
         perfect=int(not empty and (scores.mae == 0 or scores.j == 1)),
         resized=int(resized),
         ones=int(prediction.max() == 1),
+        with_void=int(void is not None),
     )
 
 
@@ -191,7 +213,8 @@ def evaluate_objects(proposals: NDArray[Any], truth: objects.Objects, rules: Rul
     is_resized = proposals.shape != ids.shape
     if is_resized:
         proposals = cv2.resize(proposals, ids.shape[::-1], interpolation=cv2.INTER_NEAREST_EXACT)
-    if rules.assigns_proposals and truth.ignore.any():
+    has_void = truth.ignore.any()
+    if rules.skips_void and has_void:
         proposals, ids = (image * (truth.ignore == 0) for image in (proposals, ids))
     scores = measure_objects(proposals, ids, only_equal_ids=not rules.assigns_proposals)
     if not scores.objects and rules.skip_empty:
@@ -206,6 +229,7 @@ def evaluate_objects(proposals: NDArray[Any], truth: objects.Objects, rules: Rul
         full=int(bool(scores.objects)),
         perfect=int(is_copied and bool(scores.objects)),
         resized=int(is_resized),
+        with_void=int(has_void),
         objects=[scores],
     )
 

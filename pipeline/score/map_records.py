@@ -9,6 +9,9 @@ from typing import Any, TypedDict, cast
 
 from vsodpipe.io.derived import Record
 
+VECTOR_INPUT = "store of flow vectors"
+"""The input of maps that were made from existing flow vectors, be these in a store or in files."""
+
 
 class MapSettings(TypedDict, total=False):
     """The section `settings`: what affects the saliency maps, besides the input files."""
@@ -82,6 +85,8 @@ class MapDetails(InferenceCost, total=False):
     """The path of the manifest, relative to the folder of the maps; or its URL."""
     flow: str
     """The fingerprint of the settings of the stored flow that the network has read."""
+    vectors: str
+    """The result of `Dataset.fingerprint_vectors`, if the network has read vectors."""
     unfinished: str
     """How far an unfinished training had got, such as `epoch 2 of 400`."""
     trained_on: bool

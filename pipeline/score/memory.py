@@ -2,6 +2,7 @@
 
 import warnings
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
@@ -33,6 +34,7 @@ class Scores:
         protocol: davis16, davsod, pysod, a2s, fbms, ytobj or tmo; by object, davis17 or
             davis17-unsupervised. See the page on evaluation.
         resize: Resize maps to their masks; by default, different sizes are an error.
+        skip_void: Leave out the pixels that `update` gets as `ignore`, as `--skip-void` does.
 
     Raises:
         UsageError: If the protocol is unknown.
@@ -47,8 +49,10 @@ class Scores:
         1.0
     """
 
-    def __init__(self, protocol: str = "davis16", *, resize: bool = False) -> None:
-        self.protocol = protocols.get(protocol)
+    def __init__(
+        self, protocol: str = "davis16", *, resize: bool = False, skip_void: bool = False
+    ) -> None:
+        self.protocol = replace(protocols.get(protocol), skips_void=skip_void)
         self.resize = resize
         self._rules = Rules.from_protocol(self.protocol)
         self.reset()
@@ -79,7 +83,8 @@ class Scores:
             target: Ground-truth masks: bool, 0 and 1, or 0 and 255. By object: IDs.
             video: Name of the video, or one name per frame. It matters if there are several videos,
                 as most protocols average over videos.
-            ignore: By object, masks of the void pixels, as the key `ignore` of a sample has them.
+            ignore: Masks of the void pixels, as the key `ignore` of a sample has them. Binary
+                scores take them only with `skip_void`.
 
         Raises:
             DataError: If values, shapes or names are invalid.
@@ -92,13 +97,18 @@ class Scores:
             >>> scores.update(masks, masks, video="bear")
         """
         maps, masks = _to_stack("preds", preds), _to_stack("target", target)
+        if self.protocol.skips_void and ignore is None:
+            raise UsageError("skip_void: pass the void pixels, as in ignore=sample['ignore'].")
         if self.protocol.is_by_object:
             maps, masks = _check_ids("preds", maps), _check_ids("target", masks)
-            void = _check_void(ignore, masks)
-        elif ignore is not None:
-            raise UsageError(f"ignore: the protocol {self.protocol.name} has no void. Remove it.")
+        elif ignore is not None and not self.protocol.skips_void:
+            raise UsageError(
+                f"ignore: the protocol {self.protocol.name} has no void. Remove it, or use "
+                "Scores(..., skip_void=True)."
+            )
         else:
             maps, masks = quantise_maps("preds", maps), _binarise_masks(masks)
+        void = _check_void(ignore, masks)
         names = [video] * len(maps) if isinstance(video, str) else video
         if not isinstance(names, Iterable) or not all(isinstance(name, str) for name in names):
             raise DataError(f"video: expected one name, or one per frame, got {video!r}.")
@@ -114,7 +124,8 @@ class Scores:
         with use_one_thread():
             for place, (prediction, gt, name) in enumerate(zip(maps, masks, names, strict=True)):
                 if not self.protocol.is_by_object:
-                    self._add_frame(name, evaluate_map(prediction, gt, self._rules))
+                    skipped = None if ignore is None else void[place].view(np.bool_)
+                    self._add_frame(name, evaluate_map(prediction, gt, self._rules, skipped))
                     continue
                 truth = Objects(gt * (void[place] == 0), void[place])
                 if name not in self._first_objects:
@@ -254,7 +265,7 @@ def _check_ids(name: str, values: NDArray[Any]) -> NDArray[np.uint16]:
     return ids
 
 
-def _check_void(ignore: Any, ids: NDArray[np.uint16]) -> NDArray[np.uint8]:
+def _check_void(ignore: Any, ids: NDArray[Any]) -> NDArray[np.uint8]:
     """Return the void pixels of `ids`. Raises DataError if they might be an object."""
     if ignore is None:
         if (ids == DAVIS_VOID).any():

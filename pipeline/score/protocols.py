@@ -47,6 +47,8 @@ class Protocol:
     flavour: Literal["pysod", "a2s", "ids", "proposals"] = "pysod"
     """Definitions of S, F, E and MAE: those of PySODMetrics or of the A2S-v2 script. By object:
     whether a prediction has the ID of its object, or is assigned to one."""
+    skips_void: bool = False
+    """Whether `--skip-void` leaves void pixels out, which otherwise count as background."""
 
     @property
     def is_by_object(self) -> bool:
@@ -66,7 +68,10 @@ class Protocol:
 
     def facts(self) -> ProtocolFacts:
         """Return the protocol as JSON values."""
-        return cast(ProtocolFacts, asdict(self))
+        facts = cast(ProtocolFacts, asdict(self))
+        if not self.skips_void:  # so that the scores of earlier versions stay valid
+            del facts["skips_void"]
+        return facts
 
 
 PROTOCOLS: Mapping[str, Protocol] = {

@@ -26,6 +26,7 @@ class ProtocolFacts(TypedDict):
     curves: str
     sizes: str
     flavour: str
+    skips_void: NotRequired[bool]
 
 
 class GroupMeans(TypedDict, total=False):

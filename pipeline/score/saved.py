@@ -21,7 +21,7 @@ from vsodpipe.io.files import read_json, write_bytes
 from vsodpipe.resolve.names import open_source
 from vsodpipe.runtime.progress import Reporter, escape_unprintable
 from vsodpipe.score import match_maps, tables
-from vsodpipe.score.map_records import get_details, get_settings
+from vsodpipe.score.map_records import VECTOR_INPUT, get_details, get_settings
 from vsodpipe.score.match_maps import Folder, Title
 from vsodpipe.score.metrics.table import METRICS
 from vsodpipe.score.protocols import Frames, Protocol
@@ -229,7 +229,8 @@ def collect_notes(folder: Folder, reporter: Reporter) -> list[str]:
             f"{folder.path}: the checkpoint was chosen on {count}: scores are optimistic."
         )
     remarks += _describe_resizing(folder)
-    flow = (folder.dataset.split.flow or {}).get("fingerprint")
+    flow_record = folder.dataset.find_flow_record(of_vectors=VECTOR_INPUT in first.inputs)
+    flow = (flow_record or {}).get("fingerprint")
     if flow and any(entry.get("flow", flow) != flow for entry in details.values()):
         remarks.append("made with other flow")
         reporter.warn(

@@ -151,7 +151,8 @@ def describe_selection(scored: DatasetResult) -> str:
 
 def list_notes(scored: DatasetResult) -> list[str]:
     """Return remarks on the results of a dataset, such as `epoch 2 of 400`."""
-    remarks = (describe_selection(scored), describe_coverage(scored))
+    void = "without void pixels" if scored["protocol"].get("skips_void") else ""
+    remarks = (describe_selection(scored), describe_coverage(scored), void)
     return [*filter(None, remarks), *scored.get("notes", ())]
 
 

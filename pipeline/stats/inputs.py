@@ -11,7 +11,7 @@ from numpy.typing import ArrayLike
 
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.flows.records import record as flow_record
-from vsodpipe.io.fingerprints import compute_digests, compute_fingerprints
+from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.manifest.schema import Video, full_path
 from vsodpipe.resolve.dataset import Dataset
 
@@ -73,8 +73,7 @@ def fingerprint_inputs(dataset: Dataset, arrays: Sequence[str]) -> list[dict[str
         if "gt" in inputs:
             inputs["reading of masks"] = str(dataset.mask_encoding)
     if "flow" in arrays:
-        vectors = dataset.vector_folders
-        digests = compute_fingerprints(vectors.index_files(v.name)["flow"] for v in dataset.videos)
+        digests = dataset.fingerprint_vectors().values()
         for video, inputs, digest in zip(dataset.videos, contents, digests, strict=True):
             inputs["flow"] = _hash_texts(digest, *video.list_names())
     return contents

@@ -5,6 +5,7 @@ Nothing here affects the weights, so a first reading can skip this file.
 
 import math
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 import torch
 from torch import nn
@@ -12,16 +13,17 @@ from torch import nn
 from vsodpipe import models
 from vsodpipe.arrays import SOFT_MASKS
 from vsodpipe.datasets.masks import mask_decoding
-from vsodpipe.errors import counted, few, shell
+from vsodpipe.errors import DataError, counted, few, shell
 from vsodpipe.io.files import shorten_location
 from vsodpipe.manifest import mask_encodings
+from vsodpipe.manifest.mask_encodings import sample_annotated_frames
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models import choose, data_hooks
 from vsodpipe.models.optimisers import find_group, find_group_module
 from vsodpipe.models.provenance import TrainingProvenance
 from vsodpipe.models.recipe import Data, Optim, Stage
 from vsodpipe.provenance import changes
-from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.resolve.dataset import Dataset, list_datasets
 from vsodpipe.runtime import devices
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.dataset_names import NON_TEST_SPLITS
@@ -57,8 +59,29 @@ def review_new_run(job: Job, data: Sequence[StageData], reporter: Reporter) -> N
     """Say what the user may want to change before the run has cost any time."""
     report_missing_datasets(job, data, reporter)
     warn_of_dropped_init(job, reporter.warn)
+    _note_unused_void(job, data, reporter)
     _propose_tf32(job, reporter)
     _review_cpu_bf16(job, reporter)
+
+
+def _note_unused_void(job: Job, data: Sequence[StageData], reporter: Reporter) -> None:
+    """Say once if a sample of the masks has void pixels, which the loss does not get."""
+    names: set[str] = set()
+    for stage_data in data:
+        settings = stage_data.stage.data
+        if settings.labels and "ignore" not in (*settings.inputs, *settings.aux_inputs):
+            names.update(stage_data.datasets)
+    with_void = []
+    for dataset in list_datasets(job.source, sorted(names)) if job.ranks.is_main else ():
+        with suppress(DataError):  # the files may be gone once they are packed
+            frames = sample_annotated_frames(dataset.split)[0] if "ignore" in dataset.maps else []
+            if any(dataset.read_void(frame) is not None for frame in frames):
+                with_void.append(dataset.name)
+    if with_void:
+        reporter.say(
+            f"note: the loss of {job.model} knows no void, so the void pixels of {few(with_void)} "
+            "count as background."
+        )
 
 
 def report_finished_run(

@@ -19,6 +19,7 @@ TAKE_URLS = {
 ARE_NO_PATHS = {
     *(
         "--class",
+        "--void",
         "--colour",
         "--dataset",
         "--device",

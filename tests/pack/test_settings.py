@@ -35,6 +35,7 @@ MASK_CASES = {
     "masks": "other/{video}/{frame}.png",
     "classes": ("0",),
     "masks_as": "black",
+    "void": ("0",),
     "unlabelled": "empty",
 }
 """Option -> a value that changes the masks of the fixture `clip`."""

@@ -15,7 +15,7 @@ from vsodpipe.datasets.discovery import locations, mask_folders
 from vsodpipe.datasets.discovery.patterns import PatternFile
 from vsodpipe.datasets.file_model import FrameFiles, VideoFiles
 from vsodpipe.datasets.naming import folders
-from vsodpipe.errors import DataError
+from vsodpipe.errors import DataError, UsageError
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,3 +172,12 @@ def list_masks_with_values(videos: Iterable[FoundVideo]) -> list[str]:
         elif not video.masks.has_class_names:
             files += video.masks.list_files()
     return files
+
+
+def check_void_applies(void: Sequence[str], videos: Sequence[FoundVideo]) -> None:
+    """Raise UsageError for values of `--void`, if none of the `videos` has masks with values."""
+    if void and videos and not list_masks_with_values(videos):
+        raise UsageError(
+            f"--void {void[0]}: there are no mask images. Name them with --masks. In a labelling "
+            "tool, call the class __ignore__ instead."
+        )

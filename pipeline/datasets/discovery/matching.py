@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from pathlib import Path
 
-from vsodpipe.datasets.discovery import advice, locations, patterns
+from vsodpipe.datasets.discovery import advice, locations, name_rules, patterns
 from vsodpipe.datasets.discovery.found import FileSet
 from vsodpipe.datasets.discovery.name_rules import match_by_position, match_to_frames
 from vsodpipe.datasets.discovery.patterns import PatternFile
@@ -170,6 +170,8 @@ class Matcher:
             name: tuple(self._urls[p] for p in paths) for name, paths in paths_by_frame.items()
         }
         doubt = self._find_column_doubt(names, paths_by_frame, format_option)
+        if self.option.startswith("--map"):  # whose missing files are counted, or are an error
+            notes = [note for note in notes if not note.startswith(name_rules.ONLY_FIRST)]
         return FrameMatch(files, notes=notes, doubt=doubt)
 
     def _match_video_file(self, length: int, assume_zero: bool) -> FrameMatch:

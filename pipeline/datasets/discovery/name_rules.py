@@ -22,6 +22,10 @@ _CVAT_FRAME = re.compile(r"frame_(\d{6})")
 """Names that CVAT gives to the frames of a video, by position."""
 
 
+ONLY_FIRST = "only the first"
+"""The start of the note on files that end before their video does."""
+
+
 def match_to_frames(
     location: str, names: Sequence[str], masks: Sequence[Path]
 ) -> tuple[dict[str, tuple[Path, ...]], list[str]]:
@@ -57,7 +61,7 @@ def match_to_frames(
     has_mask = [name in matches.files for name in names]
     mask_count = sum(has_mask)
     if 1 < mask_count < len(names) and all(has_mask[:mask_count]):
-        notes.append(f"only the first {mask_count} frames have masks, according to their numbers")
+        notes.append(f"{ONLY_FIRST} {mask_count} frames have masks, according to their numbers")
     return matches.files, notes
 
 

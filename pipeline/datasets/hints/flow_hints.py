@@ -158,7 +158,7 @@ def _list_record_files(folder: Path) -> Iterator[Path]:
     """Yield the paths at which the dataset in `folder` may have flow records."""
     for base, subfolder, flat_video in _list_flow_locations(folder):
         yield folders.locate_flow_record(base / subfolder, flat_video)
-        for suffix in VECTOR_FOLDERS:  # vectors have a folder for each video, also if it is flat
+        for suffix in (*VECTOR_FOLDERS, "_BACKWARD"):  # a folder for each video, also if it is flat
             vector_folder = base.with_name(base.name + suffix) / (subfolder or flat_video)
             yield folders.locate_flow_record(vector_folder, flat_video)
     yield folder / record_files.DELETED_FLOW

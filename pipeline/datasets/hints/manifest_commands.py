@@ -118,12 +118,8 @@ def _walk_commands(file: Path, visited: set[str]) -> Iterator[str]:
     out_option = list_out_option(file.parent)
     if "made_by" in head:  # a selection
         for words in split_commands(head["made_by"]):
-            arguments = words[len(_MANIFEST_COMMAND) :]
-            input_names = takewhile(lambda word: not word.startswith("--"), arguments)
-            for name in input_names:
-                input_file = _find_manifest(name)
-                if input_file is not None:
-                    yield from _walk_commands(input_file, visited)
+            for input_file in list_input_manifests(words):
+                yield from _walk_commands(input_file, visited)
             yield shell(*words, *out_option)
     elif conversions := split_commands(head.get("converted_by")):  # made from txt lists
         for words in conversions:
@@ -133,6 +129,12 @@ def _walk_commands(file: Path, visited: set[str]) -> Iterator[str]:
     elif head:  # the manifest of dataset folders
         data_option = catalogue.data_option(_locate_root(file, head))
         yield shell(*_MANIFEST_COMMAND, head.get("name"), *out_option, *data_option)
+
+
+def list_input_manifests(words: Sequence[str]) -> list[Path]:
+    """Return the manifests among the arguments of a `vsodpipe manifest` command."""
+    names = takewhile(lambda word: not word.startswith("--"), words[len(_MANIFEST_COMMAND) :])
+    return list(filter(None, map(_find_manifest, names)))
 
 
 def _find_manifest(name: str) -> Path | None:

@@ -62,7 +62,7 @@ def inspect_folder(name: str, root: Path) -> DatasetProgress:
     """Return the progress of a folder in the data root."""
     videos = catalogue.find(name, root).videos
     flow: Literal["none", "vectors", "images"] = "none"
-    if all(video.has_flow_images for video in videos):
+    if all(v.has_flow_images for v in videos) or all(v.has_backward_images for v in videos):
         flow = "images"
     elif _all_have_vectors(videos):
         flow = "vectors"

@@ -15,6 +15,7 @@ from pathlib import Path
 from vsodpipe import arrays, record_files
 from vsodpipe.datasets import array_files, given_flow
 from vsodpipe.datasets.importing import mask_rules
+from vsodpipe.datasets.importing.import_record import list_videos_with_flow
 from vsodpipe.datasets.importing.import_types import ImportFrame
 from vsodpipe.datasets.importing.mask_writer import import_masks, is_file_or_link_to
 from vsodpipe.datasets.naming import folders
@@ -136,10 +137,11 @@ def import_maps(target: Path, frames: Sequence[ImportFrame], force: bool) -> Non
     for frame in frames:
         for kind, file in frame.maps.items():
             files_of.setdefault(kind, {})[f"{frame.stem}{file.suffix}"] = file
-    if force and "flow" in files_of:  # these belong to the flow that is replaced
+    if force:  # given flow that is not named again is dropped, so that an engine can follow it
         for key in given_flow.FOLDER_SUFFIXES.keys() - files_of.keys():
             folder = target / f"FLOW{given_flow.FOLDER_SUFFIXES[key]}"
-            if all(file.is_symlink() for file in folders.list_entries(folder)):
+            is_given = "flow" in files_of or target.name in list_videos_with_flow(target.parent)
+            if is_given and all(file.is_symlink() for file in folders.list_entries(folder)):
                 remove_atomically(folder)
     for kind, files in files_of.items():
         if kind in given_flow.KEYS:

@@ -14,15 +14,22 @@ from pathlib import Path
 from pydantic import TypeAdapter
 
 from vsodpipe import record_files
+from vsodpipe.datasets import given_flow
 from vsodpipe.datasets.discovery import patterns
 from vsodpipe.datasets.frame_selection import FrameSelection
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.importing.import_types import ImportSettings
-from vsodpipe.datasets.masks.mask_options import MaskOptions
+from vsodpipe.datasets.masks import class_values
+from vsodpipe.datasets.masks.mask_options import MaskOptions, MaskReading
 from vsodpipe.errors import DataError
+from vsodpipe.io import derived
 from vsodpipe.io.files import name_in_project, read_json, shorten_path, write_bytes
 from vsodpipe.runtime.option_fields import collect_given, format_flags
 
+MASK_RULE = "their reading"
+"""The key of the rule among the inputs of the record of converted masks."""
+STILLS_READING = "mask_options"
+"""The key of the user's options among the details of that record."""
 _FIXED_KEYS = (
     *("sources", "masks", "classes", "masks_as", "stride"),
     *("damaged", "maps", "videos", "removed", "unlabelled"),
@@ -139,6 +146,28 @@ def read_calls(folder: Path) -> list[ImportCall]:
     return [ImportCall()]
 
 
+def read_applied_reading(folder: Path) -> MaskReading:
+    """Return the options with which the last import has converted the masks in `folder`."""
+    calls = read_calls(folder) if is_imported(folder) else []
+    if arguments := next((c.reading_arguments for c in calls[::-1] if c.reading_arguments), None):
+        return MaskReading(**arguments)
+    with suppress(DataError, OSError, KeyError, ValueError):  # a rule of a card is no encoding
+        # Still images record no calls.
+        if record := derived.read_record(folder / "GT" / record_files.CONVERTED_MASKS):
+            if STILLS_READING in record.made:
+                return TypeAdapter(MaskReading).validate_python(record.made[STILLS_READING])
+            return class_values.recall_reading(record.inputs[MASK_RULE])
+    return MaskReading()
+
+
+def record_stills_reading(folder: Path, reading: MaskReading) -> None:
+    """Add the options for masks to the record of the converted masks of still images."""
+    file = folder / "GT" / record_files.CONVERTED_MASKS
+    if reading.reading_arguments and (record := derived.read_record(file)):
+        record.made[STILLS_READING] = reading.reading_arguments
+        write_bytes(file, record.dump())
+
+
 def read_object_names(folder: Path) -> dict[str, dict[str, int]]:
     """Return video -> text of {object} -> ID; empty if no pattern has named objects."""
     with suppress(DataError, OSError, KeyError, TypeError, ValueError):
@@ -160,6 +189,7 @@ def write_record(
     stride: int,
     files: Iterable[Path] = (),
     object_names: Mapping[str, dict[str, int]] = {},
+    drops_flow: bool = False,
 ) -> None:
     """Record an import and the state of its sources in the dataset's folder.
 
@@ -171,11 +201,15 @@ def write_record(
         files: What was read besides the paths of `call`: the masks of a download, or the mask
             sources that were found near the user's videos.
         object_names: For each video that got masks, the ID for each text of {object}.
+        drops_flow: Whether the videos of `call` have lost the given flow of earlier calls.
     """
     calls = []
     videos = call.videos or ()
     earlier_calls = read_calls(folder) if card is None and is_imported(folder) else []
     for earlier in earlier_calls:
+        if drops_flow and {*(earlier.videos or ())} <= {*(call.videos or ())}:
+            maps = (text for text in earlier.maps if text.partition("=")[0] not in given_flow.KEYS)
+            earlier = replace(earlier, maps=tuple(maps))
         if call.repeats(earlier):  # its videos stay, also if they have left their source
             videos = tuple(dict.fromkeys([*videos, *(earlier.videos or ())]))
         elif not call.replaces_moved(earlier):

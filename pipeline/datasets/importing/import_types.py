@@ -5,13 +5,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from vsodpipe.datasets.frame_selection import FrameSelection
-from vsodpipe.datasets.masks.mask_options import MaskOptions
+from vsodpipe.datasets.masks.mask_options import MaskOptions, MaskReading
 from vsodpipe.io import images
 
 
 @dataclass(frozen=True, kw_only=True)
 class ImportSettings(FrameSelection, MaskOptions):
-    """How to import a dataset. A benchmark takes only `stride`, `foreground` and `force`.
+    """How to import a dataset. A benchmark takes only `stride`, the reading and `force`.
 
     The stride is the distance between frame numbers, and by default that of the card.
     """
@@ -29,7 +29,8 @@ class ImportSettings(FrameSelection, MaskOptions):
         self.require_stride()
         # The command line gives a path and a list, which are compared with recorded values.
         object.__setattr__(self, "masks", None if self.masks is None else str(self.masks))
-        object.__setattr__(self, "classes", tuple(map(str, self.classes or ())))
+        for name, value in vars(MaskReading(**self.reading_arguments)).items():
+            object.__setattr__(self, name, value)
 
 
 @dataclass(frozen=True, slots=True)

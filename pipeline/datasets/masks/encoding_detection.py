@@ -367,5 +367,6 @@ def _vote_for_light_background(border_share: float) -> float:
 def _measure_border_share(histogram: Histogram, default: int, candidate: int) -> tuple[float, bool]:
     """Return the share of `candidate` at the border, and whether the image has both values."""
     least = min(histogram.pixels[histogram.codes == code].sum() for code in (default, candidate))
-    at_border = histogram.border[histogram.codes == candidate].sum() / histogram.border.sum()
+    border = histogram.border if histogram.border.any() else histogram.pixels  # it may be all void
+    at_border = border[histogram.codes == candidate].sum() / border.sum()
     return float(at_border), least > MIN_USUAL_FOREGROUND * histogram.pixels.sum()

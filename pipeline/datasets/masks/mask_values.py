@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -55,6 +55,10 @@ class Histogram(NamedTuple):
     border: NDArray[np.float64]
     """Number of pixels at the border of the image."""
 
+    def drop_codes(self, codes: Any) -> Histogram:
+        kept = ~np.isin(self.codes, codes)
+        return Histogram(self.codes[kept], *(counts[kept] for counts in self[1:]))
+
     def regroup(self, codes: NDArray[Any]) -> Histogram:
         """Return a histogram in which value i becomes `codes[i]`; counts of equal values add up."""
         unique, inverse = np.unique(codes, return_inverse=True)
@@ -98,6 +102,21 @@ class MaskStats:
         if by == "colour" and not self.is_coloured:
             return self.values.regroup(np.minimum(self.values.codes, 255) * 0x010101)
         return self.values
+
+    def drop_void(self, void: mask_decoding.PixelValues) -> MaskStats:
+        """Return the statistics of the pixels that are not `void`; there may be none."""
+        codes = np.array(void.codes)
+        entries = [n for n, c in self.palette.items() if (n if void.by == "number" else c) in codes]
+        are_colours = void.by == "colour" or self.entries is not None
+        if self.entries is not None:
+            codes = np.array([self.palette[entry] for entry in entries], np.int64)
+        if are_colours and not self.is_coloured:  # the histogram has grey levels
+            codes = codes[codes % 0x010101 == 0] & 255
+        return replace(
+            self,
+            values=self.values.drop_codes(codes),
+            entries=self.entries and self.entries.drop_codes(entries),
+        )
 
     def measure_foreground(self, encoding: mask_decoding.MaskEncoding) -> float:
         """Return the fraction of foreground pixels."""

@@ -8,6 +8,7 @@ separate file, `number_files` assigns the IDs and `join_objects` merges the file
 import logging
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from itertools import zip_longest
 from pathlib import Path, PurePath
 from typing import Any, NamedTuple, TypeVar
@@ -64,6 +65,8 @@ class Objects(NamedTuple):
 
 def list_arrays(encoding: MaskEncoding) -> tuple[str, ...]:
     """Return the names of the fields of `Objects` that masks of this `encoding` provide."""
+    if encoding.named_void:
+        return Objects._fields
     if encoding.foreground is not None:  # two levels, or soft edges between objects
         return ()
     return ("object_ids",) if encoding.void is None else ("object_ids", "ignore")
@@ -82,6 +85,10 @@ def decode_objects(path: str | Path, data: bytes, encoding: MaskEncoding) -> Obj
 def pixels_to_objects(
     path: str | Path, pixels: mask_decoding.Pixels, encoding: MaskEncoding
 ) -> Objects:
+    if encoding.named_void:
+        is_named = encoding.named_void.locate(pixels)
+        found = pixels_to_objects(path, pixels, replace(encoding, named_void=None))
+        return Objects(found.object_ids * ~is_named, found.ignore | is_named)
     if encoding.foreground is not None:
         mask = mask_decoding.pixels_to_levels(pixels, encoding) > mask_decoding.THRESHOLD
         return Objects(mask.astype(np.uint16), np.zeros(mask.shape, np.uint8))

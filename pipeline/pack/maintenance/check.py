@@ -13,6 +13,7 @@ from vsodpipe.io.output import OutputFolder
 from vsodpipe.pack.maintenance import damage
 from vsodpipe.pack.sources.source_check import SourceChecker, SourceComparison
 from vsodpipe.pack.transaction.journal import PackJournal
+from vsodpipe.provenance.records import stored_maps
 from vsodpipe.runtime.background import map_in_threads
 from vsodpipe.runtime.cores import THREAD_BYTES_PER_PIXEL, choose_threads
 from vsodpipe.runtime.progress import Reporter
@@ -60,6 +61,8 @@ def check_store(store: Store, root: Path, reporter: Reporter) -> tuple[CheckResu
             result.faults += task_result.faults
             damaged |= task_result.damaged
             counter.advance(task_result.frames)
+    for folder in stored_maps.find_changed_folders(store):
+        result.faults.append(f"{folder}: its files have changed since packing.")
     result.faults = list(dict.fromkeys(result.faults))  # the frames of a shard share its fault
     remedy = _record_damage(store, damaged, reporter) if result.faults else ""
     return result, remedy

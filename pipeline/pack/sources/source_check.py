@@ -24,7 +24,7 @@ from vsodpipe.provenance.records.scanned import ScannedVideo, decompress
 from vsodpipe.provenance.records.source_list import load_videos
 from vsodpipe.provenance.records.store_record import DecodeSettings, is_copy, parse_settings
 from vsodpipe.resolve.dataset import Dataset
-from vsodpipe.resolve.store_inputs import has_mapped_flow
+from vsodpipe.resolve.store_inputs import has_mapped_flow, read_mask_reading
 from vsodpipe.runtime.progress import Reporter
 from vsodpipe.store.reader import Store
 
@@ -145,7 +145,7 @@ def _find_file_source(store: Store, root: Path, reporter: Reporter) -> FileSourc
     except (UsageError, DataError) as error:
         reporter.warn(f"checking only the store, without its source files: {error}")
         return None
-    split = build_folder_split(dataset, root, reporter)
+    split = build_folder_split(dataset, root, reporter, read_mask_reading(store.attributes))
     if part.as_attribute():  # the store holds only a part of the dataset
         split = _select_stored_frames(split, store)
     with_flow = not has_mapped_flow(store.attributes)

@@ -23,6 +23,7 @@ from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.io import derived
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.checkpoint import Checkpoint
+from vsodpipe.runtime.option_fields import inherit_options
 
 
 def read_trained_flow(saved: Checkpoint) -> dict[str, Any]:
@@ -97,7 +98,9 @@ def describe_difference(saved: Checkpoint, record: Mapping[str, Any], frame_rate
             return {"engine": {**options, "max_side": None}}
         if saved.stage.data.flow == "picture":
             settings["colour"] = flow.get("colour", FlowOptions.colour)
-        return {**settings, "tail": flow.get("tail"), "frames": rate or "all"}
+        # The last frame repeats the given flow, which only some records mention.
+        tail = "repeat" if flow_record.is_given(flow) else flow.get("tail")
+        return {**settings, "tail": tail, "frames": rate or "all"}
 
     tested = select_settings(record, frame_rate)
     rates = saved.provenance.get("frame_rates", {})
@@ -199,7 +202,7 @@ def choose_engine(
         )
     if engine_options.get("precision") == "tf32":
         engine_options["precision"] = "fp32"  # which every device supports
-    return name, {**engine_options, **chosen}
+    return name, {**inherit_options(chosen, engine_options), **chosen}
 
 
 def prepare_engine(

@@ -1,8 +1,13 @@
-"""The stored flow vectors of a dataset, which validation and `test` read as training does."""
+"""The existing flow vectors of a dataset, which validation and `test` read as training does."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
 
-from vsodpipe.flows.records.record import FlowAtCuts
+import numpy as np
+import torch
+
+from vsodpipe.arrays import VECTOR_ARRAYS
+from vsodpipe.flows.records.record import FlowAtCuts, is_given
 from vsodpipe.manifest.schema import Split
 from vsodpipe.models.recipe import Data
 from vsodpipe.resolve.dataset import Dataset
@@ -14,15 +19,48 @@ from vsodpipe.stream.reading.store_reader import StoreReader
 from vsodpipe.stream.transforms import ClipTensors
 
 
-class StoredVectors(FileReader):
+class VectorReader(FileReader):
+    """A dataset whose clips get its files of vectors. `record` says how these were made."""
+
+    def __init__(self, dataset: Dataset, record: Mapping[str, Any]) -> None:
+        super().__init__(dataset)
+        self.record = record
+
+    def fingerprint_clips(self, keys: Collection[str]) -> dict[str, str]:
+        """Return video -> a hash of what clips with these `keys` get beyond the manifest."""
+        return self.origin.fingerprint_vectors()
+
+    def load_clip(
+        self,
+        video: int,
+        frames: Sequence[int],
+        keys: Sequence[str],
+        flow: str = "picture",
+        *,
+        soft: bool = False,
+    ) -> ClipTensors:
+        """See `Reader`."""
+        if flow != "vectors" or "flow" not in keys:
+            return super().load_clip(video, frames, keys, flow, soft=soft)
+        clip = super().load_clip(video, frames, [key for key in keys if key != "flow"], soft=soft)
+        entry = self.split.videos[video]
+        fields = np.stack([self.origin.read_vectors(entry, entry.frames[n]) for n in frames])
+        return {**clip, "flow": torch.from_numpy(fields).permute(0, 3, 1, 2).contiguous()}
+
+
+class StoredVectors(VectorReader):
     """A dataset whose clips come from `store`. Sizes and masks stay those of its manifest."""
 
     def __init__(self, dataset: Dataset, store: Store) -> None:
-        super().__init__(dataset)
+        super().__init__(dataset, store.attributes["flow_vectors"]["record"] or {})
         self.store = store
-        self.record = store.attributes["flow_vectors"]["record"] or {}
-        """How the vectors were computed."""
         self._clips = StoreReader(view.select_frames(store, dataset.split))
+
+    def fingerprint_clips(self, keys: Collection[str]) -> dict[str, str]:
+        numbers = [self.store.video_numbers[name] for name in self.videos]
+        maps = (array.name for key, array in self.store.maps.items() if key in keys)
+        hashes = self.store.fingerprint_videos(numbers, {"img", *VECTOR_ARRAYS, *maps})
+        return dict(zip(self.videos, hashes, strict=True))
 
     def load_clip(
         self,
@@ -46,7 +84,9 @@ def needs_vectors(split: Split, data: Data) -> bool:
     return data.needs_vectors and not is_zero_flow("flow", split, data)
 
 
-def open_vectors(dataset: Dataset, data: Data) -> StoredVectors | None:
-    """Return a reader of `dataset` with the flow vectors of a store; None if no store has them."""
-    store = sources.find_vectors(dataset, data)
-    return None if store is None else StoredVectors(dataset, store)
+def open_vectors(dataset: Dataset, data: Data) -> VectorReader | None:
+    """Return a reader with the vectors of a store, or else the given ones; None without either."""
+    if (store := sources.find_vectors(dataset, data)) is not None:
+        return StoredVectors(dataset, store)
+    record = None if dataset.is_stored else dataset.find_flow_record(of_vectors=True)
+    return VectorReader(dataset, record) if record and is_given(record) else None

@@ -19,6 +19,8 @@ from typing import Any
 from pydantic import TypeAdapter
 
 from vsodpipe.arrays import get_array
+from vsodpipe.datasets.masks.class_values import recall_reading
+from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.io.video.video_index import SeekPoint
 from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.store.settings import PackSettings, Size
@@ -123,6 +125,20 @@ class Labels:
     """Whether the files of different objects overlap."""
     doubt: str = ""
     """A warning, if the names of the masks can be read in two ways."""
+    options: MaskReading | None = None
+    """The options that have chosen `reading`; None without any, and in earlier versions."""
+    void_frames: str = ""
+    """The positions of the stored frames whose masks are all void, compressed."""
+    filling_values: tuple[str, ...] = ()
+    """Those of the `mask_survey.Survey`."""
+
+    @property
+    def chosen_reading(self) -> MaskReading:
+        return self.options or recall_reading(self.reading)
+
+    def list_void_frames(self) -> set[int]:
+        """Return the positions of the frames that have mask files, but no mask in the store."""
+        return set(decompress(self.void_frames)) if self.void_frames else set()
 
     @property
     def has_layout_masks(self) -> bool:
@@ -191,8 +207,11 @@ class ScannedVideo:
         if definition.origin == "objects":  # object IDs and void pixels also follow from masks
             kinds.add("gt")
         kinds &= files.keys()
+        void_frames = self.labels.list_void_frames()
         if self.labels.is_filled and "gt" in kinds:
-            return [True] * self.count
+            return [position not in void_frames for position in range(self.count)]
+        for position in void_frames:
+            files["gt"][position] = None
         columns = [files[kind] for kind in kinds]
         return [any(frame_files) for frame_files in zip(*columns, strict=True)]
 

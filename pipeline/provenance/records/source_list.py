@@ -32,7 +32,10 @@ _NONEMPTY_FILES = re.compile(rb'"files": "[^"]')
 """Matches a field `files` whose text is not empty."""
 _FILE_END = b"]}}"
 """What follows the last entry in the output of `encode_videos`."""
-_RARE_KEYS = {"pattern", "object_ids", "is_filled", "has_overlap", "doubt", "odd_file", "shares"}
+_RARE_KEYS = {
+    *("pattern", "object_ids", "is_filled", "has_overlap", "doubt", "odd_file", "shares"),
+    *("options", "void_frames", "filling_values"),
+}
 """Fields that are written only if they are set, since every check reads the whole list."""
 
 

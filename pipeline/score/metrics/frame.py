@@ -79,18 +79,22 @@ OF_MASKS = frozenset(_MASK_METRICS)
 
 
 def frame_scores(
-    prediction: NDArray[np.uint8], gt: NDArray[np.bool_], wanted: frozenset[str] = ALL
+    prediction: NDArray[np.uint8],
+    gt: NDArray[np.bool_],
+    wanted: frozenset[str] = ALL,
+    void: NDArray[np.bool_] | None = None,
 ) -> FrameScores:
     """Return the metrics of a map `prediction` uint8 (H, W) against the mask `gt` bool (H, W).
 
-    `wanted` names the fields of `FrameScores` to compute; the others stay None.
+    `wanted` names the fields of `FrameScores` to compute; the others stay None. `void` marks pixels
+    to leave out, at which both `prediction` and `gt` must be 0.
     """
     if unknown := wanted - ALL:
         raise DataError(f"scores: expected names of {sorted(ALL)}, got {sorted(unknown)}.")
     grey_levels.check_pair(prediction, gt, np.uint8)
     scores: dict[str, Any] = {}
     if wanted & {*_LEVEL_METRICS, *_CURVE_METRICS}:
-        counts = grey_levels.count_levels(prediction, gt)
+        counts = grey_levels.count_levels(prediction, gt, void=void)
         scores |= {name: _LEVEL_METRICS[name](counts) for name in wanted & _LEVEL_METRICS.keys()}
         if curve_names := wanted & _CURVE_METRICS.keys():
             binary = grey_levels.thresholds(counts)
@@ -99,12 +103,15 @@ def frame_scores(
         mask = binarise(prediction)
         scores |= {name: _MASK_METRICS[name](mask, gt) for name in mask_names}
     if "f_weighted" in wanted:
-        scores["f_weighted"] = weighted_f(prediction, gt)
+        scores["f_weighted"] = weighted_f(prediction, gt, void=void)
     return FrameScores(**scores)
 
 
 def a2s_scores(
-    prediction: NDArray[np.uint8], gt: NDArray[np.bool_], stretched: bool = False
+    prediction: NDArray[np.uint8],
+    gt: NDArray[np.bool_],
+    stretched: bool = False,
+    void: NDArray[np.bool_] | None = None,
 ) -> FrameScores:
     """Return the metrics of a map `prediction` uint8 (H, W) against the mask `gt` bool (H, W).
 
@@ -112,7 +119,7 @@ def a2s_scores(
     Published scores use the maps as they are; A2S-v2's second script, for saved maps, first
     stretches them to 0..1 (`stretched`). Empty blocks, which make its S NaN, count as 0 here.
     """
-    counts = grey_levels.count_levels(prediction, gt, stretched)
+    counts = grey_levels.count_levels(prediction, gt, stretched, void)
     binary = grey_levels.adaptive(counts)
     curve = grey_levels.thresholds(counts)
     # its histogram has 255 bins, the last for levels 254 and 255
@@ -123,7 +130,7 @@ def a2s_scores(
         f_adaptive=float(grey_levels.f_values(binary)[0]),
         e_adaptive=float(grey_levels.e_values(binary, eps=_A2S_EPS)[0]),
         s=grey_levels.s_measure(counts, ddof=0, eps=_A2S_EPS),
-        f_weighted=weighted_f(prediction, gt, stretched, eps=1e-6),
+        f_weighted=weighted_f(prediction, gt, stretched, eps=1e-6, void=void),
         precision=true / (predicted + _A2S_EPS),
         recall=true / (curve.actual + _A2S_EPS),
     )

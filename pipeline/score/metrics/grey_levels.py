@@ -106,16 +106,22 @@ def _count_block(prediction: NDArray[np.uint8], gt: NDArray[np.bool_]) -> Counts
 
 
 def count_levels(
-    prediction: NDArray[np.uint8], gt: NDArray[np.bool_], stretched: bool = True
+    prediction: NDArray[np.uint8],
+    gt: NDArray[np.bool_],
+    stretched: bool = True,
+    void: NDArray[np.bool_] | None = None,
 ) -> LevelCounts:
     """Count the levels of a map `prediction` uint8 (H, W) under the mask `gt` bool (H, W).
 
-    The map is stretched to 0..1 unless it is constant or `stretched` is false (A2S-v2).
+    The map is stretched to 0..1 unless it is constant or `stretched` is false (A2S-v2). The `void`
+    pixels, at which map and mask must be 0, are not counted.
     """
     check_pair(prediction, gt, np.uint8)
     cy, cx = _find_centroid(gt)
     parts = (np.s_[:cy, :cx], np.s_[:cy, cx:], np.s_[cy:, :cx], np.s_[cy:, cx:])
     raw = np.stack([_count_block(prediction[part], gt[part]) for part in parts])
+    if void is not None:
+        raw[:, 0, 0] -= [np.count_nonzero(void[part]) for part in parts]
     present = np.flatnonzero(raw.sum(axis=(0, 1)))
     low = int(present[0])
     high = int(present[-1])

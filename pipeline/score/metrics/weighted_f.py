@@ -105,23 +105,29 @@ def _sum_pixels(image: NDArray[Any]) -> float:
 
 
 def weighted_f(
-    prediction: NDArray[np.uint8], gt: NDArray[np.bool_], stretched: bool = True, eps: float = _EPS
+    prediction: NDArray[np.uint8],
+    gt: NDArray[np.bool_],
+    stretched: bool = True,
+    eps: float = _EPS,
+    void: NDArray[np.bool_] | None = None,
 ) -> float:
     """Return the weighted F of a map `prediction` uint8 (H, W) against the mask `gt` bool (H, W).
 
     0..1, and 0 for an empty mask. The map is stretched to 0..1 unless it is constant or `stretched`
-    is false (A2S-v2, which also has its own `eps`).
+    is false (A2S-v2, which also has its own `eps`). `void` pixels are background without an error.
     """
     check_pair(prediction, gt, np.uint8)
     mask = gt.view(np.uint8)
     foreground = int(np.count_nonzero(gt))
     if not foreground:
         return 0.0
-    low = int(prediction.min())
+    low = int((prediction if void is None else prediction[~void]).min())
     high = int(prediction.max())
     if low == high or not stretched:
         low = 0
         high = 255
+    if void is not None:
+        prediction = np.where(void, np.uint8(low), prediction)
     table = ((np.arange(256) - low) / (high - low)).astype(np.float32)
 
     box = find_box(mask)

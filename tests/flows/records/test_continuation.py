@@ -35,7 +35,6 @@ def test_the_engine_of_the_existing_flow_is_kept(vsodpipe, begun, words):
     "words",
     [
         ("TINY_train", "--force"),
-        ("TINY_train", "--updates", "3"),
         ("TINY_train", "--out", "elsewhere"),
         ("TINY_test",),
     ],

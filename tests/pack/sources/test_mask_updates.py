@@ -14,6 +14,7 @@ from vsodpipe.datasets.discovery.found import FileSet, FoundVideo
 from vsodpipe.datasets.discovery.patterns import PathPattern
 from vsodpipe.datasets.file_model import FrameFiles
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding, read_mask
+from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.errors import DataError
 from vsodpipe.pack.sources.decoded import label_arrays, mask_matching
 from vsodpipe.pack.sources.decoded.label_reading import MaskSettings
@@ -57,7 +58,10 @@ def scan(masks=None, stored=None, stride=1, layout=(), **options):
     numbers = range(0, LENGTH, stride)
     frames = Frames("", SIZE, len(numbers), LENGTH, compress_numbers(numbers), ())
     source = FoundVideo("cat.mp4", "cat", frames=layout, masks=masks)
-    labels = mask_matching.scan_labels(source, frames, MaskSettings(**options), stored, Labels())
+    settings = MaskSettings(
+        for_new_masks=MaskSettings(**options).reading or MaskReading(), **options
+    )
+    labels = mask_matching.scan_labels(source, frames, settings, stored, Labels())
     return ScannedVideo(source.url, source.name, "", frames, labels)
 
 

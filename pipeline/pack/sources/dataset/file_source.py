@@ -16,6 +16,7 @@ from typing import Any
 
 from vsodpipe.arrays import SOFT_MASKS, VECTOR_ARRAYS, Array, get_array, get_file_array, sort_names
 from vsodpipe.datasets import array_files, given_flow
+from vsodpipe.datasets.masks.mask_options import MaskReading
 from vsodpipe.errors import DataError
 from vsodpipe.flows.records.record import FlowAtCuts
 from vsodpipe.io import derived
@@ -32,9 +33,11 @@ from vsodpipe.provenance.source_checksums import FrameFile
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.store_inputs import (
     FLOW_KIND,
+    MASK_OPTIONS,
     MASK_READING,
     VectorFolders,
     get_input_kind,
+    read_mask_reading,
 )
 from vsodpipe.runtime.background import check_cancelled
 from vsodpipe.runtime.cluster import split_tasks
@@ -239,8 +242,18 @@ class FileSource:
             and self._make_comparison_key(videos) == self._make_comparison_key(context.stored)
             and records == context.attributes.get("skipped", [])
             and self._part_attribute == context.attributes.get(inheritance.ATTRIBUTE)
+            and (
+                self.listed.is_stored
+                or self._reading.reads_like(read_mask_reading(context.attributes))
+            )
         )
         return Listing(videos, list(skipped.values()), is_stored)
+
+    @cached_property
+    def _reading(self) -> MaskReading:
+        if self.listed.is_stored:
+            return read_mask_reading(self.listed.store.attributes)
+        return self.listed.split.chosen_reading
 
     @cached_property
     def _part_attribute(self) -> dict[str, Any] | None:
@@ -327,6 +340,8 @@ class FileSource:
         at_cuts = self._read_flow_at_cuts().select_videos([video.name for video in listing.videos])
         cuts_matter = at_cuts.stops_at_cuts or any(video.cuts for video in listing.videos)
         details = at_cuts.to_record_entry() if cuts_matter else {}
+        if self._reading.reading_arguments:
+            details[MASK_OPTIONS] = self._reading.reading_arguments
         if self.origin:
             details[ORIGIN] = self.origin
         return Provenance(
@@ -342,7 +357,7 @@ class FileSource:
         )
 
     def report_videos(self, videos: Sequence[FileVideo], reporter: Reporter) -> None:
-        """Report nothing: how the masks are read was reported when the manifest was built."""
+        """Report nothing: `manifest` or the planner has said how the masks are read."""
 
     def take_sample(self, frames: int) -> SourceSample:
         counts: Counter[Size] = Counter()

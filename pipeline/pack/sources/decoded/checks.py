@@ -18,6 +18,7 @@ from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.datasets.masks import mask_survey, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
+from vsodpipe.datasets.masks.mask_options import describe_mixed_readings
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo
 from vsodpipe.redaction import redact
@@ -234,10 +235,15 @@ def report_masks(dataset: str, videos: Sequence[ScannedVideo], reporter: Reporte
             doubtful_levels=labels.doubtful_levels,
             odd_file=labels.odd_file,
             shares=labels.shares,
+            filling_values=labels.filling_values,
         )
         for labels in all_labels
     ]
     mask_survey.report_surveys(dataset, surveys, reporter)
+    if any(labels.options for labels in all_labels):
+        readings = {v.name: v.labels.chosen_reading for v in videos if "gt" in v.labels.arrays}
+        if mixture := describe_mixed_readings(readings):
+            reporter.warn(f"{dataset}: {mixture}. To read them alike, pack each with one option.")
     videos_by_note: dict[str, list[str]] = {}
     for video in videos:
         if video.labels.note:

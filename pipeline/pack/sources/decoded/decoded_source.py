@@ -382,7 +382,11 @@ def _plan_label_readers(
     mask_arrays = tuple(name for name in files if get_array(name).origin in ("masks", "objects"))
     readers: list[RowReader] = []
     if mask_arrays and video.labels.is_filled:  # --unlabelled empty
-        is_missing = {name: [not file for file in files[name]] for name in mask_arrays}
+        void_frames = video.labels.list_void_frames()
+        is_missing = {
+            name: [not file and n not in void_frames for n, file in enumerate(files[name], start)]
+            for name in mask_arrays
+        }
         readers.append(mask_rows.EmptyRows(is_missing))
     if mask_arrays and cut_outs.is_lossy(encoding):  # such masks are compared with their frames
         frames = decode.plan_decoded_rows(video, start, stop, ["img"])

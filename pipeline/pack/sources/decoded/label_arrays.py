@@ -61,6 +61,8 @@ def collect_source_files(labels: Labels) -> dict[str, list[FrameFile]]:
     """Return the file of each stored frame, for each array of the `labels`."""
     files = labels.list_files()
     numbered_masks = assign_object_ids(labels)
+    for position in labels.list_void_frames():
+        files["gt"][position] = numbered_masks[position] = None
     sources: dict[str, list[FrameFile]] = {}
     for array in map(get_array, labels.arrays):
         array_sources = files.get(array.kind) or [None] * len(numbered_masks)

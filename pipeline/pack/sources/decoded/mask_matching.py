@@ -26,7 +26,7 @@ from vsodpipe.datasets.discovery.matching import FrameMatch, Matcher
 from vsodpipe.datasets.frame_selection import ANY_FRAME_FLAG
 from vsodpipe.datasets.importing.mask_rules import LOSSLESS
 from vsodpipe.datasets.masks import class_values, mask_survey
-from vsodpipe.datasets.masks.mask_options import are_values
+from vsodpipe.datasets.masks.mask_options import MaskReading, are_values
 from vsodpipe.errors import DataError, counted, shell
 from vsodpipe.pack.sources.decoded.label_arrays import assign_object_ids, to_file_list
 from vsodpipe.pack.sources.decoded.label_reading import (
@@ -61,7 +61,8 @@ def scan_labels(
             deleted so that the store would lose them.
     """
     stored_labels = stored_video.labels if stored_video else Labels()
-    settings = replace(settings, classes=_choose_values(source, settings, stored_labels))
+    options, value_options = _choose_reading(source, settings, stored_labels)
+    settings = replace(settings, **vars(value_options))
     # whether frames without a mask get an empty one
     is_filled = settings.unlabelled == "empty" if settings.unlabelled else stored_labels.is_filled
 
@@ -81,7 +82,7 @@ def scan_labels(
             return Labels()
         has_same_frames = stored_video is not None and stored_video.frames.numbers == frames.numbers
         is_read_alike = stored_labels.is_filled == is_filled and (
-            settings.classes == class_values.list_classes(stored_labels.reading)
+            options.reads_like(stored_labels.chosen_reading)
         )
         if has_same_frames and stored_labels.stamp and is_read_alike:
             return stored_labels
@@ -105,7 +106,8 @@ def scan_labels(
     )
     is_unchanged, settings = _compare_with_stored(inputs, stored_labels, settings)
     if is_unchanged:
-        return stored_labels
+        is_recorded = options.reads_like(stored_labels.chosen_reading)
+        return stored_labels if is_recorded else replace(stored_labels, options=options)
     stamp = inputs.compute_stamp(settings)
     if cached_labels.stamp == stamp:
         return cached_labels
@@ -127,22 +129,37 @@ def scan_labels(
         doubt=match.doubt,
         pattern=pattern,
         object_names=object_names,
+        options=options if options.reading_arguments else None,
     )
 
 
-def _choose_values(source: FoundVideo, settings: MaskSettings, stored: Labels) -> tuple[str, ...]:
-    """Return the pixel values of `--class` for a video: those of the command, else as stored."""
-    stored_values = class_values.list_classes(stored.reading)
+def _choose_reading(
+    source: FoundVideo, settings: MaskSettings, stored: Labels
+) -> tuple[MaskReading, MaskReading]:
+    """Return the reading of a video, and the part of it that applies to the values of its files.
+
+    The masks of a labelling tool are converted files, whose classes are selected already.
+    """
     if source.masks is not None and source.masks.has_class_names:
-        return ()
-    if not settings.classes:
-        return () if settings.masks_as else stored_values
-    if source.masks is None and not source.has_masks and not stored_values:
+        return settings.for_new_masks, MaskReading(masks_as=settings.for_new_masks.masks_as)
+    earlier = stored.chosen_reading
+    has_names = earlier.classes and not class_values.list_classes(stored.reading)
+    if source.masks is None and not source.has_masks:  # only the stored files are known
         masks = filter(None, stored.list_files()["gt"]) if "gt" in stored.arrays else ()
-        is_converted = all(find_converted(to_file_list(mask)[0]) for mask in masks)
-        if is_converted or not are_values(settings.classes):  # the classes are those of an export
-            return ()
-    return class_values.list_classes(class_values.parse_classes(settings.classes))
+        names_classes = settings.classes and not are_values(settings.classes)
+        is_converted = (
+            settings.reading_arguments
+            and not earlier.classes
+            and all(find_converted(to_file_list(mask)[0]) for mask in masks)
+        )
+        if has_names or names_classes or is_converted:
+            return earlier, replace(earlier, classes=class_values.list_classes(stored.reading))
+    is_new = "gt" not in stored.arrays or has_names
+    options = settings.for_new_masks if is_new else settings.complete_from(earlier)
+    if not are_values(options.classes):
+        return options, options
+    sorted_values = class_values.list_classes(class_values.parse_classes(options.classes))
+    return options, replace(options, classes=sorted_values)
 
 
 def _index_layout_files(source: FoundVideo) -> dict[str, dict[str, Any]]:
@@ -194,8 +211,8 @@ def _compare_with_stored(
 ) -> tuple[bool, MaskSettings]:
     """Return whether the stored labels are still valid, and the settings to read them with if not.
 
-    The store has its `--masks-as` only inside a hash. So if this command lacks that option, the
-    hash is compared for each possible value.
+    Earlier versions have their `--masks-as` only inside the hash. Such labels stay valid with any
+    value of that option, so that their store is not packed again with another reading.
     """
     choices = [settings.masks_as] if settings.masks_as else [None, *mask_survey.CHOICES]
     for choice in choices:

@@ -1,0 +1,127 @@
+"""Compare how a dataset's masks are read with the manifests and stores of the same files.
+
+A folder does not know its `MaskReading`: only what is made from the folder records one. So the same
+folder can give different ground truth, of which `warn_of_other_readings` warns.
+"""
+
+import mmap
+import os
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from vsodpipe.datasets.hints import manifest_commands
+from vsodpipe.datasets.masks.mask_options import MaskReading, parse_reading
+from vsodpipe.datasets.naming import folders
+from vsodpipe.errors import DataError, few
+from vsodpipe.io.files import shorten_path
+from vsodpipe.manifest import schema
+from vsodpipe.provenance.records.store_record import read_attributes
+from vsodpipe.resolve import store_names
+from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.resolve.store_inputs import read_mask_reading
+
+
+def warn_of_other_readings(
+    dataset: Dataset, warn: Callable[[str], None], updated: str | Path = ""
+) -> None:
+    """Warn if a manifest or store, except the `updated` one, reads these masks in another way."""
+    if not dataset.has_local_files:
+        return
+    if mask := next((f.gt for video in dataset.videos for f in video.frames if f.gt), None):
+        own_file = dataset.source.local_file or ""
+        reading = dataset.split.chosen_reading
+        warn_of_mask_file(Path(dataset.locate_file(mask)), reading, warn, updated, own_file)
+
+
+def warn_of_mask_file(
+    mask: Path, reading: MaskReading, warn: Callable[[str], None], *skipped: str | Path
+) -> None:
+    """Do the same for the dataset that has the file `mask`, and is read with `reading`."""
+    mask_folder = mask.parent.resolve()
+    skipped_paths = set(map(os.path.realpath, skipped))
+    results: dict[tuple[str, str], list[str]] = {}
+    for path, name, other in (*_list_manifests(mask_folder, reading), *_list_stores(mask_folder)):
+        if os.path.realpath(path) not in skipped_paths and not other.reads_like(reading):
+            results.setdefault((name, other.describe()), []).append(str(shorten_path(path)))
+    for (name, description), paths in results.items():
+        warn(
+            f"{name}: its masks are read {reading.describe()} here, but {description} in "
+            f"{few(list(dict.fromkeys(paths)))}. For that ground truth, name {paths[0]} instead."
+        )
+
+
+def read_manifests(folder: Path, *, only_chosen: bool) -> Iterator[tuple[Path, schema.Outline]]:
+    """Yield the readable manifests of files in `folder`; `only_chosen`, those with a reading."""
+    for file in sorted(folder.glob("*.json")):
+        head = manifest_commands.read_head(file)
+        if head and "store" not in head:
+            with suppress(DataError, OSError):
+                if not only_chosen or _contains(file, b'"reading":', b" classes="):
+                    yield file, schema.read_outline(file)
+
+
+def _contains(file: Path, *texts: bytes) -> bool:
+    """Search a file, which takes a hundredth of the time of parsing it."""
+    with open(file, "rb") as stream, mmap.mmap(stream.fileno(), 0, access=mmap.ACCESS_READ) as data:
+        return any(data.find(text) >= 0 for text in texts)
+
+
+def _list_manifests(
+    mask_folder: Path, reading: MaskReading
+) -> Iterator[tuple[Path, str, MaskReading]]:
+    """Yield file, dataset and reading of the manifests that list masks in `mask_folder`."""
+    only_chosen = reading.reading is None
+    for file, manifest in read_manifests(manifest_commands.MANIFESTS, only_chosen=only_chosen):
+        for split in manifest.datasets:
+            root = schema.resolve_root(split.root or manifest.root, file)
+            if split.store or not mask_folder.is_relative_to(root):
+                continue
+            prefix = f"{mask_folder.relative_to(root).as_posix()}/"
+            videos = (video for video in split.videos if isinstance(video, schema.Video))
+            if any(str(frame.gt).startswith(prefix) for v in videos for frame in v.frames):
+                yield file, split.original_name, split.chosen_reading
+
+
+def _list_stores(mask_folder: Path) -> Iterator[tuple[Path, str, MaskReading]]:
+    """Yield the same for the stores that users have packed beside the dataset, or here."""
+    paths = [p for p in folders.list_entries(Path()) if p.suffix in folders.STORE_SUFFIXES]
+    paths += (
+        Path(f"{p}{suffix}") for p in mask_folder.parents for suffix in folders.STORE_SUFFIXES
+    )
+    for path in paths:
+        if not os.path.exists(path) or store_names.is_sized(str(path)):
+            continue
+        with suppress(DataError, KeyError, TypeError):  # the commands that read it report damage
+            attributes = read_attributes(str(path)) or {}
+            has_own_masks = any(key.endswith("/gt") for key in attributes["packed_from"]["inputs"])
+            if has_own_masks and attributes["dataset"] in mask_folder.parts:
+                yield path, attributes["dataset"], read_mask_reading(attributes)
+
+
+def explain_outdated_selection(dataset: Dataset) -> str | None:
+    """Return why a saved selection no longer follows from the masks of a dataset, if so."""
+    split, file = dataset.split, dataset.source.local_file
+    commands = manifest_commands.split_commands(dataset.source.manifest.made_by)
+    if file is None or not commands or not (dataset.has_local_files and split.masks):
+        return None
+    given = parse_reading(commands[-1])
+    for input_file in manifest_commands.list_input_manifests(commands[-1]):
+        if os.path.realpath(input_file) == os.path.realpath(file):
+            continue
+        if not input_file.is_file() or not _contains(input_file, b'"reading":', b" classes="):
+            continue
+        for listed in schema.read_outline(input_file).datasets:
+            reading = listed.chosen_reading
+            is_origin = listed.original_name == split.original_name and reading.reading
+            if is_origin and not given.complete_from(reading).reads_like(split.chosen_reading):
+                return f"{input_file} now reads the masks of {listed.dataset} {reading.describe()}"
+    if any("mask_" in (step.where or "") for step in split.selections or ()):
+        current = dataset.fingerprint_videos(("gt",))
+        videos = (video for video in dataset.videos if video.contents)
+        changed = [
+            v.name for v in videos if (v.contents or {}).get("gt") != current[v.name].get("gt")
+        ]
+        if changed:
+            return f"--where has selected by the masks of {few(changed)}, which have changed since"
+    return None
