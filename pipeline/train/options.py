@@ -20,7 +20,7 @@ from vsodpipe.models import checkpoint, choose, own_file
 from vsodpipe.models.recipe import Stage
 from vsodpipe.pack.features.add_features import ComputeResources
 from vsodpipe.resolve.names import open_source
-from vsodpipe.runtime import devices
+from vsodpipe.runtime import cuda, devices
 from vsodpipe.runtime.cores import choose_loader_threads
 from vsodpipe.runtime.downloads import DownloadError
 from vsodpipe.runtime.outcome import Outcome
@@ -321,6 +321,8 @@ def _has_offline_stage(job: Job) -> bool:
 def _explain_out_of_memory(job: Job, cause: BaseException) -> VsodpipeError:
     """Return the error for a lack of memory that the training could not adapt to."""
     remedy = "Free the device, or use one with more memory."
+    if job.device != "cpu":
+        remedy = f"{cuda.OCCUPIED_REMEDY}, or use --device cpu."
     if job.ranks.world > 1:
         init_option = f" and --init {shell(job.run)}" if job.last.is_file() else ""
         remedy = (
