@@ -5,12 +5,16 @@
     python benchmarks/pack.py videos 2000 20000
     python benchmarks/pack.py requests 200
     python benchmarks/pack.py against OTHER/bin/python 'clips/*.mp4' datasets/DAVIS_test 1000
+    python benchmarks/pack.py segments DAVIS/JPEGImages/480p/bear
     python benchmarks/pack.py arrays DAVIS/JPEGImages/480p/b*
     python benchmarks/pack.py chunks DAVIS/JPEGImages/480p/b*
 
 Each variant is a whole process, its start included. `against` compares this installation with
 another, on video files, on a dataset's files and on so many tiny videos. `requests` needs moto, and
 talks to its own S3 server on loopback.
+
+`segments` plays the frames of a folder back and forth for an hour of H.264 at 25 frames a second.
+It packs ten segments of five seconds with DIS, beside ten files that have only these frames.
 
 `arrays` needs mosaicml-streaming. It times `write_store` and `MDSWriter` within this process, from
 frames and masks in memory until all files are synced to the disk. `chunks` times `write_store` from
@@ -34,6 +38,7 @@ from functools import partial
 from pathlib import Path
 
 import av
+import cv2
 import h5py
 import numpy as np
 import zarr
@@ -87,6 +92,48 @@ def compare_variants(variants: dict[str, list[str]], rounds: int, column: int) -
     first = next(iter(medians.values()))
     for name, median in medians.items():
         print(f"{name:12} {median:7.1f} {'CPU s' if column else 's'}  x {median / first:.2f}")
+
+
+def compare_segments(frames: Path, rounds: int) -> None:
+    """Print the CPU time and the memory for ten segments of an hour, and for ten such files."""
+    rate, group, starts = 25, 250, [360 * n + 100 + n for n in range(10)]
+    files = sorted(frames.glob("*.jpg"))[:26]
+    files += files[-2:0:-1]  # 50 frames that end where they begin
+
+    def encode(file: Path, numbers: range) -> None:
+        with av.open(str(file), "w") as container:
+            stream = container.add_stream("libx264", rate, {"g": str(group), "preset": "veryfast"})
+            stream.height, stream.width = cv2.imread(str(files[0])).shape[:2]
+            for number in numbers:
+                image = cv2.imread(str(files[number % len(files)]))
+                container.mux(stream.encode(av.VideoFrame.from_ndarray(image, "bgr24")))
+            container.mux(stream.encode())
+
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        for start in starts:
+            encode(folder / f"part{start}.mp4", range(rate * start, rate * (start + 5)))
+        encode(folder / "group.mp4", range(group))
+        with av.open(str(folder / "hour.mp4"), "w") as hour:
+            for repeat in range(3600 * rate // group):
+                with av.open(str(folder / "group.mp4")) as source:
+                    if not repeat:
+                        stream = hour.add_stream_from_template(source.streams.video[0])
+                    for packet in (packet for packet in source.demux() if packet.size):
+                        shift = round(repeat * group / rate / packet.time_base)
+                        packet.pts, packet.dts = packet.pts + shift, packet.dts + shift
+                        packet.stream = stream
+                        hour.mux(packet)
+        rows = (f"hour.mp4,{start},{start + 5}\n" for start in starts)
+        (folder / "parts.csv").write_text("video,start,end\n" + "".join(rows))
+        print(f"the recording has {(folder / 'hour.mp4').stat().st_size / 1e6:.0f} MB")
+        variants = {"files": ["part*.mp4"], "segments": ["hour.mp4", "--segments", "parts.csv"]}
+        for _ in range(rounds):
+            for title, words in variants.items():
+                command = [*PACK, *words, "--engine", "dis", "--out", "s.zarr"]
+                seconds, cpu_seconds, megabytes = measure_process(command, folder)
+                shutil.rmtree(folder / "s.zarr")
+                print(f"{title:9} {seconds:6.1f} s {cpu_seconds:6.1f} CPU s {megabytes:5.0f} MB")
 
 
 def write_tiny_videos(folder: Path, count: int) -> None:
@@ -289,13 +336,25 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
     parser.add_argument(
-        "what", choices=("speed", "workers", "videos", "requests", "against", "arrays", "chunks")
+        "what",
+        choices=(
+            "speed",
+            "workers",
+            "videos",
+            "requests",
+            "against",
+            "arrays",
+            "chunks",
+            "segments",
+        ),
     )
     parser.add_argument("values", nargs="+", help="a quoted glob, numbers of videos, or folders")
     parser.add_argument("--engine", default="dis")
     parser.add_argument("--weights")
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
+    if options.what == "segments":
+        return compare_segments(Path(options.values[0]), options.rounds)
     if options.what == "arrays":
         return compare_writers(options.values, options.rounds)
     if options.what == "chunks":

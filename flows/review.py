@@ -1,6 +1,6 @@
 """What `vsodpipe flow` tells the user: its summary, warnings and the next command."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -113,19 +113,23 @@ def warn_of_given_flow(videos: Sequence[VideoFiles], reporter: Reporter) -> None
 
 
 def warn_of_gaps(videos: Sequence[VideoFiles], reporter: Reporter) -> None:
-    """Warn of missing frame numbers."""
+    if warning := describe_gaps({v.name: [frame.name for frame in v.frames] for v in videos}):
+        reporter.warn(f"{warning} Restore the frames, or split the videos.")
+
+
+def describe_gaps(frames_by_video: Mapping[str, Sequence[str]]) -> str:
+    """Return a warning of missing frame numbers, without a remedy; empty if none are missing."""
     descriptions = []
-    for video in videos:
-        _, gaps = frame_names.find_step_and_gaps([frame.name for frame in video.frames])
+    for video, names in frames_by_video.items():
+        _, gaps = frame_names.find_step_and_gaps(names)
         if gaps:
             first, last = gaps[0]
             rest = f" and {len(gaps) - 1} more gaps" if len(gaps) > 1 else ""
-            descriptions.append(f"{video.name} has none between {first} and {last}{rest}")
-    if descriptions:
-        reporter.warn(
-            f"frames are missing: {few(descriptions)}. Flow across a gap goes to the next existing "
-            "frame. Restore the frames, or split the videos."
-        )
+            descriptions.append(f"{video} has none between {first} and {last}{rest}")
+    if not descriptions:
+        return ""
+    gaps_text = few(descriptions)
+    return f"frames are missing: {gaps_text}. Flow across a gap goes to the next existing frame."
 
 
 def announce_duration(

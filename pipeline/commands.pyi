@@ -414,6 +414,7 @@ def pack(
     masks: str | Path | None = None,
     masks_as: Literal["white", "black", "objects", "alpha"] | None = None,
     map: str | Path | Iterable[str | Path] | None = None,
+    segments: str | Path | None = None,
     stride: int | None = None,
     fps: float | None = None,
     skip_bad: bool = False,
@@ -467,6 +468,8 @@ def pack(
             labels, scalar, float or float3 (default: detected). FOLDER may be a pattern. The names
             flow, flow_backward and occlusion take flow that you already have. An import takes maps
             only with --own.
+        segments: Pack parts of long recordings: a CSV file with the columns video, start, end and
+            optionally name. Each row becomes a video.
         stride: Store every Nth frame of a video.
         fps: Store at most this many frames per second.
         skip_bad: List videos that cannot be read, and continue without them.

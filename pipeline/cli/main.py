@@ -103,6 +103,11 @@ def _describe_usage_error(error: Any) -> tuple[int, str]:
     reason = message.replace("Value error, ", "").rstrip(".").replace("?.", "?")
     reason += "" if reason.endswith("?") else "."
     option = getattr(error, "option_name", "")
+    if option == "--segments":
+        return error.exit_code, (
+            "--segments is only for pack, whose store then serves as a dataset: vsodpipe pack "
+            "VIDEOS --segments TABLE --engine ENGINE --out NAME.zarr"
+        )
     if error.ctx and any("--set" in parameter.opts for parameter in error.ctx.command.params):
         if setting := RECIPE_OPTIONS.get(option.replace("_", "-")):
             reason = f"No such option: {option}. It is a key of the recipe: --set {setting}."

@@ -139,6 +139,15 @@ MasksOption = Annotated[
         rich_help_panel=VIDEO_SECTION,
     ),
 ]
+SegmentsOption = Annotated[
+    str | None,
+    Option(
+        metavar="TABLE",
+        help="Pack parts of long recordings: a CSV file with the columns video, start, end and "
+        "optionally name. Each row becomes a video.",
+        rich_help_panel=VIDEO_SECTION,
+    ),
+]
 StrideOption = Annotated[
     int | None,
     Option(min=1, help="Store every Nth frame of a video.", rich_help_panel=VIDEO_SECTION),
@@ -185,6 +194,7 @@ def pack(
     masks: MasksOption = None,
     masks_as: app.MasksAsOption = None,
     maps: app.MapOption = None,
+    segments: SegmentsOption = None,
     stride: StrideOption = None,
     fps: FpsOption = None,
     skip_bad: SkipBadOption = False,

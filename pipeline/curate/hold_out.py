@@ -230,7 +230,7 @@ class _Splitter:
         videos_by_recording: dict[VideoKey, list[VideoKey]] = {}
         for split in splits:
             for video in split.videos:
-                recording = name_recording(split.original_name, video.name)
+                recording = video.recording or name_recording(split.original_name, video.name)
                 # Videos named as pieces of a recording match across datasets (scope "").
                 # Other videos match only within their dataset.
                 scope = split.dataset if recording == video.name else ""

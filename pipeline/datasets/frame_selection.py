@@ -1,6 +1,6 @@
 """Which frames of a video `import`, `pack` and `write_store` keep.
 
-A new option of `pack`, such as a range of time, takes three steps besides those that
+A new option of `pack` that holds for all videos takes three steps besides those that
 CONTRIBUTING.md names for every option:
 
 1. Add a field with the default None to `FrameSelection`, and apply it in `_list_candidates`. If a

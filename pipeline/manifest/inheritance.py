@@ -38,6 +38,8 @@ class StoredPart(BaseModel):
     selections: tuple[Selection, ...] | None = None
     ends: dict[Name, tuple[Name, ...]] = {}
     """Video name -> names of its ends."""
+    recordings: dict[Name, Text] = {}
+    """Video name -> its recording, for the videos of `pack --segments`."""
 
     def as_attribute(self) -> dict[str, Any] | None:
         """Return the attribute of the store; None if it holds a whole dataset."""
@@ -47,7 +49,10 @@ class StoredPart(BaseModel):
 def make_stored_part(split: Split) -> StoredPart:
     """Return the origin, selections and ends of `split`, to be saved in a store."""
     ends = {video.name: video.ends for video in split.videos if video.ends is not None}
-    return StoredPart(origin=split.origin, selections=split.selections, ends=ends)
+    recordings = {video.name: video.recording for video in split.videos if video.recording}
+    return StoredPart(
+        origin=split.origin, selections=split.selections, ends=ends, recordings=recordings
+    )
 
 
 def read_part(attributes: Mapping[str, Any], url: str) -> StoredPart:
@@ -74,6 +79,8 @@ class FolderRecord(BaseModel):
     selections: tuple[Selection, ...] | None = None
     cuts: tuple[Text, ...] = ()
     ends: tuple[Text, ...] | None = None
+    recording: Text | None = None
+    """That of the folder's video, if this is a segment."""
 
     def dump(self) -> str:
         """Return the record as JSON; an empty string if all fields have their defaults."""
@@ -93,7 +100,9 @@ def make_folder_record(
     cuts: list[str] = []
     ends = []
     has_ends = False
+    recordings = set()
     for video, stems in videos:
+        recordings.add(video.recording)
         for cut in video.cuts or ():
             # If the frame at a cut is left out, the next written frame begins the shot.
             later_stems = (stems[frame.name] for frame in video.frames[cut:] if frame.name in stems)
@@ -106,6 +115,7 @@ def make_folder_record(
         selections=split.selections,
         cuts=tuple(cuts),
         ends=tuple(ends) if has_ends else None,
+        recording=recordings.pop() if len(recordings) == 1 else None,
     )
 
 
@@ -132,6 +142,8 @@ def apply_records(split: Split, root: Path) -> Split:
 
 def _apply_record(video: Video, record: FolderRecord) -> Video:
     """Return `video` with the cuts and ends of `record`, translated from stems to frame names."""
+    if record.recording:
+        video = video.model_copy(update={"recording": record.recording})
     if not record.cuts and record.ends is None:
         return video
     name_by_stem = {PurePosixPath(frame.img).stem: frame.name for frame in video.frames}

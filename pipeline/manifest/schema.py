@@ -182,6 +182,8 @@ class Video(_StrictModel):
     """Positions of the frames that begin a new shot; absent if they were not searched for."""
     ends: tuple[Name, ...] | None = None
     """In a selection: names of the original video's first and last annotated frame, if kept."""
+    recording: Text | None = None
+    """For a segment: the name of the recording that it was taken from."""
     fingerprint: Fingerprint | None = None
     """In a store: a hash of the whole video, which tells whether an update has changed it."""
     row: Row | None = None

@@ -41,6 +41,8 @@ class PackOptions(FrameSelection, MaskOptions, EngineOptions):
     occlusion: bool = False
     direction: str | None = None
     maps: Sequence[str] = ()
+    segments: str | None = None
+    """A table whose rows name the parts of the videos to pack."""
     skip_bad: bool = False
     dry_run: bool = False
     cluster: str | None = None
@@ -78,7 +80,9 @@ class PackOptions(FrameSelection, MaskOptions, EngineOptions):
     def needs_decoding(self) -> bool:
         """Whether an option requires scanning the videos, so that copying files is not enough."""
         given = collect_given(self, PackOptions)
-        return any(key in given for key in DECODE_KEYS) or bool(self.own_mask_options or self.more)
+        return any(key in given for key in DECODE_KEYS) or bool(
+            self.own_mask_options or self.more or self.segments
+        )
 
     @property
     def changes_settings(self) -> bool:

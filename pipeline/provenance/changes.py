@@ -30,6 +30,7 @@ from vsodpipe.manifest.schema import Source, Video
 from vsodpipe.provenance import dataset_changes, origin_changes, readings, video_changes
 from vsodpipe.provenance.dataset_changes import format_commands
 from vsodpipe.provenance.records import stored_maps
+from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.update_commands import (
     MAX_NAMED_VIDEOS,
     propose_dataset_commands,
@@ -287,6 +288,13 @@ def _find_changed_sources(
         commands = dataset_changes.propose_update(store, differences, folder.parent)
         return Change(location, str(differences[0]), commands, contradicts_folder)
 
+    for table in read_tables(store.url, store.attributes):
+        if table.is_edited():
+            file = shorten_location(table.file)
+            command = format_pack_command(
+                *map(shorten_location, table.sources), segments=file, out=location
+            )
+            return Change(location, f"{file} has changed since packing", [command])
     with _limit_time(location, on_timeout) as limit:
         changed_map_folders = _find_changed_maps(store, limit)
         video_comparison = video_changes.compare_videos(store, limit)

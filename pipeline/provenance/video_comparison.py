@@ -70,7 +70,8 @@ class VideoSources:
         folder = self._mask_folders[-1]
         if "://" in folder:
             return None
-        video_names = (self.video.name, os.path.splitext(os.path.basename(self.url))[0])
+        name = self.video.segment.recording if self.video.segment else self.video.name
+        video_names = (name, os.path.splitext(os.path.basename(self.url))[0])
         for path in (folder, os.path.dirname(folder)):
             if os.path.basename(path) in video_names:
                 return os.path.dirname(path)

@@ -31,7 +31,11 @@ class SilentReporter(Reporter):
 
 
 def discover_sources(
-    names: Sequence[str], root: Path, reporter: Reporter, skip_bad: bool = False
+    names: Sequence[str],
+    root: Path,
+    reporter: Reporter,
+    skip_bad: bool = False,
+    has_segments: bool = False,
 ) -> search.Discovery:
     """Search for the videos that the arguments of `pack` name.
 
@@ -40,11 +44,12 @@ def discover_sources(
         root: The data root.
         reporter: Receives notes and warnings.
         skip_bad: Whether `--skip-bad` was given.
+        has_segments: Whether `--segments` was given.
 
     Raises:
         UsageError: If there are more videos than a store can hold.
     """
-    rules = search.PackRules(check_video_count, skip_bad)
+    rules = search.PackRules(check_video_count, skip_bad, has_segments)
     return search.discover_videos(names, root, reporter, rules)
 
 

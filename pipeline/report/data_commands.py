@@ -16,9 +16,10 @@ from vsodpipe.datasets.hints import flow_hints, manifest_commands
 from vsodpipe.datasets.importing.import_record import read_calls
 from vsodpipe.errors import few
 from vsodpipe.flows.records.record import is_given
-from vsodpipe.io.files import shorten_path
+from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest.schema import Source, Split
 from vsodpipe.pack import plan
+from vsodpipe.provenance.records.segment_tables import read_tables
 from vsodpipe.provenance.records.store_record import DECODE_KEYS, parse_settings
 from vsodpipe.provenance.records.stored_maps import read_stored_maps
 from vsodpipe.report.runs import locate_manifest
@@ -113,6 +114,8 @@ def _list_store_options(dataset: Dataset) -> list[str]:
     mapped_keys = {get_array(name).key for name in read_stored_maps(store.attributes)}
     for key in sorted(mapped_keys.intersection(given_flow.KEYS)):
         options += ["--map", f"{key}=FOLDER"]
+    for table in read_tables(store.url, store.attributes)[-1:]:
+        options += ["--segments", shorten_location(table.file)]
     options += map(str, read_mask_reading(store.attributes).reading_flags)
     for array in store.maps.values():
         if array.is_own:

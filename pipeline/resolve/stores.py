@@ -173,7 +173,7 @@ def describe_videos(store: Store, only: Collection[str] | None = None) -> Iterat
         if kind in FILE_KINDS or is_map_kind(kind)
     }
     checksums = {kind: store.checksums(array) for kind, array in arrays.items()}
-    ends = inheritance.read_part(store.attributes, store.url).ends
+    part = inheritance.read_part(store.attributes, store.url)
     presence = {kind: store.has(array) for kind, array in arrays.items()}
     # Reduce `presence`, a flag per frame, to a flag per video. `offsets` are the video boundaries.
     starts = store.offsets[:-1]
@@ -198,7 +198,8 @@ def describe_videos(store: Store, only: Collection[str] | None = None) -> Iterat
                 for kind in video_presence
             },
             cuts=tuple(store.cuts(video_index)) if store.attributes["has_cuts"] else None,
-            ends=ends.get(video),
+            ends=part.ends.get(video),
+            recording=part.recordings.get(video),
             fingerprint=fingerprints[video_index],
             row=first_rows[video_index],
             frames=tuple(frames) if ":" in video else frames,

@@ -116,11 +116,11 @@ def find_named_leaks(training: Sequence[Split], evaluated: Sequence[Split]) -> I
     by_recording: dict[str, list[tuple[Split, Video]]] = {}
     for split in training:
         for video in split.videos:
-            name = recordings.name_recording(split.original_name, video.name)
+            name = video.recording or recordings.name_recording(split.original_name, video.name)
             by_recording.setdefault(name, []).append((split, video))
     for split in evaluated:
         for video in split.videos:
-            name = recordings.name_recording(split.original_name, video.name)
+            name = video.recording or recordings.name_recording(split.original_name, video.name)
             for other_split, other in by_recording.get(name, ()):
                 is_copy = False
                 if other.name != video.name:

@@ -19,8 +19,9 @@ from vsodpipe.models.provenance import (
 from vsodpipe.models.recipe import Stage
 from vsodpipe.resolve.dataset import Dataset, list_datasets
 
-_UNHASHED_FIELDS = ("root", "store", "files", "arrays")
-"""Fields of a `Split` that are not hashed: they give its location, or cover unlisted videos."""
+_UNHASHED_FIELDS = ("root", "store", "files", "arrays", "reading")
+"""Fields of a `Split` that are not hashed. They give its location, cover unlisted videos, or have
+their whole effect in `masks`."""
 _UNHASHED_VIDEO_FIELDS = ("fingerprint", "row")
 """Fields of a `Video` that earlier releases lack. `own_videos` compares the fingerprints."""
 _DEFAULT_KINDS = ("img", "gt", "flow", *USUAL_MAPS)

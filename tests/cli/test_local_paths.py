@@ -20,6 +20,7 @@ ARE_NO_PATHS = {
     *(
         "--class",
         "--void",
+        "--segments",
         "--colour",
         "--dataset",
         "--device",

@@ -139,6 +139,8 @@ class Journey:
         self.choices = SimpleNamespace(**choices)
         if (choices["way"], choices["stored_flow"]) == ("pack --engine", "images"):
             self.choices.direction = "forward"  # both directions are stored as vectors
+        self.segment_ends: dict[Path, float] | None = {} if choices.get("segments") else None
+        """If video files go on past their videos: the second at which each video ends."""
         self.log: list[str] = []
         self.names = [MAIN, OTHER] if self.choices.mixture else [MAIN]
         self.files: dict[str, Expected] = {}
@@ -291,7 +293,10 @@ class Journey:
         folder = self.locate_files(name) if is_laid_out else name
         for title, video in videos.items():
             if form in ("imported videos", "video files"):
-                files.save_video_file(Path(folder, f"{title}.avi"), video)
+                file = Path(folder, f"{title}.avi")
+                files.save_video_file(file, video, repeats=1 if self.segment_ends is None else 3)
+                if self.segment_ends is not None:
+                    self.segment_ends[file] = len(video.frames) / 25
             for key, fields in self.render_given_flow(video).items():
                 Path(f"given/{key}/{name}").mkdir(parents=True, exist_ok=True)
                 for number, field in enumerate(fields, 1):
@@ -356,6 +361,11 @@ class Journey:
             return
         options = ["--format", "hdf5"] if choices.compression == "hdf5" else []
         options += masks if choices.form == "video files" else []
+        if self.segment_ends:
+            recordings = sorted(Path(name).glob("*.avi"))
+            rows = (f"{f.name},0,{self.segment_ends[f]},{f.stem}\n" for f in recordings)
+            Path(f"{name}.csv").write_text("video,start,end,name\n" + "".join(rows))
+            options += [] if is_update else ["--segments", f"{name}.csv"]
         if choices.form not in IN_DATA_ROOT:
             options += ["--out", self.locate_store(name)]
         if choices.way == "pack --engine" and self.engine:

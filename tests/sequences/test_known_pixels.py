@@ -30,6 +30,13 @@ def test_from_imported_flow_to_metrics(row):
     travel(row | flow | {"origin": "given to import"})
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("row", [row for row in COMBINATIONS if row["form"] == "video files"])
+def test_from_segments_to_metrics(row):
+    # The given flow of the reference would lead out of the segments at their ends.
+    travel(row | {"segments": True, "origin": "engine"})
+
+
 def test_every_metric_has_a_reference():
     gt = np.tri(6, 9, dtype=bool)
     frame = reference_metrics.measure_frame(gt * np.uint8(200), gt, "davis16")

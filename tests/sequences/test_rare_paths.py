@@ -84,7 +84,7 @@ def test_a_list_of_images_of_a_rare_format_loses_only_its_header():
 
 def test_a_list_of_videos_keeps_names_of_any_encoding():
     Path("videos.txt").write_bytes(b"caf\xe9.avi\n")
-    assert video_lists._read_rows("videos.txt") == [(1, "caf\udce9.avi")]
+    assert video_lists.read_rows("videos.txt") == [(1, "caf\udce9.avi")]
 
 
 def test_cut_outs_are_read_as_masks():

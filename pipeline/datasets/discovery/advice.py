@@ -7,13 +7,14 @@ the files. `patterns.py` explains the syntax.
 
 import os
 import re
+from collections import Counter
 from collections.abc import Callable, Container, Sequence
 from contextlib import suppress
 from itertools import combinations, islice
 from pathlib import Path
 
 from vsodpipe import record_files
-from vsodpipe.datasets.discovery import locations, roboflow, video_patterns
+from vsodpipe.datasets.discovery import locations, patterns, roboflow, video_patterns
 from vsodpipe.datasets.discovery.patterns import PathPattern, PatternFile
 from vsodpipe.datasets.naming import flat, folders
 from vsodpipe.errors import DataError, UsageError, shell, use_slashes
@@ -192,12 +193,27 @@ def propose_video_pattern(folder: Path) -> str:
         matches = [*folder.glob(wildcards)]
         names = {path.parent.name if folders.is_inner_name(path) else path.stem for path in matches}
         pattern = quote_pattern(f"{folder}/{wildcards}") if len(names) == len(matches) else ""
+        pattern = pattern or _name_videos_by_folder(folder, matches, wildcards)
     elif files:
         working = _infer_frame_patterns(jpegs or files, folder)  # masks are rarely JPEG
         pattern = " or ".join(map(quote_pattern, working[:MAX_PROPOSED]))
     else:
         return ""
     return f" To say which files to read, name them as in {pattern}" if pattern else ""
+
+
+def _name_videos_by_folder(folder: Path, files: Sequence[Path], wildcards: str) -> str:
+    """Return a pattern for video `files` whose names repeat, as for each camera of a robot.
+
+    {video} is a folder that tells all apart. Without one, a glob names the videos of one folder.
+    """
+    parts = wildcards.split("/")
+    for level in reversed(range(len(parts) - 1)):
+        if len({file.relative_to(folder).parts[level] for file in files}) == len(files):
+            text = "/".join([str(folder), *parts[:level], "{video}", *parts[level + 1 :]])
+            if len(patterns.PathPattern(text).files) == len(files):
+                return quote_pattern(text)
+    return f"{quote_pattern(f'{min(files).parent}/{parts[-1]}')} for each folder of videos"
 
 
 def _infer_frame_patterns(files: Sequence[str], folder: Path) -> list[str]:
@@ -207,9 +223,10 @@ def _infer_frame_patterns(files: Sequence[str], folder: Path) -> list[str]:
     most names. Other folder levels that vary become `*`.
     """
     paths = [Path(file).relative_to(folder) for file in files]
-    # Ignore mask folders, and files at another depth than the first file.
+    # Ignore mask folders, and files at another depth than most, such as a video's cover.
     paths = [p for p in paths if "gt" not in map(folders.guess_kind, p.parents)] or paths
-    paths = [path for path in paths if len(path.parts) == len(paths[0].parts)]
+    ((depth, _),) = Counter(len(path.parts) for path in paths).most_common(1)
+    paths = [path for path in paths if len(path.parts) == depth]
     names_by_depth = [
         set(names) for names in zip(*(path.parent.parts for path in paths), strict=True)
     ]

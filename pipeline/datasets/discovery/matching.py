@@ -57,14 +57,19 @@ class Matcher:
     frame_pattern: str = ""
     """The pattern that has named the video, if any."""
 
-    def match(self, frames: Sequence[str] | int, *, assume_zero: bool = False) -> FrameMatch:
+    def match(
+        self, frames: Sequence[str] | int, *, assume_zero: bool = False, dropped: int = 0
+    ) -> FrameMatch:
         """Assign each file to a frame. Raises DataError for files without a frame.
 
         Args:
             frames: The frame names, or the number of frames of a video file.
             assume_zero: What to do if the files of a video file start at 1, and may count from 0 or
                 from 1. True assumes 0, with a warning. False raises DataError.
+            dropped: The number of frames that a constant frame rate would add to a video file.
         """
+        if dropped and isinstance(frames, int):
+            return self._match_uneven_video(frames, assume_zero, dropped)
         if self.file_set.placed:
             names = _name_frames(frames) if isinstance(frames, int) else frames
             return self._match_pattern_files(names)
@@ -134,12 +139,33 @@ class Matcher:
             return f"If the files count from {0 if from_zero else 1}, use {from_zero or from_one}"
         return ""
 
+    def _match_uneven_video(self, length: int, assume_zero: bool, dropped: int) -> FrameMatch:
+        """Match the files to a video with dropped frames, whose numbers depend on the decoder."""
+        noun = "files" if self.option.startswith("--map") else "masks"
+        advice = (
+            f"has an uneven frame rate, with about {counted(dropped, 'dropped frame')}. Images "
+            "from ffmpeg -i VIDEO %05d.jpg fill these gaps, and so have other numbers than its "
+            f"frames. If the {noun} were made on such images, name the folder of those images "
+            "instead of the video. To label the frames themselves, give ffmpeg -fps_mode "
+            "passthrough -start_number 0."
+        )
+        try:
+            match = self.match(length, assume_zero=assume_zero)
+        except name_rules.SurplusFilesError as error:
+            raise DataError(
+                f"{self.location}: some {noun} match none of its {length} frames. It {advice}"
+            ) from error
+        is_whole_sequence = self.file_set.origins and len(match.files) == length  # as a mask video
+        if not is_whole_sequence:
+            match.doubt = f"{self.name} {advice} {match.doubt}".rstrip()
+        return match
+
     def _match_pattern_files(self, names: Sequence[str]) -> FrameMatch:
         """Match files whose frames a pattern gives. Raises DataError for an unknown frame."""
         match, extra = assign_pattern_files(self.file_set.placed, names)
         if extra:
             file = shorten_location(self.file_set.origins.get(extra[0].file, extra[0].file))
-            raise DataError(
+            raise name_rules.SurplusFilesError(
                 f"{file}: would be frame {patterns.strip_zeros(extra[0].frame)} of {self.name}, "
                 f"whose {len(names)} frames are {names[0]} to {names[-1]}. Correct the pattern: "
                 "{frame+1} is for files whose number is one more than that of their frame."
@@ -165,7 +191,7 @@ class Matcher:
                 if options
                 else self._suggest_numberings(frames)
             )
-            raise DataError(f"{error} {remedy}".rstrip()) from error
+            raise type(error)(f"{error} {remedy}".rstrip()) from error
         files = {
             name: tuple(self._urls[p] for p in paths) for name, paths in paths_by_frame.items()
         }

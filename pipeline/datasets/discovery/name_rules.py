@@ -26,6 +26,10 @@ ONLY_FIRST = "only the first"
 """The start of the note on files that end before their video does."""
 
 
+class SurplusFilesError(DataError):
+    """Some masks or maps have a number that no frame has."""
+
+
 def match_to_frames(
     location: str, names: Sequence[str], masks: Sequence[Path]
 ) -> tuple[dict[str, tuple[Path, ...]], list[str]]:
@@ -37,7 +41,7 @@ def match_to_frames(
     position_match, notes = match_by_position(location, names, masks)
     matches = position_match or frame_pairing.match_files(names, masks)
     if matches.extra:
-        raise DataError(
+        raise SurplusFilesError(
             f"{location}: {len(matches.extra)} masks match no frame by number (first: "
             f"{min(matches.extra)}). The {len(names)} frames are {names[0]} to {names[-1]}. Rename "
             "or remove these masks."

@@ -73,6 +73,8 @@ class PackRules:
     """Raises an error for too many videos, before the slow steps."""
     skip_bad: bool = False
     """Whether missing video files are returned, for the command to report and skip them."""
+    has_segments: bool = False
+    """Whether the command reads a table of segments, so that times in a list need no warning."""
 
 
 @dataclass(frozen=True)
@@ -213,7 +215,7 @@ def _discover_for_pack(
         elif patterns.is_pattern(name):
             local_names.append(name)
         elif video_lists.is_video_list(name):
-            urls = video_lists.read_videos(name, reporter, rules.check_count)
+            urls = video_lists.read_videos(name, reporter, rules.check_count, rules.has_segments)
             listed_videos += map(found.make_found_video, urls)
         elif "://" in name:
             listed_videos += _list_remote(name)

@@ -12,7 +12,8 @@ from itertools import pairwise
 from pathlib import Path
 
 from vsodpipe.datasets.discovery.locations import is_video_file, to_path
-from vsodpipe.errors import DataError, UsageError, few
+from vsodpipe.datasets.lists.paths import list_start_folders
+from vsodpipe.errors import DataError, UsageError, few, shell
 from vsodpipe.io import remote, text
 from vsodpipe.runtime.progress import Reporter
 
@@ -20,6 +21,7 @@ _QUOTED_CELL = re.compile(r'(?:^|(?<=[,;\t])) *"[^"]*+(?:""[^"]*+)*+"(?=[,;\t]|$
 """A whole CSV cell in double quotes, which may contain line breaks and doubled quotes."""
 _TIME_COLUMN = re.compile(
     r"(time|clip|segment|frame|t)?(start|begin|end|stop)(time(stamp)?|sec(ond)?s?|m?s|frame)?"
+    r"|timestamps?"
 )
 """Column names such as `start_time` or `end_sec`, after removing all but their letters."""
 
@@ -33,7 +35,7 @@ def is_video_list(list_file: str) -> bool:
     if not is_list or not ("://" in list_file or Path(list_file).is_file()):
         return False
     try:
-        rows = _read_rows(list_file)
+        rows = read_rows(list_file)
     except DataError:  # reported when it is read as a manifest
         return False
     if not rows:
@@ -44,21 +46,27 @@ def is_video_list(list_file: str) -> bool:
 
 
 def read_videos(
-    list_file: str, reporter: Reporter, check_count: Callable[[int], None]
+    list_file: str,
+    reporter: Reporter,
+    check_count: Callable[[int], None],
+    has_segments: bool,
 ) -> list[str]:
     """Return the absolute path or URL of each video in a list.
 
     `check_count` is called with the number of rows before they are parsed, and raises an error if
     there are too many.
     """
-    rows = _read_rows(list_file)
+    rows = read_rows(list_file)
     check_count(len(rows))
-    urls = list(_parse_list(list_file, rows, reporter))
-    _warn_of_segments(list_file, [row for _, row in rows], urls, reporter)
+    entries = list(_parse_list(list_file, rows, reporter))
+    start = _choose_start(list_file, entries)
+    urls = [locate_entry(list_file, entry, start) for entry in entries]
+    if not has_segments:
+        _warn_of_segments(list_file, [row for _, row in rows], urls, reporter)
     return urls
 
 
-def _read_rows(list_file: str) -> list[tuple[int, str]]:
+def read_rows(list_file: str) -> list[tuple[int, str]]:
     """Return (line number, text) for each row. Line breaks inside quoted cells become spaces."""
     content = text.read_text(list_file, file_names=True)
     # a text has no NUL, so it can stand for the line breaks inside cells
@@ -90,7 +98,7 @@ def _find_video(row: str) -> str | None:
 def _parse_list(
     list_file: str, rows: Sequence[tuple[int, str]], reporter: Reporter
 ) -> Iterator[str]:
-    """Yield the videos of a list as URLs or absolute paths; relative ones start at the list."""
+    """Yield the videos of a list as they are written."""
     header_count = next(position for position, (_, row) in enumerate(rows) if _find_video(row))
     if header_count > 1:
         first_line, _ = rows[header_count]
@@ -108,13 +116,24 @@ def _parse_list(
             )
         if video is None or (is_ambiguous and _is_one_name(list_file, row)):
             video = row
-        yield _locate_entry(list_file, video)
+        yield video
+
+
+def _choose_start(list_file: str, entries: Sequence[str]) -> Path | None:
+    """Return the folder at which relative paths start, as in a list of frames; else None."""
+    if "://" in list_file:
+        return None
+    paths = [entry for entry in entries if "://" not in entry and not os.path.isabs(entry)]
+    for folder in list_start_folders(Path(list_file)):
+        if any(os.path.isfile(locate_entry(list_file, path, folder)) for path in paths):
+            return folder
+    return None
 
 
 def _warn_of_segments(
     list_file: str, rows: Sequence[str], urls: Sequence[str], reporter: Reporter
 ) -> None:
-    """Warn if a list seems to give time segments, because `pack` only takes whole videos.
+    """Warn if a list seems to give time segments, which `pack` reads only with `--segments`.
 
     Args:
         list_file: The list, for the message.
@@ -139,8 +158,8 @@ def _warn_of_segments(
     else:
         return
     reporter.warn(
-        f"{list_file}: {finding}; each video is packed whole, and once. For segments, cut them "
-        "into files first."
+        f"{list_file}: {finding}; each video is packed whole, and once. For segments, give it "
+        f"the columns start and end, and add {shell('--segments', list_file)}"
     )
 
 
@@ -159,18 +178,20 @@ def _parse_time(cell: str) -> list[float] | None:
 
 def _is_one_name(list_file: str, row: str) -> bool:
     """Return whether a whole row is the name of one file, although it contains separators."""
-    url = _locate_entry(list_file, row)
+    url = locate_entry(list_file, row)
     if "://" in url:  # decided without a request
         return to_path(list_file).suffix.lower() == ".txt" and "\t" not in row
     return os.path.isfile(url)
 
 
-def _locate_entry(list_file: str, entry: str) -> str:
-    """Return an entry as a URL or absolute path. Relative entries start at the list's folder."""
+def locate_entry(list_file: str, entry: str, start: Path | None = None) -> str:
+    """Return an entry as a URL or absolute path. The default `start` is the list's folder."""
     if "://" not in list_file:
         # as the file system would name these bytes, which differs in an ASCII locale
         path = os.fsdecode(entry.encode(errors="surrogateescape"))
-        return entry if "://" in entry else os.path.abspath(Path(list_file).parent / path)
+        return (
+            entry if "://" in entry else os.path.abspath((start or Path(list_file).parent) / path)
+        )
     if entry.startswith(("file:", "local:")):
         raise DataError(
             f"{list_file}: lists the local file {entry}. Copy the list to this machine."

@@ -17,6 +17,7 @@ from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.importing.import_types import ImportFrame
 from vsodpipe.datasets.left_out import ArrayCount
 from vsodpipe.datasets.naming import frame_names
+from vsodpipe.io.video.recording import read_dropped_frames
 from vsodpipe.runtime.progress import Reporter
 
 
@@ -132,7 +133,8 @@ class FrameLabeller:
             title: The prefix of the notes.
         """
         matcher = matching.Matcher(video.name, str(video.path), files, option, video.pattern)
-        match = matcher.match(all_frames)
+        dropped = read_dropped_frames(video.path) if isinstance(all_frames, int) else 0
+        match = matcher.match(all_frames, dropped=dropped)
         if match.notes:
             self._notes.append(f"{title}: {'; '.join(match.notes)}")
         self._warnings_by_option.setdefault(option, []).append(match.doubt)

@@ -21,6 +21,11 @@ _MIN_MATCHING_PARTS = 3
 """Parts of a path from another computer that must exist here: VIDEO/FOLDER/FRAME."""
 
 
+def list_start_folders(file: Path) -> list[Path]:
+    """Return the folders at which the relative paths of a list may start, the likeliest first."""
+    return [*Path(os.path.abspath(file)).parents, Path.cwd()]
+
+
 class PathResolver:
     """Maps the paths of a list to files on this disk; call `find` for each path.
 

@@ -16,6 +16,7 @@ from pathlib import Path
 from vsodpipe.datasets import card, scanning, video_layouts
 from vsodpipe.datasets.file_model import Dataset, FrameFiles, VideoFiles
 from vsodpipe.datasets.lists.flow_locations import locate_video
+from vsodpipe.datasets.lists.paths import list_start_folders
 from vsodpipe.datasets.lists.rows import Row, read_rows
 from vsodpipe.datasets.naming import flat, folders, frame_names
 from vsodpipe.datasets.video_layouts import VideoLayout
@@ -123,7 +124,7 @@ def read_list(
         start: The folder from which relative paths start. By default, the first frame is searched
             from the list's folder, the folders above it, and the working folder.
     """
-    roots = [start] if start is not None else [*Path(os.path.abspath(file)).parents, Path.cwd()]
+    roots = [start] if start is not None else list_start_folders(file)
     rows = read_rows(file, roots, reporter)
     official_datasets = {}
     for dataset_card in card.load_cards(data).values():

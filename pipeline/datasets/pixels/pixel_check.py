@@ -218,6 +218,11 @@ def _find_mask_videos(videos: Sequence[SampledVideo]) -> Iterator[Finding]:
 
 def _judge_order(video: SampledVideo) -> Finding | None:
     """Return a finding if consecutive frames differ like distant ones, while others are alike."""
+    import_record = os.path.join(
+        os.path.dirname(video.files.frames[0]), record_files.DECODED_FRAMES
+    )
+    if video.files.is_file or os.path.isfile(import_record):
+        return None
     order = pixel_measures.measure_order({n: video.read_frame(n) for n in video.positions})
     is_far = order.neighbours >= max(MIN_DIFFERENCE, MIN_NEIGHBOUR_RATIO * order.distant)
     if not is_far or order.nearest > MAX_NEAREST_RATIO * order.neighbours:

@@ -184,6 +184,8 @@ class CheckedVideo:
     encoding: MaskEncoding = WHITE_ON_BLACK
     stored: StoredVideo | None = None
     """The store to read the pixels from, if any. `frames` and `masks` then only serve messages."""
+    is_file: bool = False
+    """Whether the stored frames are of one video file, whose order no name can confuse."""
 
 
 class SampledVideo:

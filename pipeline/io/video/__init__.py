@@ -57,6 +57,8 @@ _BROADCAST_FORMATS = frozenset({"mpeg", "mpegts"})
 """Formats of recordings that may start before the first complete frame."""
 _DEFAULT_FPS = 24.0
 """Frame rate of files whose header has none."""
+_PLACEHOLDER_BYTES = 8
+"""The size up to which a packet of MPEG-4 has a header, but no pixels."""
 _MAX_FPS = 240
 """A higher rate in a header is that of the container's clock, not of the frames."""
 
@@ -270,7 +272,7 @@ def decode(path: Location, warn: Warn | None, limit: int | None = None) -> Itera
             end = max(end, _get_packet_end(packet, stream))
             if packet.stream is not stream:
                 continue
-            if packet.pts is not None and not packet.is_discard:
+            if packet.pts is not None and not packet.is_discard and not is_placeholder(packet):
                 pending_pts.add(packet.pts)
             if packet.is_corrupt and not is_broadcast:  # the file ends within it
                 continue
@@ -303,6 +305,11 @@ def decode(path: Location, warn: Warn | None, limit: int | None = None) -> Itera
         if warn is None:
             raise DataError(f"{message} Get the file again.")
         warn(message)
+
+
+def is_placeholder(packet: Packet) -> bool:
+    """Return whether a packet of XviD or DivX only fills a tick, and need not give a frame."""
+    return packet.size <= _PLACEHOLDER_BYTES and packet.stream.codec_context.name == "mpeg4"
 
 
 def _check_limit(path: Location, frames: int, limit: int | None) -> None:

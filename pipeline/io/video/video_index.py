@@ -24,8 +24,10 @@ from typing import NamedTuple
 
 import av
 import numpy as np
+from av.container import InputContainer
 from av.video.frame import VideoFrame
 from av.video.reformatter import VideoReformatter
+from av.video.stream import VideoStream
 
 from vsodpipe.errors import DataError, VsodpipeError
 from vsodpipe.io import video
@@ -43,6 +45,8 @@ MAX_OPEN_DECODERS = 4
 """Decoders that stay open in a process, whose threads may read different videos."""
 MAX_REORDER = 32
 """Frames by which a timestamp can be out of place; encoders put up to 16 B-frames in a row."""
+SEEK_MARGIN = 1
+"""Seconds before a keyframe at which the second attempt to find it starts."""
 OVERLAP = 2
 """Frames at the end of one part of a video with which the next part may begin."""
 
@@ -75,6 +79,13 @@ def index_video(location: Location, thumbnail: tuple[int, int], limit: int) -> V
     """
     if video.is_stack(location):
         return index_images(stacks.decode_frames(Path(str(location))), thumbnail)
+    return index_frames(location, video.decode(location, None, limit), thumbnail)
+
+
+def index_frames(
+    location: Location, frames: Iterator[VideoFrame], thumbnail: tuple[int, int], start: int = 0
+) -> VideoIndex:
+    """Do the same for consecutive `frames` of a video, from the frame number `start` on."""
     times: list[float] = []
     changes: list[Change] = []
     points: list[SeekPoint] = []
@@ -83,15 +94,15 @@ def index_video(location: Location, thumbnail: tuple[int, int], limit: int) -> V
     first = None
     pts_counts: Counter[int | None] = Counter()
     size = (0, 0)
-    for number, frame in enumerate(video.decode(location, None, limit)):
+    for number, frame in enumerate(frames, start):
         check_cancelled()
         if first is None:
             first = frame
             size = video.make_converter(location, frame)(frame).shape[:2]
         pts_counts[frame.pts] += 1
-        is_due = number - (points[-1].frame if points else 0) >= MIN_SEEK_DISTANCE
-        if is_due and frame.key_frame and frame.pts is not None and _has_same_format(frame, first):
-            points.append(SeekPoint(number, frame.pts, _compute_checksum(frame)))
+        is_due = number - (points[-1].frame if points else start) >= MIN_SEEK_DISTANCE
+        if is_due and frame.key_frame and frame.pts is not None and has_same_format(frame, first):
+            points.append(SeekPoint(number, frame.pts, compute_checksum(frame)))
         small = reformatter.reformat(frame, *thumbnail[::-1], "gray", interpolation="AREA")
         grey = np.asarray(small.to_ndarray(), np.uint8).copy()
         if previous is not None:
@@ -303,14 +314,9 @@ def _decode_from(location: Location, point: SeekPoint | None) -> video.NumberedF
     if point is not None:
         with video.open_stream(location) as (container, stream):
             stream.codec_context.thread_type = "AUTO"
-            first = None
-            frames: Iterator[VideoFrame] = iter(())
-            with suppress(av.FFmpegError):  # not every container can seek
-                container.seek(point.pts, stream=stream)
-                frames = container.decode(stream)
-                # only keyframes: in AVI, the timestamps of the frames between them are out of order
-                first = next((f for f in frames if f.key_frame and (f.pts or 0) >= point.pts), None)
-            if first and first.pts == point.pts and _compute_checksum(first) == point.checksum:
+            frames = seek_keyframe(container, stream, point.pts)
+            first = next(frames, None)
+            if first and compute_checksum(first) == point.checksum:
                 convert = video.make_converter(location, first)
                 for number, frame in enumerate(chain([first], frames), point.frame):
                     yield number, partial(convert, frame)
@@ -319,13 +325,27 @@ def _decode_from(location: Location, point: SeekPoint | None) -> video.NumberedF
         yield from ((number, load) for number, (_, load) in enumerate(timed))
 
 
-def _has_same_format(frame: VideoFrame, first: VideoFrame) -> bool:
+def seek_keyframe(container: InputContainer, stream: VideoStream, pts: int) -> Iterator[VideoFrame]:
+    """Return the frames from the keyframe with this timestamp on; none if seeking misses it."""
+    with suppress(av.FFmpegError):  # not every container can seek
+        # MPEG-TS seeks by the time of decoding, and so may land just behind the keyframe.
+        for target in (pts, pts - round(SEEK_MARGIN / (stream.time_base or 1))):
+            container.seek(target, stream=stream)
+            frames = container.decode(stream)
+            # only keyframes: in AVI, the timestamps of the frames between them are out of order
+            first = next((f for f in frames if f.key_frame and (f.pts or 0) >= pts), None)
+            if first and first.pts == pts:
+                return chain([first], frames)
+    return iter(())
+
+
+def has_same_format(frame: VideoFrame, first: VideoFrame) -> bool:
     """Return whether a converter made for `frame` does what the one of the `first` frame does."""
     keys = ("height", "width", "colorspace", "color_primaries", "color_trc", "rotation")
     return all(getattr(frame, key) == getattr(first, key) for key in keys)
 
 
-def _compute_checksum(frame: VideoFrame) -> int:
+def compute_checksum(frame: VideoFrame) -> int:
     """Return the CRC-32 of a frame's first plane, without the padding of its rows."""
     plane = frame.planes[0]
     rows = np.frombuffer(plane, np.uint8)[: plane.height * plane.line_size]  # type: ignore[call-overload]

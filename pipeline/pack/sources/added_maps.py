@@ -99,6 +99,8 @@ class MappedSource:
         self._doubts: list[str] = []
         """Warnings that files may be paired with the wrong frames."""
         self._counts: list[ArrayCount] = []
+        self._recording_matches: dict[tuple[str, str], matching.FrameMatch] = {}
+        """(key, URL) -> the files of a whole recording, which all its segments share."""
 
     @property
     def dataset(self) -> str:
@@ -132,11 +134,11 @@ class MappedSource:
         inner_context = replace(context, stored=[video.video for video in context.stored])
         listing = self._source.list_videos(inner_context)
         stored = {} if context.is_rebuilt else {video.name: video for video in context.stored}
-        by_name = {video.name: video for video in listing.videos}
-        aliases = {video.name: _list_aliases(video) for video in listing.videos}
+        by_name = {_name_owner(video): video for video in listing.videos}
+        aliases = {_name_owner(video): _list_aliases(video) for video in listing.videos}
         given_paths = set(map(str, self._given_maps.values()))
 
-        maps_by_video: dict[str, dict[str, VideoMap]] = {name: {} for name in by_name}
+        maps_by_video: dict[str, dict[str, VideoMap]] = {v.name: {} for v in listing.videos}
         for name, paths in self._paths_by_map.items():
             folders = [
                 MapFolder(name, Path(path), aliases, lambda video: by_name[video].list_names())
@@ -157,11 +159,12 @@ class MappedSource:
                 if video_map is not None:
                     maps_by_video[video.name] |= dict.fromkeys(names, video_map)
                     hashes[video.name] = video_map.content_hash
+            owners = [_name_owner(video) for video, video_map in pairs if video_map]
             entry = StoredMap(
                 folders=paths,
                 videos=hashes,
                 files=self._fingerprint_map(array, paths, folders),
-                aliases={video: aliases[video] for video in hashes if len(aliases[video]) > 1},
+                aliases={video: aliases[video] for video in owners if len(aliases[video]) > 1},
             )
             self._new_record |= dict.fromkeys(names, entry)
         keys = {name.key for name in self._paths_by_map}
@@ -203,7 +206,8 @@ class MappedSource:
         keeps_stored_maps = has_deleted_folder and array == stored_array
         video_maps: list[VideoMap | None] = []
         for video in videos:
-            files = next((f.files[video.name] for f in folders if video.name in f.files), None)
+            owner = _name_owner(video)
+            files = next((f.files[owner] for f in folders if owner in f.files), None)
             stored_video = stored.get(video.name)
             if files is not None:
                 stored_map = stored_video.maps.get(array.name) if stored_video and array else None
@@ -251,17 +255,26 @@ class MappedSource:
 
     def _match_video(self, key: str, video: PackVideo, files: FileSet) -> VideoMap | None:
         """Match the files of the map `key` to the frames of a video; None if no frame gets one."""
-        message_prefix = f"--map {key}, {video.name}"
+        message_prefix = f"--map {key}, {_name_owner(video)}"
+        scanned = video if isinstance(video, ScannedVideo) else None
+        recording = scanned.url if scanned and scanned.segment else None
         all_frames = self._source.list_whole_video(video)
         pattern, images = "", {}
         if isinstance(video, ScannedVideo) and video.frames.files:
             pattern, images = video.pattern, dict(decompress(video.frames.files))
-        if isinstance(all_frames, int) or (all_frames is not None and not _has_gaps(all_frames)):
+        if recording and (key, recording) in self._recording_matches:
+            match = replace(self._recording_matches[key, recording], notes=[])
+        elif isinstance(all_frames, int) or (all_frames is not None and not _has_gaps(all_frames)):
             # The whole video is known, by its length or its frame names: match as for masks.
-            matcher = matching.Matcher(video.name, message_prefix, files, f"--map {key}=", pattern)
-            match = matcher.match(all_frames)
-            stored_count = len(match.files.keys() & set(video.list_names()))
-            self._counts.append(ArrayCount(video.name, key, len(match.files), stored_count))
+            matcher = matching.Matcher(
+                _name_owner(video), message_prefix, files, f"--map {key}=", pattern
+            )
+            match = matcher.match(all_frames, dropped=scanned.frames.dropped if scanned else 0)
+            if recording:
+                self._recording_matches[key, recording] = match
+            else:
+                stored_count = len(match.files.keys() & set(video.list_names()))
+                self._counts.append(ArrayCount(video.name, key, len(match.files), stored_count))
         elif files.placed:
             # A pattern tells the frame of each file. Files of frames that are not stored stay over.
             match, _ = matching.assign_pattern_files(files.placed, video.list_names())
@@ -272,6 +285,11 @@ class MappedSource:
             match = matching.FrameMatch(
                 {frame_of[n]: tuple(map(str, f)) for n, f in by_name.files.items()}
             )
+        if recording:
+            names = video.list_names()
+            if key in given_flow.KEYS and len(names) > 1:  # its end would lead out of the segment
+                names = names[1:] if key == "flow_backward" else names[:-1]
+            match = replace(match, files={n: match.files[n] for n in names if n in match.files})
         for note in match.notes:
             self._reporter.say(f"note: {message_prefix}: {note}")
         if match.files and key not in self._example_pairs:
@@ -364,12 +382,19 @@ def _collect_search_paths(
     return paths_by_map
 
 
+def _name_owner(video: PackVideo) -> str:
+    """Return the name under which a video has its map files; a segment has its recording's."""
+    return (
+        video.segment.recording if isinstance(video, ScannedVideo) and video.segment else video.name
+    )
+
+
 def _list_aliases(video: PackVideo) -> list[str]:
     """Return the names by which map files may refer to a video, its stored name first."""
     if not isinstance(video, ScannedVideo):
         return [video.name]
     path = Path(locations.to_path(video.url))
-    return list_aliases(video.name, path, is_file=not video.frames.files)
+    return list_aliases(_name_owner(video), path, is_file=not video.frames.files)
 
 
 def _has_gaps(names: Sequence[str]) -> bool:

@@ -21,6 +21,7 @@ from pydantic import TypeAdapter
 from vsodpipe.arrays import get_array
 from vsodpipe.datasets.masks.class_values import recall_reading
 from vsodpipe.datasets.masks.mask_options import MaskReading
+from vsodpipe.datasets.segments import Segment
 from vsodpipe.io.video.video_index import SeekPoint
 from vsodpipe.provenance.records.store_record import DecodeSettings
 from vsodpipe.store.settings import PackSettings, Size
@@ -67,6 +68,15 @@ class Frames:
     """For a folder of images: (name, file) of each stored frame, compressed. Else empty."""
     record: str = ""
     """If the folder is a selection of a dataset: the JSON of its `inheritance.FolderRecord`."""
+    span: tuple[int, int] | None = None
+    """For a segment: its start and stop in its recording, to which `total` and `numbers` refer."""
+    dropped: int = 0
+    """The number of frames that a constant frame rate would add to a video file."""
+
+    @property
+    def candidates(self) -> range:
+        """The numbers of the frames among which `--stride` or `--fps` selects."""
+        return range(*self.span) if self.span else range(self.total)
 
     def list_numbers(self) -> list[int]:
         """Return the number of each stored frame in its video."""
@@ -165,6 +175,8 @@ class ScannedVideo:
     labels: Labels = Labels()
     pattern: str = ""
     """The local pattern that has named the video, if any."""
+    segment: Segment | None = None
+    """The row of `--segments`, if the video is only a part of the recording at `url`."""
 
     @property
     def size(self) -> Size:
@@ -184,7 +196,7 @@ class ScannedVideo:
     def hash_arrays(self, settings: PackSettings) -> Mapping[str, str]:
         """Return array name -> a hash of its inputs, by which `pack` notices outdated arrays."""
         frames_hash = self.frames.content
-        if isinstance(settings, DecodeSettings) and settings.timed_flag:
+        if self.segment or (isinstance(settings, DecodeSettings) and settings.timed_flag):
             # a stored video may have other frames than a new scan of the same file selects
             frames_hash += f" {zlib.crc32(inflate(self.frames.numbers))}"
         # Flow is computed within each shot, so it depends on the cuts. The images do not.

@@ -34,7 +34,7 @@ _FILE_END = b"]}}"
 """What follows the last entry in the output of `encode_videos`."""
 _RARE_KEYS = {
     *("pattern", "object_ids", "is_filled", "has_overlap", "doubt", "odd_file", "shares"),
-    *("options", "void_frames", "filling_values"),
+    *("options", "void_frames", "filling_values", "segment", "span", "dropped"),
 }
 """Fields that are written only if they are set, since every check reads the whole list."""
 
@@ -43,7 +43,7 @@ def encode_videos(videos: Sequence[ScannedVideo]) -> bytes:
     """Serialise `videos` as the JSON content of the source list."""
     entries = VIDEOS.dump_python(list(videos))
     for entry in entries:
-        for values in (entry, entry["labels"]):
+        for values in (entry, entry["frames"], entry["labels"]):
             for key in _RARE_KEYS & values.keys():
                 if not values[key]:
                     del values[key]

@@ -15,6 +15,7 @@ from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.importing import source_record
 from vsodpipe.datasets.user_maps import MapName
 from vsodpipe.io.fingerprints import compute_fingerprints
+from vsodpipe.manifest.inheritance import read_part
 from vsodpipe.provenance.records.relocation import Relocator
 from vsodpipe.store.reader import Store
 
@@ -53,16 +54,21 @@ def find_changed_folders(store: Store) -> list[str]:
     changed_folders = []
     relocator = Relocator(store.url)
 
-    def list_frames(video: str) -> Sequence[str]:
-        return store.frames(store.videos.index(video))
+    if not (stored_maps := read_stored_maps(store.attributes)):
+        return []
+    recordings = read_part(store.attributes, store.url).recordings  # whose names the files have
+    numbers = {recordings.get(video, video): n for n, video in enumerate(store.videos)}
 
-    for array, stored_map in read_stored_maps(store.attributes).items():
+    def list_frames(video: str) -> Sequence[str]:
+        return store.frames(numbers[video])
+
+    for array, stored_map in stored_maps.items():
         name = MapName(get_array(array).key)
         paths = [relocator.locate_argument(folder) for folder in stored_map.folders]
         packed_fingerprint = stored_map.files
         if packed_fingerprint is None or not all(map(source_record.has_match, paths)):
             continue  # nothing to compare; users may delete what they have packed
-        aliases = {video: stored_map.aliases.get(video, [video]) for video in store.videos}
+        aliases = {video: stored_map.aliases.get(video, [video]) for video in numbers}
         folders = [MapFolder(name, Path(path), aliases, list_frames) for path in paths]
         has_files = any(folder.files for folder in folders)  # an emptied folder counts as deleted
         if has_files and fingerprint_folders(folders) != packed_fingerprint:

@@ -20,6 +20,7 @@ from vsodpipe.datasets.masks import mask_survey, objects
 from vsodpipe.datasets.masks.mask_decoding import MaskEncoding
 from vsodpipe.datasets.masks.mask_options import describe_mixed_readings
 from vsodpipe.errors import DataError, UsageError, counted, few, shell
+from vsodpipe.flows import review as flow_review
 from vsodpipe.provenance.records.scanned import Labels, ScannedVideo
 from vsodpipe.redaction import redact
 from vsodpipe.runtime.progress import Reporter
@@ -50,7 +51,7 @@ def check_masks(videos: Sequence[ScannedVideo], stored_videos: Sequence[ScannedV
         first_mask = str(next(filter(None, labels.list_files()["gt"])))
         owner = video_by_first_mask.setdefault(first_mask, video)
         is_new = any(stored_labels.get(v.name) != v.labels for v in (owner, video))
-        if is_new and owner.frames.content != video.frames.content:
+        if is_new and owner.url != video.url and owner.frames.content != video.frames.content:
             path = locations.to_path(video.url)
             raise DataError(
                 f"{owner.url} and {video.url} have the same name, and would share the masks "
@@ -163,10 +164,12 @@ def report_changes(
     if moved:
         count = counted(len(moved), "video")
         reporter.say(f"note: {count} moved or renamed, and not stored again: {few(moved)}")
-    first_name_by_content: dict[str, str] = {}
+    first_name_by_content: dict[object, str] = {}
     copies = []
     for video in videos:
-        original = first_name_by_content.setdefault(video.frames.content, video.name)
+        original = first_name_by_content.setdefault(
+            (video.frames.content, video.frames.span), video.name
+        )
         if original != video.name and video.name not in stored_by_name:
             copies.append(f"{video.name} of {original}")
     if copies:
@@ -176,6 +179,25 @@ def report_changes(
         )
     if any(video.name not in stored_by_name for video in videos):
         _warn_of_splits(videos, reporter)
+
+
+def warn_of_gaps(
+    videos: Sequence[ScannedVideo],
+    stored_videos: Sequence[ScannedVideo],
+    discovered_by_url: Mapping[str, FoundVideo],
+    reporter: Reporter,
+) -> None:
+    """Warn of jumps in the frame numbers of new folders. Those of a selection are cuts already."""
+    stored_contents = {video.frames.content for video in stored_videos}
+    names_by_video = {
+        video.name: [source.frames[number].name for number in video.frames.candidates]
+        for video in videos
+        if video.frames.files and not video.frames.record
+        if video.frames.content not in stored_contents
+        and (source := discovered_by_url.get(video.url))
+    }
+    if warning := flow_review.describe_gaps(names_by_video):
+        reporter.warn(f"{warning} Restore the frames, or give each stretch a row in --segments.")
 
 
 def _warn_of_splits(videos: Sequence[ScannedVideo], reporter: Reporter) -> None:
@@ -197,7 +219,9 @@ def count_arrays(
     videos: Sequence[ScannedVideo], discovered_by_url: Mapping[str, FoundVideo]
 ) -> Iterator[ArrayCount]:
     """Yield the counts of masks, and of the maps beside the frames, where frames are skipped."""
-    for video in (video for video in videos if video.count < video.frames.total):
+    for video in (
+        video for video in videos if video.count < video.frames.total and not video.segment
+    ):
         stored = Counter({k: sum(map(bool, f)) for k, f in video.labels.list_files().items()})
         yield ArrayCount(video.name, "gt", stored["gt"] + video.labels.left_out, stored["gt"])
         frames = discovered_by_url[video.url].frames if video.url in discovered_by_url else ()

@@ -102,13 +102,7 @@ class DecodedSource:
             context, stored=list(map(self._credentials.restore_video, context.stored))
         )
 
-        removed_urls = {video.url for video in context.stored if context.is_removed(video.name)}
-        named_videos = [video for video in self.videos if video.url not in removed_urls]
-        scanned_videos, skipped = self._scan_videos(named_videos, context, self.skip_bad)
-        skipped += self.unreadable.values()
-        if self.default_url is not None:
-            checks.check_related(self.default_url, scanned_videos, context.stored)
-        videos = self._merge_with_stored(scanned_videos, skipped, context)
+        videos, skipped = self._collect_videos(context)
         check_video_count(len(videos))
         videos = label_arrays.complete_arrays(videos)
 
@@ -130,10 +124,23 @@ class DecodedSource:
             checks.check_moved_masks(videos, context.stored)
             checks.check_reused_names(videos, context.stored, context.reporter)
             checks.report_changes(videos, context.stored, context.reporter)
+            checks.warn_of_gaps(videos, context.stored, self._by_url, context.reporter)
             context.journal.save_order([redact(video.url) for video in videos])
         listed_urls = {video.url for video in self.videos}
         unlisted_count = sum(video.url not in listed_urls for video in videos)
         return Listing(videos, skipped, is_stored, unlisted_count if self.videos else 0)
+
+    def _collect_videos(
+        self, context: ListContext[ScannedVideo]
+    ) -> tuple[list[ScannedVideo], list[BadVideo]]:
+        """Scan the videos of the command. Return all videos of the store, and the bad ones."""
+        removed_urls = {video.url for video in context.stored if context.is_removed(video.name)}
+        named_videos = [video for video in self.videos if video.url not in removed_urls]
+        scanned_videos, skipped = self._scan_videos(named_videos, context, self.skip_bad)
+        skipped += self.unreadable.values()
+        if self.default_url is not None:
+            checks.check_related(self.default_url, scanned_videos, context.stored)
+        return self._merge_with_stored(scanned_videos, skipped, context), skipped
 
     def _merge_with_stored(
         self,
@@ -201,7 +208,7 @@ class DecodedSource:
         for scanned in map(self._credentials.restore_video, journal_scans):
             scans_by_url.setdefault(scanned.url, []).append(scanned)
         stored_by_url = {}
-        for scanned in context.stored:
+        for scanned in (video for video in context.stored if not video.segment):
             if context.is_rebuilt:  # the stored scan only tells where the masks are
                 labels = replace(scanned.labels, stamp="")
                 stored_by_url[scanned.url] = replace(scanned, labels=labels)
@@ -282,7 +289,7 @@ class DecodedSource:
         # Folders of frames get fingerprints like a dataset's files, so that readers notice edits.
         inputs = {}
         for video in listing.videos:
-            if video.frames.files:
+            if video.frames.files and not video.segment:
                 inputs[f"{video.name}/img"] = video.frames.content
                 for array, fingerprint in video.labels.fingerprints:
                     inputs[f"{video.name}/{array}"] = fingerprint
@@ -414,12 +421,13 @@ def _describe_selection(
             ends[video.name] = tuple(name for name in video.list_names() if name in record.ends)
         elif video.labels.ends is not None:
             ends[video.name] = video.labels.ends
-    total = sum(video.frames.total for video in videos)
+    total = sum(len(video.frames.candidates) for video in videos)
     if total > sum(video.count for video in videos):
         selections += tuple(
             Selection(option=flag, of_frames=total) for flag in settings.frame_flags
         )
-    return inheritance.StoredPart(selections=selections or None, ends=ends)
+    recordings = {video.name: video.segment.recording for video in videos if video.segment}
+    return inheritance.StoredPart(selections=selections or None, ends=ends, recordings=recordings)
 
 
 # The tasks of a video follow each other, so one cached video is enough.

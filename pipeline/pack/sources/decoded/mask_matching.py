@@ -133,6 +133,83 @@ def scan_labels(
     )
 
 
+class RecordingLabels:
+    """The masks and maps of a recording, which are matched once for all its segments.
+
+    `frames` are those of any segment. Raises DataError as `scan_labels` does.
+    """
+
+    def __init__(self, source: FoundVideo, frames: Frames, settings: MaskSettings) -> None:
+        self._source = source
+        self._settings = settings
+        self._files = _index_layout_files(source)
+        self._masks = masks = source.masks or FileSet()
+        self._stamps = masks.read_stamps()
+        self._match = FrameMatch({})
+        if self._stamps:
+            listed = masks if masks.placed else replace(masks, folder=None, files=(*self._stamps,))
+            self._match = _match_masks(source, frames, listed)
+            self._files["gt"] = {name: list(urls) for name, urls in self._match.files.items()}
+        self._object_names = tuple(
+            sorted({(f.object, f.object_id) for f in masks.placed if f.object})
+        )
+
+    def scan_segment(
+        self, frames: Frames, stored_video: ScannedVideo | None, is_rebuilt: bool
+    ) -> Labels:
+        """Return the labels of one segment. Only its own files are decoded."""
+        source = self._source
+        stored = stored_video.labels if stored_video else Labels()
+        stored = replace(stored, stamp="") if is_rebuilt else stored
+        if stored_video and not any(self._files.values()):  # it keeps the masks that it has
+            return scan_labels(
+                source, frames, self._settings, replace(stored_video, labels=stored), Labels()
+            )
+        names = [source.frames[n].name if source.frames else f"{n:05d}" for n in frames.candidates]
+        files = {
+            kind: {n: urls[n] for n in names if n in urls} for kind, urls in self._files.items()
+        }
+        urls = [url for kind in files.values() for f in kind.values() for url in to_file_list(f)]
+        if not urls:
+            return Labels(left_out=len(self._files["gt"]))
+
+        options, value_options = _choose_reading(source, self._settings, stored)
+        settings = replace(self._settings, **vars(value_options))
+        is_filled = settings.unlabelled == "empty"
+        pattern = redact(self._masks.source) if patterns.is_pattern(self._masks.source) else ""
+        stamps = {url: self._stamps.get(url) or locations.read_stamp(url) for url in urls}
+        stamp = hash_json(
+            [
+                files,
+                stamps,
+                settings.mask_key,
+                frames.numbers,
+                frames.size,
+                is_filled,
+                self._object_names,
+            ]
+        )
+        labels = stored
+        if stamp != stored.stamp:
+            video = ScannedVideo(source.url, source.name, source.stamp or "", frames)
+            labels = read_labels(files, video, settings, has_layout_masks=not self._stamps)
+            if "gt" in labels.arrays:
+                labels = add_mask_details(labels, frames, self._match.object_ids, is_filled)
+        own_masks = [to_file_list(f) for f in labels.list_files().get("gt", ()) if f]
+        return replace(
+            labels,
+            stamp=stamp,
+            doubt=self._match.doubt,
+            note="; ".join(self._match.notes),
+            pattern=pattern,
+            object_names=self._object_names,
+            options=options if options.reading_arguments else None,
+            # By these counts, later commands notice that masks were added to the folder.
+            left_out=len(self._files["gt"]) - len(own_masks),
+            left_out_files=len(self._stamps) - sum(map(len, own_masks)) if self._stamps else None,
+        )
+
+
 def _choose_reading(
     source: FoundVideo, settings: MaskSettings, stored: Labels
 ) -> tuple[MaskReading, MaskReading]:
@@ -311,7 +388,9 @@ def _match_masks(source: FoundVideo, frames: Frames, masks: FileSet) -> FrameMat
     """Match `masks` to all frames of a video, also to those that are not stored."""
     names = [frame.name for frame in source.frames]
     matcher = Matcher(source.name, source.url, masks, frame_pattern=source.pattern)
-    match = matcher.match(names or frames.total, assume_zero=True)
+    match = matcher.match(names or frames.total, assume_zero=True, dropped=frames.dropped)
+    if frames.span:  # masks may rightly end anywhere in a recording
+        return match
     if names:
         positions = [position for position, name in enumerate(names) if name in match.files]
     else:

@@ -20,6 +20,7 @@ from vsodpipe.flows import shots
 from vsodpipe.io import images
 from vsodpipe.io.fingerprints import compute_fingerprints
 from vsodpipe.io.video import Location, video_index
+from vsodpipe.io.video.recording import count_dropped_frames
 from vsodpipe.manifest import inheritance
 from vsodpipe.pack.source import BadVideo
 from vsodpipe.pack.sources.decoded import label_reading, mask_matching
@@ -89,14 +90,10 @@ class Scanner:
     ) -> ScannedVideo:
         """Find the frames and masks of one video. The arguments are the fields of `ScanRequest`."""
         stamp = source.stamp or locations.read_stamp(source.url)
-        if (
-            last_scan is not None
-            and last_scan.stamp == stamp
-            and _has_same_files(last_scan, source)
-        ):
+        if last_scan is not None and last_scan.stamp == stamp and has_same_files(last_scan, source):
             frames = last_scan.frames
         elif source.frames:
-            frames = _index_frame_folder(source, self.settings)
+            frames = index_frame_folder(source, self.settings)
         else:
             frames = _index_video_file(locations.locate_file(source.url, stamp), self.settings)
         if stored and stored.stamp != stamp and stored.frames.content != frames.content:
@@ -121,7 +118,7 @@ def _is_renamed(old: Frames, new: Frames) -> bool:
     ]
 
 
-def _has_same_files(last_scan: ScannedVideo, source: FoundVideo) -> bool:
+def has_same_files(last_scan: ScannedVideo, source: FoundVideo) -> bool:
     """Return whether a video and its frames have kept their names, which no stamp covers."""
     if last_scan.url != source.url:
         return False
@@ -160,10 +157,11 @@ def _index_video_file(location: Location, settings: DecodeSettings) -> Frames:
     """Decode a video file once, and describe the frames to store."""
     index = video_index.index_video(location, shots.THUMBNAIL, MAX_VIDEO_FRAMES)
     numbers = settings.select_frames(index.times, str(location))
-    return _describe_frames(hash_file(location), index, numbers)
+    frames = describe_frames(hash_file(location), index, numbers)
+    return replace(frames, dropped=count_dropped_frames(index.times))
 
 
-def _index_frame_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
+def index_frame_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
     """Decode a folder of images once, and describe the frames to store."""
     if flag := settings.timed_flag:
         raise UsageError(
@@ -184,11 +182,11 @@ def _index_frame_folder(source: FoundVideo, settings: DecodeSettings) -> Frames:
     record = inheritance.read_folder_record(source.frames[0].img.parent)
     gaps = [n for n, frame in enumerate(source.frames) if n and frame.img.stem in record.cuts]
     selection_record = inheritance.FolderRecord(selections=record.selections, ends=record.ends)
-    scanned = _describe_frames(content, index, numbers, gaps)
+    scanned = describe_frames(content, index, numbers, gaps)
     return replace(scanned, files=compress(files), record=selection_record.dump())
 
 
-def _describe_frames(
+def describe_frames(
     content_hash: str,
     index: video_index.VideoIndex,
     numbers: list[int],

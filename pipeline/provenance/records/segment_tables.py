@@ -1,0 +1,43 @@
+"""What a store remembers of `pack --segments`: each table, with its recordings and their masks."""
+
+import os
+from collections.abc import Mapping
+from typing import Any
+
+from pydantic import BaseModel, TypeAdapter, ValidationError
+
+from vsodpipe.provenance.records.relocation import Relocator
+from vsodpipe.provenance.source_checksums import hash_file
+
+RECORD_KEY = "segment_tables"
+"""The key of the tables in `packed_from.made`, the store attribute with details of its packing."""
+
+
+class SegmentTable(BaseModel):
+    """One table. All paths are absolute."""
+
+    file: str
+    content: str
+    """A hash of the file; empty for a URL."""
+    sources: list[str]
+    """The arguments of `pack` that have named its recordings."""
+    masks: str | None = None
+    """The value of `--masks`, from which further rows get their masks."""
+
+    def is_edited(self) -> bool:
+        return os.path.isfile(self.file) and hash_file(self.file) != self.content
+
+
+def read_tables(url: str, attributes: Mapping[str, Any]) -> list[SegmentTable]:
+    """Return the tables of the store at `url`, from oldest to newest, with their current paths."""
+    try:
+        entries = attributes["packed_from"]["made"][RECORD_KEY]
+        tables = TypeAdapter(list[SegmentTable]).validate_python(entries)
+    except (KeyError, TypeError, ValidationError):
+        return []
+    locate = Relocator(url).locate_argument
+    for table in tables:
+        table.file = locate(table.file)
+        table.sources = list(map(locate, table.sources))
+        table.masks = table.masks and locate(table.masks)
+    return tables
