@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.datasets.discovery import local_videos
 from vsodpipe.datasets.discovery.search import discover_videos
 from vsodpipe.datasets.engine_options import EngineOptions
@@ -87,7 +87,7 @@ def run(options: JobOptions, reporter: Reporter) -> Outcome:
 
 def _find_videos(
     options: JobOptions, root: Path, reporter: Reporter
-) -> tuple[Dataset, Sequence[VideoFiles]]:
+) -> tuple[DatasetFolder, Sequence[VideoFiles]]:
     """Return the videos to process, and with --video also all from which these were chosen."""
     dataset = discover_videos(options.names, root, reporter, takes_frame_lists=True).dataset
     if options.out is not None:
@@ -117,7 +117,7 @@ def create_job_engine(options: JobOptions, reporter: Reporter) -> tuple[Engine, 
 
 
 def compute_dataset_flow(
-    dataset: Dataset,
+    dataset: DatasetFolder,
     engine: Engine,
     options: FlowOptions,
     reporter: Reporter,
@@ -181,7 +181,7 @@ def _compute_on_worker(
     return compute_video_flow(engine, options, lambda _: None, task, advance)
 
 
-def complete_flow(dataset: Dataset, options: JobOptions, reporter: Reporter) -> None:
+def complete_flow(dataset: DatasetFolder, options: JobOptions, reporter: Reporter) -> None:
     """Compute the flow that the videos of `dataset` lack, as a step of another job."""
     engine, spec = create_job_engine(options, reporter)
     compute_dataset_flow(dataset, engine, options, reporter, where=options.cluster, spec=spec)

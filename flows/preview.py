@@ -13,7 +13,7 @@ import numpy as np
 from PIL import Image as PilImage
 from PIL import ImageOps
 
-from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.datasets.naming import flat, folders, frame_names
 from vsodpipe.errors import DataError, UsageError, check_suffix
 from vsodpipe.flows import Engine
@@ -54,7 +54,9 @@ class VideoWithFlow(NamedTuple):
         return frame_names.sort_frames(by_video.get(self.video.flow_inner, ()))
 
 
-def find_flow_images(dataset: Dataset, engine: Engine, options: FlowOptions) -> list[VideoWithFlow]:
+def find_flow_images(
+    dataset: DatasetFolder, engine: Engine, options: FlowOptions
+) -> list[VideoWithFlow]:
     """Return every video of `dataset` with the first folder of flow images that `options` give."""
     sources = []
     for video in dataset.videos:

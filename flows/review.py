@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.datasets.hints import flow_hints, manifest_commands, next_step
 from vsodpipe.datasets.lists.videos import is_list
 from vsodpipe.datasets.naming import folders, frame_names
@@ -171,7 +171,9 @@ def warn_of_results(
         )
 
 
-def note_unlisted_direction(dataset: Dataset, options: FlowOptions, reporter: Reporter) -> None:
+def note_unlisted_direction(
+    dataset: DatasetFolder, options: FlowOptions, reporter: Reporter
+) -> None:
     """Say that backward flow images reach no training, if the dataset has forward ones too."""
     is_backward = options.direction == "backward" and options.is_flow_image
     if is_backward and any(video.has_flow_images for video in dataset.videos):

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe import record_files
-from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.errors import DataError
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute import pairs as flow_pairs
@@ -60,7 +60,7 @@ class FlowTask:
 
 
 def plan_tasks(
-    dataset: Dataset,
+    dataset: DatasetFolder,
     engine: Engine,
     options: FlowOptions,
     *,
@@ -119,7 +119,7 @@ def list_outputs(
     return tuple(outputs)
 
 
-def redirect_flow(dataset: Dataset, out: Path, several: bool = False) -> Dataset:
+def redirect_flow(dataset: DatasetFolder, out: Path, several: bool = False) -> DatasetFolder:
     """Return `dataset` with its flow folders below `out`, for the option --out.
 
     Args:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from vsodpipe import record_files
-from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.datasets.given_flow import detect_format
 from vsodpipe.datasets.importing import import_record
 from vsodpipe.datasets.naming import flat, folders, frame_pairing
@@ -49,14 +49,14 @@ _BACKWARD_NAME = re.compile(r"(?i)(^|[_.-])(b|bw|bwd|backward)([_.-]|$)")
 class FoundFlow:
     """A dataset with flow, and the record of each video."""
 
-    dataset: Dataset
+    dataset: DatasetFolder
     records: dict[str, Mapping[str, Any] | None]
     """Video name -> the metadata of its flow; None if the video has no flow."""
     repeating_video_count: int
     """Number of videos with N - 1 flows for N frames, where one frame reuses its neighbour's."""
 
 
-def find_existing_flow(dataset: Dataset, reporter: Reporter) -> FoundFlow:
+def find_existing_flow(dataset: DatasetFolder, reporter: Reporter) -> FoundFlow:
     """Find the flow next to the frames of `dataset`, and give each frame its flow image.
 
     Vectors are converted to flow images once. If a video has N - 1 flow files for N frames, the
@@ -86,7 +86,7 @@ def find_existing_flow(dataset: Dataset, reporter: Reporter) -> FoundFlow:
     return _attach_flow(dataset, records, foreign_files, reporter)
 
 
-def _find_alternative_folders(dataset: Dataset) -> list[str]:
+def _find_alternative_folders(dataset: DatasetFolder) -> list[str]:
     """Return the names of folders with flow beside the usual one, such as OF_FlowNet2."""
     list_folders = cache(folders.list_other_flow_folders)
     names: set[str] = set()
@@ -100,7 +100,7 @@ def _find_alternative_folders(dataset: Dataset) -> list[str]:
     return sorted(names)
 
 
-def _adopt_backward_flow(dataset: Dataset, reporter: Reporter) -> FoundFlow:
+def _adopt_backward_flow(dataset: DatasetFolder, reporter: Reporter) -> FoundFlow:
     """Give each frame its image of `flow --direction backward`."""
     reporter.say(f"note: {dataset.name} has only backward flow, so that is its flow")
     videos = []
@@ -113,7 +113,7 @@ def _adopt_backward_flow(dataset: Dataset, reporter: Reporter) -> FoundFlow:
     return _attach_flow(replace(dataset, videos=tuple(videos)), records, {}, reporter)
 
 
-def _adopt_alternative_folder(dataset: Dataset, name: str, reporter: Reporter) -> FoundFlow:
+def _adopt_alternative_folder(dataset: DatasetFolder, name: str, reporter: Reporter) -> FoundFlow:
     """Attach the flow in the folders called `name`. If it does not fit, warn and attach nothing."""
     videos = [replace(v, flow_base=v.flow_base.with_name(name)) for v in dataset.videos]
     records: dict[str, Mapping[str, Any] | None] = {video.name: None for video in videos}
@@ -153,7 +153,7 @@ def collect_files_by_video(videos: Sequence[VideoFiles]) -> dict[str, list[Path]
 
 
 def _attach_flow(
-    dataset: Dataset,
+    dataset: DatasetFolder,
     records: dict[str, Mapping[str, Any] | None],
     foreign_files: Mapping[str, list[Path]],
     reporter: Reporter,

@@ -15,7 +15,7 @@ from typing import Any
 
 from rich import filesize
 
-from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.errors import counted
 from vsodpipe.flows import Engine
 from vsodpipe.flows.compute.video_plan import FlowTask, list_outputs, plan_tasks
@@ -81,7 +81,7 @@ class FlowEstimate:
 
 
 def estimate_job(
-    dataset: Dataset, engine: Engine, options: FlowOptions, *, force: bool
+    dataset: DatasetFolder, engine: Engine, options: FlowOptions, *, force: bool
 ) -> FlowEstimate:
     """Estimate `job.compute_dataset_flow`, with the same checks.
 
@@ -156,7 +156,7 @@ def _estimate_files(tasks: list[FlowTask], sizes: Sizes) -> dict[str, FormatEsti
 
 
 def _complete_weights_hash(
-    fingerprint: dict[str, Any], dataset: Dataset, options: FlowOptions
+    fingerprint: dict[str, Any], dataset: DatasetFolder, options: FlowOptions
 ) -> None:
     """Complete a partial hash of the weights in `fingerprint` from the metadata of existing flow.
 

@@ -1,8 +1,8 @@
 """Look up datasets by name in the data root, the folder of all datasets (default: `./datasets`).
 
-The entry point is `find`, which returns a `Dataset` with the files of each video. `list_datasets`
-and `list_group` tell which datasets exist, and `data_root` where they are. A *group* is all splits
-of a benchmark: `davis` has DAVIS_train and DAVIS_test.
+The entry point is `find`, which returns a `DatasetFolder` with the files of each video.
+`list_datasets` and `list_group` tell which datasets exist, and `data_root` where they are. A
+*group* is all splits of a benchmark: `davis` has DAVIS_train and DAVIS_test.
 """
 
 import os
@@ -12,7 +12,7 @@ from pathlib import Path
 from vsodpipe import environment
 from vsodpipe.datasets import file_model, scanning, video_layouts
 from vsodpipe.datasets.card import PRIVATE_FOLDER, Card, find_card_among, load_cards
-from vsodpipe.datasets.file_model import Dataset, VideoFiles
+from vsodpipe.datasets.file_model import DatasetFolder, VideoFiles
 from vsodpipe.datasets.lookup_errors import check_not_store, make_not_found_error
 from vsodpipe.datasets.naming import flat, folders
 from vsodpipe.datasets.naming.folders import is_folder, list_entries
@@ -28,7 +28,7 @@ SPLITS = ("train", "val", "test")
 
 def find(
     name: str, root: Path, *, matched: bool = True, faults: dict[str, str] | None = None
-) -> Dataset:
+) -> DatasetFolder:
     """Return the dataset `name` in `root`, or else the folder or video file at the path `name`.
 
     Args:
@@ -55,7 +55,9 @@ def find(
         return scan_dataset(path, path.name, pair_masks=matched, faults=faults)
     if os.path.isfile(path):
         flow_folder = folders.locate_flow_beside(path)
-        return Dataset(path.stem, path.parent, (VideoFiles(path.stem, flow_folder, file=path),))
+        return DatasetFolder(
+            path.stem, path.parent, (VideoFiles(path.stem, flow_folder, file=path),)
+        )
 
     # Nothing was found. A store of this name gets a more helpful error.
     if is_plain_name(name):
@@ -143,6 +145,7 @@ def is_plain_name(name: str) -> bool:
 
 
 # Released names, which stay importable from this module.
+Dataset = DatasetFolder
 FrameFiles = file_model.FrameFiles
 VideoLayout = video_layouts.VideoLayout
 present = list_datasets

@@ -1,7 +1,7 @@
 """The files of a dataset on disk, as `catalogue.find` returns them.
 
-A `Dataset` has `VideoFiles`, each with its `FrameFiles`. A *kind* is a type of file that a frame
-can have, such as `img`, `gt` (the mask), `flow` or `depth`.
+A `DatasetFolder` has `VideoFiles`, each with its `FrameFiles`. A *kind* is a type of file that a
+frame can have, such as `img`, `gt` (the mask), `flow` or `depth`.
 """
 
 from collections.abc import Iterator, Mapping
@@ -114,7 +114,7 @@ class VideoFiles:
 
 
 @dataclass(frozen=True, slots=True)
-class Dataset:
+class DatasetFolder:
     """A dataset of the data root (`DAVIS_train`), or an ad-hoc folder or video file."""
 
     name: str

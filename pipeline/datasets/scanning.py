@@ -16,7 +16,7 @@ from pathlib import Path
 
 from vsodpipe import arrays, record_files
 from vsodpipe.datasets.card import find_card
-from vsodpipe.datasets.file_model import Dataset, FrameFiles, VideoFiles
+from vsodpipe.datasets.file_model import DatasetFolder, FrameFiles, VideoFiles
 from vsodpipe.datasets.naming import flat, folders, frame_names, frame_pairing
 from vsodpipe.datasets.naming.folders import list_entries, list_images
 from vsodpipe.datasets.video_layouts import (
@@ -38,7 +38,7 @@ MEASURED_STILLS = 16
 
 def scan_dataset(
     folder: Path, name: str, pair_masks: bool = True, faults: dict[str, str] | None = None
-) -> Dataset:
+) -> DatasetFolder:
     """Detect the layout of `folder` and return its videos. Raises DataError if it has none.
 
     Args:
@@ -56,21 +56,21 @@ def scan_dataset(
             f"delete {marker} to use the dataset as it is."
         )
     if has_still_images(folder, name):
-        return Dataset(name, folder, scan_still_images(folder))
+        return DatasetFolder(name, folder, scan_still_images(folder))
     if frame_folder := flat.find_frame_folder(folder):
-        return Dataset(name, folder, _scan_flat_videos(frame_folder, pair_masks, faults))
+        return DatasetFolder(name, folder, _scan_flat_videos(frame_folder, pair_masks, faults))
     if layout := detect_layout(folder):
         names = list_video_names(folder, layout)
         _check_is_one_dataset(folder, names)
         check_single_layout(folder, layout, names)
         read = partial(scan_video, folder, layout, matched=pair_masks)
-        return Dataset(name, folder, _scan_videos_noting_faults(names, read, faults))
+        return DatasetFolder(name, folder, _scan_videos_noting_faults(names, read, faults))
     if frames := folders.index_frames(folder):
         return make_one_video_dataset(folder, frames, name)
     for layout in LAYOUTS:  # one video of a dataset, such as DAVIS_train/bear
         inner = layout.img.removeprefix("{video}/")
         if inner != layout.img and folders.index_frames(folder / inner):
-            return Dataset(name, folder, (scan_video(folder.parent, layout, folder.name),))
+            return DatasetFolder(name, folder, (scan_video(folder.parent, layout, folder.name),))
     patterns = ", ".join([*(layout.img for layout in LAYOUTS), "frames/{video}"])
     raise DataError(
         f"{folder}: no frames found. Expected images in the folder itself or in {patterns}."
@@ -196,11 +196,11 @@ def scan_still_images(folder: Path) -> tuple[VideoFiles, ...]:
     return tuple(videos)
 
 
-def make_one_video_dataset(folder: Path, frames: dict[str, Path], name: str) -> Dataset:
+def make_one_video_dataset(folder: Path, frames: dict[str, Path], name: str) -> DatasetFolder:
     """Return a dataset with one video, called `name`, made of these `frames` of `folder`."""
     flow = folders.locate_flow_beside(folder)
     files = _pair_frame_files(frames, folders.index_maps_by_kind(folder), _list_flow_files(flow))
-    return Dataset(name, folder, (VideoFiles(name, flow, frames=files),))
+    return DatasetFolder(name, folder, (VideoFiles(name, flow, frames=files),))
 
 
 def _scan_videos_noting_faults(

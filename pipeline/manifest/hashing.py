@@ -93,7 +93,7 @@ def hash_images_per_frame(source: Source, split: Split) -> dict[str, dict[str, s
     return frame_digests
 
 
-def hash_file_names(dataset: catalogue.Dataset) -> str:
+def hash_file_names(dataset: catalogue.DatasetFolder) -> str:
     """Return a hash of the file names of a dataset: frames, masks and maps."""
     return _hash_rows(_list_name_rows(dataset))
 
@@ -135,7 +135,7 @@ def _hash_without_reading(video: Video, kind: str) -> str:
     return _hash_rows(f"{position} {path}" for position, path in _enumerate_paths(video, kind))
 
 
-def _list_name_rows(dataset: catalogue.Dataset) -> Iterator[str]:
+def _list_name_rows(dataset: catalogue.DatasetFolder) -> Iterator[str]:
     """Yield a line of file names per frame, as `bear/00000 00000.jpg 00000.png ...`.
 
     A hyphen stands for a missing file.

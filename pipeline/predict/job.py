@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.datasets.catalogue import DatasetFolder
 from vsodpipe.datasets.discovery.search import discover_videos
 from vsodpipe.errors import UsageError, counted, shell, unknown
 from vsodpipe.flows import job as flow_job
@@ -66,7 +66,7 @@ def _parse_forms(options: PredictOptions) -> list[str]:
     return forms
 
 
-def _find_videos(options: PredictOptions, reporter: Reporter) -> Dataset:
+def _find_videos(options: PredictOptions, reporter: Reporter) -> DatasetFolder:
     """Return the videos to predict. Raises UsageError for options that do not fit them."""
     root = catalogue.data_root(options.data)
     dataset = discover_videos(options.names, root, reporter).dataset
@@ -88,7 +88,10 @@ def _find_videos(options: PredictOptions, reporter: Reporter) -> Dataset:
 
 
 def _keep_flow(
-    dataset: Dataset, predictors: Iterable[Predictor], options: PredictOptions, reporter: Reporter
+    dataset: DatasetFolder,
+    predictors: Iterable[Predictor],
+    options: PredictOptions,
+    reporter: Reporter,
 ) -> None:
     """Write the flow as `vsodpipe flow` does; the networks then read it."""
     flows = {predictor.flow for predictor in predictors if predictor.flow}

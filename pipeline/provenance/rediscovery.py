@@ -18,7 +18,7 @@ from itertools import chain
 from pathlib import Path
 
 from vsodpipe import record_files
-from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.datasets.catalogue import DatasetFolder
 from vsodpipe.datasets.discovery import locations, patterns, search
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
@@ -234,6 +234,8 @@ def _find_masks(videos: Sequence[FoundVideo]) -> list[FoundVideo]:
     with tempfile.TemporaryDirectory(prefix="vsodpipe-labels-") as folder, suppress(DataError):
         work = Path(folder, annotation_masks.FOLDER)
         request = MaskRequest(None, work, lambda file: Path(folder, *file.parts[1:]))
-        discovery = search.Discovery(Dataset("", work, ()), video_search.SilentReporter(), videos)
+        discovery = search.Discovery(
+            DatasetFolder("", work, ()), video_search.SilentReporter(), videos
+        )
         return discovery.find_masks(request)
     return []

@@ -138,7 +138,7 @@ def fingerprint_files(store: Store, files: Files, split: Split, root: str) -> In
     return InputHashes(packed_hashes, dict(zip(files_by_input, hashes, strict=True)))
 
 
-def list_dataset_files(dataset: catalogue.Dataset) -> Files:
+def list_dataset_files(dataset: catalogue.DatasetFolder) -> Files:
     """Return the files of a dataset's folder."""
     foreign_flow = given_vectors.index_flow_images(dataset.videos)
     files: Files = {}

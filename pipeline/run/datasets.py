@@ -24,7 +24,7 @@ HELD_OUT = 0.2
 class BenchmarkSplit:
     """A dataset as the user has it, before any hold-out."""
 
-    dataset: catalogue.Dataset
+    dataset: catalogue.DatasetFolder
     """Its videos. The files of a store or manifest are only names."""
     split: str | None
     place: str
@@ -39,11 +39,11 @@ class Splits:
 
     group: str
     """The common name of the benchmark's splits, such as davis."""
-    own: tuple[catalogue.Dataset, ...]
+    own: tuple[catalogue.DatasetFolder, ...]
     """All splits of the benchmark."""
-    extra: tuple[catalogue.Dataset, ...]
+    extra: tuple[catalogue.DatasetFolder, ...]
     """Training splits of other datasets."""
-    test: tuple[catalogue.Dataset, ...]
+    test: tuple[catalogue.DatasetFolder, ...]
     """The splits of the benchmark that are evaluated."""
     members: tuple[BenchmarkSplit, ...]
     """Where all of these come from."""
@@ -51,12 +51,12 @@ class Splits:
     """The dataset that was split into `own`, as it had no test data."""
 
     @property
-    def datasets(self) -> tuple[catalogue.Dataset, ...]:
+    def datasets(self) -> tuple[catalogue.DatasetFolder, ...]:
         """All datasets of the manifest."""
         return *self.own, *self.extra
 
     @property
-    def folders(self) -> tuple[catalogue.Dataset, ...]:
+    def folders(self) -> tuple[catalogue.DatasetFolder, ...]:
         """The whole datasets that are folders of the data root, and so can be given flow."""
         return tuple(member.dataset for member in self.members if member.listed is None)
 
@@ -78,7 +78,7 @@ class Splits:
         )
 
 
-def has_videos(dataset: catalogue.Dataset) -> bool:
+def has_videos(dataset: catalogue.DatasetFolder) -> bool:
     """Return whether `dataset` has videos, not only still images."""
     return any(len(video.frames) > 1 for video in dataset.videos)
 
@@ -143,7 +143,7 @@ def _open_member(name: str, root: Path) -> BenchmarkSplit:
     return BenchmarkSplit(_list_videos(stored), stored.split.split, name, stored)
 
 
-def _list_videos(dataset: Dataset) -> catalogue.Dataset:
+def _list_videos(dataset: Dataset) -> catalogue.DatasetFolder:
     """Return a dataset of a manifest in the form of a folder; its paths are relative."""
     videos = []
     for video in dataset.videos:
@@ -152,7 +152,7 @@ def _list_videos(dataset: Dataset) -> catalogue.Dataset:
             for frame in video.frames
         )
         videos.append(VideoFiles(video.name, Path(), frames=tuple(frames)))
-    return catalogue.Dataset(dataset.name, Path(dataset.location), tuple(videos))
+    return catalogue.DatasetFolder(dataset.name, Path(dataset.location), tuple(videos))
 
 
 def _check_flow(members: Sequence[BenchmarkSplit], options: RunOptions) -> None:
@@ -167,23 +167,25 @@ def _check_flow(members: Sequence[BenchmarkSplit], options: RunOptions) -> None:
             )
 
 
-def _hold_out(dataset: catalogue.Dataset) -> tuple[catalogue.Dataset, catalogue.Dataset]:
+def _hold_out(
+    dataset: catalogue.DatasetFolder,
+) -> tuple[catalogue.DatasetFolder, catalogue.DatasetFolder]:
     """Return the training and validation part of `dataset`, for the plan."""
     has_masks = {video.name: any(frame.gt for frame in video.frames) for video in dataset.videos}
     settings = hold_out.HoldOut(HELD_OUT)
     held_out = hold_out.choose_videos(dataset.name, has_masks, settings, (), Reporter(quiet=True))
     train, val = hold_out.name_train_and_val(dataset.name)
     return (
-        catalogue.Dataset(
+        catalogue.DatasetFolder(
             train, dataset.root, tuple(v for v in dataset.videos if v.name not in held_out)
         ),
-        catalogue.Dataset(
+        catalogue.DatasetFolder(
             val, dataset.root, tuple(v for v in dataset.videos if v.name in held_out)
         ),
     )
 
 
-def _has_masks(dataset: catalogue.Dataset) -> bool:
+def _has_masks(dataset: catalogue.DatasetFolder) -> bool:
     return any(frame.gt is not None for video in dataset.videos for frame in video.frames)
 
 

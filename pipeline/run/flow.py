@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from vsodpipe import flows
-from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.datasets.catalogue import DatasetFolder
 from vsodpipe.datasets.engine_options import DEFAULT_ENGINE
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.flows import job as flow_job
@@ -64,17 +64,17 @@ def choose_flow(options: RunOptions, splits: Splits, root: Path) -> PlannedFlow:
     return PlannedFlow(tuple(jobs), reason)
 
 
-def lacks_flow(dataset: Dataset) -> bool:
+def lacks_flow(dataset: DatasetFolder) -> bool:
     """Return whether some video has neither computed flow nor that of another program."""
     videos = [video for video in dataset.videos if not any(frame.flow for frame in video.frames)]
     return len(adoption.collect_files_by_video(videos)) < len(videos)
 
 
-def _count_videos_with_flow(dataset: Dataset) -> int:
+def _count_videos_with_flow(dataset: DatasetFolder) -> int:
     return sum(any(frame.flow for frame in video.frames) for video in dataset.videos)
 
 
-def _read_settings(dataset: Dataset, root: Path) -> dict[str, Any]:
+def _read_settings(dataset: DatasetFolder, root: Path) -> dict[str, Any]:
     """Return the options of `vsodpipe flow` that reproduce the flow of `dataset`."""
     settings = flow_hints.propose_settings(dataset.name, root)
     if "format" in settings:

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from vsodpipe import record_files
-from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.datasets.catalogue import DatasetFolder
 from vsodpipe.io import derived
 from vsodpipe.io.fingerprints import compute_digests
 from vsodpipe.manifest.schema import Source
@@ -14,7 +14,7 @@ from vsodpipe.runtime.progress import Reporter
 from vsodpipe.score.map_records import get_details
 
 
-def count_missing_maps(network: Network, datasets: Sequence[Dataset]) -> int:
+def count_missing_maps(network: Network, datasets: Sequence[DatasetFolder]) -> int:
     """Return the number of frames without a saliency map from the final weights of `network`."""
     digest = (
         compute_digests([training.locate_weights(network)])[0]

@@ -113,7 +113,7 @@ def _is_measurable(network: Network) -> bool:
 
 
 def _link_frames(
-    dataset: catalogue.Dataset, member: BenchmarkSplit, count: int, target: Path
+    dataset: catalogue.DatasetFolder, member: BenchmarkSplit, count: int, target: Path
 ) -> None:
     """Link about `count` frames of the first videos of `dataset` into the folder `target`.
 
@@ -184,7 +184,7 @@ def _shorten_stage(stage: Stage) -> Stage:
     return replace(stage, epochs=STEPS, steps_per_epoch=1, validate=validate)
 
 
-def _count_steps(stage: Stage, datasets: Sequence[catalogue.Dataset]) -> int:
+def _count_steps(stage: Stage, datasets: Sequence[catalogue.DatasetFolder]) -> int:
     """Return about how many steps `stage` takes on the whole of its `datasets`."""
     samples = 0
     for dataset in datasets:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from vsodpipe.datasets import catalogue, scanning, video_layouts
 from vsodpipe.datasets.discovery import advice, mask_siblings, roboflow
-from vsodpipe.datasets.file_model import Dataset
+from vsodpipe.datasets.file_model import DatasetFolder
 from vsodpipe.datasets.naming import flat, folders
 from vsodpipe.errors import DataError, few
 from vsodpipe.io import images
@@ -18,7 +18,7 @@ from vsodpipe.io.video import stacks
 from vsodpipe.runtime.progress import Reporter
 
 
-def find_or_advise(folder: Path, reporter: Reporter) -> list[Dataset]:
+def find_or_advise(folder: Path, reporter: Reporter) -> list[DatasetFolder]:
     """Return the videos of a folder. If that fails, add a proposed pattern to the DataError."""
     try:
         return find_in_folder(folder, folder.name, reporter)
@@ -28,7 +28,7 @@ def find_or_advise(folder: Path, reporter: Reporter) -> list[Dataset]:
         raise DataError(f"{error}{advice.propose_video_pattern(folder)}") from error
 
 
-def find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset]:
+def find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[DatasetFolder]:
     """Return the videos of a folder, which has frames, a known layout, or several videos.
 
     If the folder is a single video, the video is called `name`. Raises DataError without videos.
@@ -86,7 +86,7 @@ def find_in_folder(folder: Path, name: str, reporter: Reporter) -> list[Dataset]
 
 def _search_one_level_down(
     folder: Path, entries: Sequence[Path], reporter: Reporter
-) -> list[Dataset]:
+) -> list[DatasetFolder]:
     """Return the videos in the subfolders of a folder whose own `entries` are no videos."""
     subfolders = [path for path in entries if folders.is_folder(path)]
     if len(subfolders) == 1:  # as in most archives
@@ -142,7 +142,7 @@ def _is_sidecar(path: Path) -> bool:
     return kind not in (None, "img") and folders.is_folder(path)
 
 
-def _load_clip(frame_folder: Path, folder: Path, name: str) -> Dataset:
+def _load_clip(frame_folder: Path, folder: Path, name: str) -> DatasetFolder:
     """Return a dataset with the root `folder` and one video: the images in `frame_folder`."""
     (video,) = catalogue.find(str(frame_folder), folder).videos
-    return Dataset(name, folder, (replace(video, name=name),))
+    return DatasetFolder(name, folder, (replace(video, name=name),))

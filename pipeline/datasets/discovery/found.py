@@ -135,7 +135,7 @@ def make_found_video(url: str, stamp: str | None = None) -> FoundVideo:
 
 
 def dataset_to_found_videos(videos: Sequence[VideoFiles]) -> Iterator[FoundVideo]:
-    """Convert the videos of a `Dataset` to `FoundVideo`s, with absolute paths and without flow."""
+    """Convert the videos of a folder to `FoundVideo`s, with absolute paths and without flow."""
     videos_per_folder = Counter(video.frames[0].img.parent for video in videos if video.frames)
     for video in videos:
         if video.file is not None:

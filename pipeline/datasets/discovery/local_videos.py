@@ -19,7 +19,7 @@ from vsodpipe.datasets.discovery.folder_videos import (
     is_still_image,
     select_and_report_masks,
 )
-from vsodpipe.datasets.file_model import Dataset, VideoFiles
+from vsodpipe.datasets.file_model import DatasetFolder, VideoFiles
 from vsodpipe.datasets.lists import videos as list_videos
 from vsodpipe.datasets.naming import folders, frame_names
 from vsodpipe.errors import DataError, UsageError, few, unknown
@@ -31,7 +31,7 @@ from vsodpipe.runtime.progress import Reporter
 
 def find_videos(
     names: Sequence[str], root: Path, reporter: Reporter | None = None, *, takes_lists: bool = False
-) -> Dataset:
+) -> DatasetFolder:
     """Return the named videos as one dataset, in order and without duplicates.
 
     Videos with the same name get parts of their path as a prefix. Raises the errors of
@@ -80,7 +80,7 @@ def find_videos(
         return datasets[0]
     videos = _merge_videos(datasets)
     title = names[0] if len(names) == 1 else f"{len(videos)} videos"
-    return Dataset(title, datasets[0].root, videos)
+    return DatasetFolder(title, datasets[0].root, videos)
 
 
 def _fall_back_to_root(name: str, root: Path) -> str:
@@ -91,10 +91,10 @@ def _fall_back_to_root(name: str, root: Path) -> str:
     return name_in_root if glob.glob(name_in_root, recursive=True) else name
 
 
-def _merge_videos(datasets: Sequence[Dataset]) -> tuple[VideoFiles, ...]:
+def _merge_videos(datasets: Sequence[DatasetFolder]) -> tuple[VideoFiles, ...]:
     """Return the videos of all `datasets`, without duplicates and with unique names."""
     # The flow folder identifies a video, however the user has named it.
-    by_flow_folder: dict[Path, tuple[Dataset, VideoFiles]] = {}
+    by_flow_folder: dict[Path, tuple[DatasetFolder, VideoFiles]] = {}
     for dataset in datasets:
         for video in dataset.videos:
             flow_folder = (video.flow_base / video.flow_inner).absolute()
@@ -118,7 +118,7 @@ def _check_same_pattern(first: VideoFiles, second: VideoFiles) -> None:
 
 def find_for_import(
     paths: Sequence[str], reporter: Reporter, locate_unpacked: Callable[[Path], Path], force: bool
-) -> Dataset:
+) -> DatasetFolder:
     """Return the videos at `paths` with the names that `import` gives them; see `find_at_paths`.
 
     `cat/video.mp4` and `dog/video.mp4` are called cat and dog. Raises UsageError for other videos
@@ -150,7 +150,7 @@ def _expand_group(name: str, root: Path) -> list[str]:
     return catalogue.list_group(name, root) or [name]
 
 
-def keep_videos(dataset: Dataset, names: Sequence[str]) -> Dataset:
+def keep_videos(dataset: DatasetFolder, names: Sequence[str]) -> DatasetFolder:
     """Return `dataset` with only these videos. Raises UsageError for an unknown name."""
     videos = {make_name_key(video.name): video for video in dataset.videos}
     selected_keys = [make_name_key(name) for name in names]
@@ -160,7 +160,7 @@ def keep_videos(dataset: Dataset, names: Sequence[str]) -> Dataset:
     return replace(dataset, videos=tuple(v for key, v in videos.items() if key in selected_keys))
 
 
-def _make_unique_names(pairs: Sequence[tuple[Dataset, VideoFiles]]) -> list[str]:
+def _make_unique_names(pairs: Sequence[tuple[DatasetFolder, VideoFiles]]) -> list[str]:
     """Return a unique name for each video, with as many parent folders as needed."""
     names = [video.name for _, video in pairs]
     paths = []
@@ -190,8 +190,8 @@ def find_at_paths(
     locate_unpacked: Callable[[Path], Path],
     *,
     force: bool = False,
-) -> list[Dataset]:
-    """Return the videos at `paths`, with a Dataset for each file, folder or layout.
+) -> list[DatasetFolder]:
+    """Return the videos at `paths`, with a DatasetFolder for each file, folder or layout.
 
     Raises UsageError for a glob without a match, and DataError for a path without videos.
 
@@ -202,7 +202,7 @@ def find_at_paths(
         locate_unpacked: Returns the folder into which an archive is unpacked.
         force: Unpack archives again, even if that was done before.
     """
-    datasets: list[Dataset] = []
+    datasets: list[DatasetFolder] = []
     matches: list[Path] = []
     for source in map(str, paths):
         if not patterns.is_pattern(source):
@@ -257,7 +257,9 @@ def _expand_glob(source: str) -> list[str]:
     return sorted(matches, key=images.natural_key)
 
 
-def _group_images_into_clips(paths: Sequence[Path], reporter: Reporter) -> dict[Path, Dataset]:
+def _group_images_into_clips(
+    paths: Sequence[Path], reporter: Reporter
+) -> dict[Path, DatasetFolder]:
     """Return a video for each folder of which several numbered images are named."""
     images_by_folder: dict[Path, list[Path]] = {}
     for path in filter(is_still_image, dict.fromkeys(paths)):

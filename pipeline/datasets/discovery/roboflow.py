@@ -9,7 +9,7 @@ The entry point is `find_clips`.
 import re
 from pathlib import Path
 
-from vsodpipe.datasets.file_model import Dataset, FrameFiles, VideoFiles
+from vsodpipe.datasets.file_model import DatasetFolder, FrameFiles, VideoFiles
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, counted, few
 from vsodpipe.io import images
@@ -48,7 +48,7 @@ def list_frames(folder: Path) -> list[Path]:
     return files if all(is_exported(file.stem) for file in files) else []
 
 
-def find_clips(folder: Path, name: str, reporter: Reporter) -> Dataset | None:
+def find_clips(folder: Path, name: str, reporter: Reporter) -> DatasetFolder | None:
     """Return the clips of the export in `folder`; None for other folders, or one plain video.
 
     A clip whose frames have only numbers is called `name`. Raises DataError for several versions of
@@ -83,7 +83,7 @@ def find_clips(folder: Path, name: str, reporter: Reporter) -> Dataset | None:
         VideoFiles(clip, flow_folder, clip, tuple(FrameFiles(file.stem, file) for file in frames))
         for clip, frames in clips.items()
     )
-    return Dataset(name, folder, tuple(videos))
+    return DatasetFolder(name, folder, tuple(videos))
 
 
 def _group_frames(files: list[Path], default_name: str) -> dict[str, list[Path]]:

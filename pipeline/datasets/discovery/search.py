@@ -34,7 +34,7 @@ from vsodpipe.datasets.discovery.locations import is_video_file, to_path
 from vsodpipe.datasets.discovery.map_folders import MapFolder
 from vsodpipe.datasets.discovery.mask_finder import MaskFinder
 from vsodpipe.datasets.discovery.mask_source import MaskRequest
-from vsodpipe.datasets.file_model import Dataset
+from vsodpipe.datasets.file_model import DatasetFolder
 from vsodpipe.datasets.importing.annotations import annotation_masks, array_masks, label_files, yolo
 from vsodpipe.datasets.masks import mask_survey
 from vsodpipe.datasets.naming import folders
@@ -81,7 +81,7 @@ class PackRules:
 class Discovery:
     """The videos that the user has named."""
 
-    dataset: Dataset
+    dataset: DatasetFolder
     """The videos that were found on this machine."""
     reporter: Reporter
     listed: Sequence[FoundVideo] = ()
@@ -240,7 +240,7 @@ def _discover_for_pack(
     dataset = (
         local_videos.find_videos(local_names, root, reporter)
         if local_names
-        else Dataset("", root, ())
+        else DatasetFolder("", root, ())
     )
     rules.check_count(len(listed_videos) + len(dataset.videos) + len(missing_videos))
     return Discovery(dataset, reporter, listed_videos, missing_videos)

@@ -13,7 +13,7 @@ from vsodpipe.datasets import catalogue
 from vsodpipe.datasets.discovery import locations
 from vsodpipe.datasets.discovery.found import FoundVideo
 from vsodpipe.datasets.discovery.patterns import PathPattern, PatternFile, is_media
-from vsodpipe.datasets.file_model import Dataset, FrameFiles, VideoFiles
+from vsodpipe.datasets.file_model import DatasetFolder, FrameFiles, VideoFiles
 from vsodpipe.datasets.naming import folders
 from vsodpipe.errors import DataError, UsageError, few
 from vsodpipe.io import images
@@ -21,7 +21,7 @@ from vsodpipe.io.files import shorten_location
 from vsodpipe.runtime.progress import Reporter
 
 
-def find_local_videos(pattern: PathPattern, reporter: Reporter) -> Dataset:
+def find_local_videos(pattern: PathPattern, reporter: Reporter) -> DatasetFolder:
     """Return the videos of a local pattern. Its frames are named by their numbers, as 00007.
 
     Raises DataError if no file matches, or if two files are the same frame or video.
@@ -37,7 +37,7 @@ def find_local_videos(pattern: PathPattern, reporter: Reporter) -> Dataset:
         else:
             video = _open_single_video(pattern, Path(files[0].file))
         videos.append(replace(video, name=name or dataset_name, pattern=pattern.text))
-    return Dataset(dataset_name, base, tuple(videos))
+    return DatasetFolder(dataset_name, base, tuple(videos))
 
 
 def find_remote_videos(pattern: PathPattern, reporter: Reporter) -> list[FoundVideo]:

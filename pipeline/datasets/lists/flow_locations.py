@@ -11,7 +11,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from vsodpipe.datasets import video_layouts
-from vsodpipe.datasets.file_model import Dataset, VideoFiles
+from vsodpipe.datasets.file_model import DatasetFolder, VideoFiles
 from vsodpipe.datasets.naming import folders
 from vsodpipe.datasets.video_layouts import VideoLayout
 from vsodpipe.errors import DataError
@@ -41,7 +41,7 @@ def locate_video(
     return VideoFiles(video_folder.name, folders.locate_flow_beside(frame_folder))
 
 
-def attach_computed_flow(dataset: Dataset) -> Dataset:
+def attach_computed_flow(dataset: DatasetFolder) -> DatasetFolder:
     """Return `dataset` with the flow images of each video that `vsodpipe flow` has finished."""
 
     @lru_cache(maxsize=1)  # consecutive videos may share one flow folder

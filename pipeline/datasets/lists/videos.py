@@ -14,7 +14,7 @@ from functools import cache, lru_cache
 from pathlib import Path
 
 from vsodpipe.datasets import card, scanning, video_layouts
-from vsodpipe.datasets.file_model import Dataset, FrameFiles, VideoFiles
+from vsodpipe.datasets.file_model import DatasetFolder, FrameFiles, VideoFiles
 from vsodpipe.datasets.lists.flow_locations import locate_video
 from vsodpipe.datasets.lists.paths import list_start_folders
 from vsodpipe.datasets.lists.rows import Row, read_rows
@@ -63,7 +63,7 @@ class FrameList:
         """Whether any row names a flow file."""
         return any(row.flow for video in self.videos for row in video.rows.values())
 
-    def make_listed_dataset(self) -> Dataset:
+    def make_listed_dataset(self) -> DatasetFolder:
         """Return the videos with exactly the files that the list names."""
         videos = []
         for video in self.videos:
@@ -72,9 +72,9 @@ class FrameList:
                 for name, row in video.rows.items()
             )
             videos.append(replace(video.location, frames=frames, is_flat=bool(video.prefix)))
-        return Dataset(self.name, Path(self.root), tuple(videos))
+        return DatasetFolder(self.name, Path(self.root), tuple(videos))
 
-    def make_whole_dataset(self) -> Dataset:
+    def make_whole_dataset(self) -> DatasetFolder:
         """Return the videos with all frames of their folders, listed or not, and no other files.
 
         Flow is computed for these, so that the flow of a subset never replaces a video's flow.
@@ -93,7 +93,7 @@ class FrameList:
                 files = _add_unlisted(files, group_flat_folder(video.folder).get(video.prefix, []))
             frames = tuple(FrameFiles(name, img) for name, img in files.items())
             videos.append(replace(video.location, frames=frames))
-        return Dataset(self.name, Path(self.root), tuple(videos))
+        return DatasetFolder(self.name, Path(self.root), tuple(videos))
 
 
 def _add_unlisted(listed: dict[str, Path], files: Sequence[Path]) -> dict[str, Path]:
@@ -136,7 +136,7 @@ def read_list(
     return FrameList(name, _find_common_folder(file, rows), videos)
 
 
-def read_whole_videos(file: Path, data: Path, reporter: Reporter) -> Dataset:
+def read_whole_videos(file: Path, data: Path, reporter: Reporter) -> DatasetFolder:
     """Return the videos of a list for computing their flow; see `FrameList.make_whole_dataset`."""
     frame_list = read_list(file, data, reporter)
     whole_dataset = frame_list.make_whole_dataset()

@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from vsodpipe.datasets import catalogue
-from vsodpipe.datasets.catalogue import Dataset, VideoFiles
+from vsodpipe.datasets.catalogue import DatasetFolder, VideoFiles
 from vsodpipe.errors import DataError, UsageError, VsodpipeError
 from vsodpipe.flows import Flow, pairwise
 from vsodpipe.flows.colour import flow_to_picture
@@ -224,7 +224,7 @@ def test_formats_below_out(tmp_path: Path) -> None:
     two = FlowOptions(formats=("flo", "jpg"))
 
     def moved(*videos: VideoFiles, several: bool) -> VideoFiles:
-        dataset = Dataset("clips", tmp_path, videos)
+        dataset = DatasetFolder("clips", tmp_path, videos)
         return flow_video.redirect_flow(dataset, out, several).videos[0]
 
     def places(video: VideoFiles, options: FlowOptions) -> list[str]:

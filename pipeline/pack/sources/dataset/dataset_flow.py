@@ -12,7 +12,7 @@ from functools import cached_property
 from typing import Any
 
 from vsodpipe.datasets import given_flow
-from vsodpipe.datasets.catalogue import Dataset
+from vsodpipe.datasets.catalogue import DatasetFolder
 from vsodpipe.datasets.hints import flow_hints
 from vsodpipe.flows import job as flow_job
 from vsodpipe.flows.compute.compute_video import find_video_cuts
@@ -67,7 +67,7 @@ class MissingFlow:
 class DatasetFlow:
     """Looks at the flow files of a `dataset`, and writes nothing."""
 
-    def __init__(self, dataset: Dataset) -> None:
+    def __init__(self, dataset: DatasetFolder) -> None:
         self._videos = dataset.videos
 
     @cached_property

@@ -20,7 +20,7 @@ from vsodpipe.resolve.dataset import Dataset
 class ScreenedDataset:
     """A `dataset` with only its good videos, and the `unreadable` videos by name."""
 
-    dataset: catalogue.Dataset
+    dataset: catalogue.DatasetFolder
     unreadable: dict[str, BadVideo]
 
 
