@@ -169,7 +169,7 @@ def create_state(
     checkpointing that the device or network does not support.
     """
     torch_device = torch.device(device)
-    autocast, scaler = _set_up_precision(stage, torch_device)
+    autocast, scaler = _set_up_precision(stage, torch_device, ranks)
     if stage.sync_bn and ranks.world > 1:
         if torch_device.type != "cuda":
             raise UsageError("recipe key sync_bn: needs CUDA. Use --set sync_bn=false.")
@@ -226,17 +226,16 @@ def _update_ema(average: nn.Module, network: nn.Module, decay: float, buffer_dec
 
 
 def _set_up_precision(
-    stage: Stage, device: torch.device
+    stage: Stage, device: torch.device, ranks: Distributed
 ) -> tuple[AbstractContextManager[Any], torch.amp.GradScaler]:
     """Return the autocast context and the gradient scaler for the recipe key `precision`."""
     precision = stage.precision
     if precision == "auto":
         precision = "fp32"
         if device.type == "cuda":
-            # older GPUs emulate bf16, slowly
-            precision = (
-                "bf16" if torch.cuda.is_bf16_supported(including_emulation=False) else "fp16"
-            )
+            # Older GPUs emulate bf16, slowly. Ranks must agree, as only fp16 scales its gradients.
+            has_bf16 = torch.cuda.is_bf16_supported(including_emulation=False)
+            precision = "bf16" if all(ranks.gather(has_bf16)) else "fp16"
     if precision == "fp16" and device.type != "cuda":
         raise UsageError("precision fp16 needs CUDA. Use --set precision=bf16 or fp32.")
     if precision == "tf32" and not has_tf32(device):

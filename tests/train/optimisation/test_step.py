@@ -205,8 +205,8 @@ def test_a_loaded_state_goes_on_like_the_saved_one(batch):
     assert_same_weights(saved.eval_network, loaded.eval_network)
 
 
-@pytest.mark.parametrize("has_bf16", [False, True])
-def test_a_gpu_takes_the_precision_bf16_or_else_scaled_fp16(monkeypatch, has_bf16):
+@pytest.mark.parametrize(("has_bf16", "other_has"), [(False, True), (True, True), (True, False)])
+def test_gpus_take_bf16_if_all_have_it_or_else_scaled_fp16(monkeypatch, has_bf16, other_has):
     with pytest.raises(UsageError, match="fp16 needs CUDA"):
         make_state("precision=fp16")
     stage = make_state().stage
@@ -215,8 +215,9 @@ def test_a_gpu_takes_the_precision_bf16_or_else_scaled_fp16(monkeypatch, has_bf1
     )
     monkeypatch.setattr(torch, "autocast", lambda device, dtype, **_: dtype)
     monkeypatch.setattr(torch.amp, "GradScaler", lambda device, enabled: enabled)
-    expected = (torch.bfloat16, False) if has_bf16 else (torch.float16, True)
-    assert train_state._set_up_precision(stage, torch.device("cuda")) == expected
+    expected = (torch.bfloat16, False) if has_bf16 and other_has else (torch.float16, True)
+    ranks = SimpleNamespace(gather=lambda value: [value, other_has])
+    assert train_state._set_up_precision(stage, torch.device("cuda"), ranks) == expected
 
 
 def test_the_state_of_ranks_on_gpus_has_ddp_and_synchronised_batch_norm(monkeypatch):
