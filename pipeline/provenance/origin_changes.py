@@ -19,7 +19,7 @@ from vsodpipe.io.files import shorten_location, shorten_path
 from vsodpipe.manifest.schema import Source
 from vsodpipe.provenance import remedies
 from vsodpipe.provenance.records.store_record import ORIGIN
-from vsodpipe.resolve import names, source_files
+from vsodpipe.resolve import names, snapshot, source_files
 from vsodpipe.resolve.dataset import Dataset
 from vsodpipe.resolve.differences import Difference, Kind, StoreRequirements, find_store_differences
 from vsodpipe.resolve.store_inputs import has_mapped_flow
@@ -85,7 +85,7 @@ def compare_with_origin(store: Store) -> OriginComparison | None:
     with suppress(DataError, UsageError):  # its files may be deleted once they are packed
         source = names.open_source(path)
         dataset = Dataset.from_name(source, store.attributes["dataset"])
-        origin_store = _open_store_if_repacked(dataset.source)
+        origin_store = _open_store_if_repacked(dataset)
         if origin_store is not None:
             # The origin is the outdated manifest of another store, and has to be rewritten first.
             changed = Difference(Kind.CHANGED_FILES, (shorten_location(origin_store.url),))
@@ -100,12 +100,12 @@ def compare_with_origin(store: Store) -> OriginComparison | None:
     return None
 
 
-def _open_store_if_repacked(source: Source) -> Store | None:
-    """Return the store that a manifest lists, if it has changed since the manifest was written."""
-    if not source.store:
+def _open_store_if_repacked(dataset: Dataset) -> Store | None:
+    """Return the store that a manifest lists, if videos of the manifest have changed in it."""
+    if not (reference := dataset.source.store):
         return None
-    store = Store(source.store.url)
-    return store if store.fingerprint != source.store.fingerprint else None
+    store = Store(reference.url)
+    return store if snapshot.describe_changes(store, reference.fingerprint, dataset.split) else None
 
 
 def propose_flow(file: Path) -> list[str]:

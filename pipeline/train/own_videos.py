@@ -37,6 +37,11 @@ def record_videos(source: Source, stages: Sequence[Stage]) -> dict[str, Any]:
         "name": source.manifest.name,
         "made_by": redact(source.manifest.made_by or ""),
         "datasets": {name: _describe_dataset(dataset) for name, dataset in datasets.items()},
+        "selections": {
+            dataset.name: [step.model_dump() for step in dataset.split.selections]
+            for dataset in (*training, *validation)
+            if dataset.split.selections and not dataset.is_stored
+        },
     }
 
 
@@ -77,7 +82,14 @@ def restore_videos(run: Path, record: RunRecord, source: Source) -> Source:
     for dataset in list_datasets(source):
         entry = listed.get("datasets", {}).get(dataset.name)
         if entry is None or not dataset.is_stored:
-            datasets.append(_keep_named_videos(dataset, record))
+            own = _keep_named_videos(dataset, record)
+            steps = listed.get("selections", {}).get(dataset.name)
+            if steps and is_same_command:  # each step counts the frames from which it selects
+                with schema.valid(f"{run / record_files.RUN}: corrupt", "Start a new run."):
+                    own = own.replace_entry(
+                        selections=(*map(schema.Selection.model_validate, steps),)
+                    )
+            datasets.append(own)
             continue
         with schema.valid(f"{run / record_files.RUN}: corrupt", "Start a new run."):
             own = _restore_stored(run, dataset, CompactSplit.model_validate_json(entry))

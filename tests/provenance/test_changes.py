@@ -18,8 +18,10 @@ import vsodpipe as vp
 from helpers.systems import needs_links
 from vsodpipe.io import fingerprints
 from vsodpipe.models import own_file
+from vsodpipe.provenance.origin_changes import compare_with_origin
 from vsodpipe.provenance.video_comparison import VideoSources
 from vsodpipe.runtime import own_code
+from vsodpipe.store.reader import Store
 
 NETWORK = """from torch import nn
 from layers import finish
@@ -110,6 +112,17 @@ def test_a_copy_of_a_store_follows_its_original(caplog):
     write_masks(SHORT)
     assert not read_masks()[2].any() and "whole.zarr: its sources have changed" in caplog.text
     assert len(follow_status()) == 2 and read_masks()[2].any()
+
+
+@pytest.mark.slow
+def test_a_copy_of_a_manifest_outlasts_a_new_video_in_its_store():
+    write_clip()
+    succeed(PACK.replace("toy_test.zarr", "whole.zarr"))
+    succeed("manifest datasets/whole.zarr --name first")
+    succeed("pack manifests/first.json --compression lossless --out datasets/copy.zarr")
+    files.save_video_file(Path("clips/dog.avi"), replace(SHORT, recording=1))
+    succeed(PACK.replace("toy_test.zarr", "whole.zarr"))
+    assert not compare_with_origin(Store("datasets/copy.zarr")).differences
 
 
 @needs_links

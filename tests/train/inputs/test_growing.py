@@ -2,6 +2,7 @@
 
 import re
 import sys
+from functools import partial
 from itertools import count
 from pathlib import Path
 
@@ -110,11 +111,13 @@ def test_a_run_resumes_exactly_after_an_update(train, url, setting, is_rewritten
     assert_same_weights("whole", "parts")
 
 
-def test_a_run_on_files_resumes_on_its_own_videos(train):
+@pytest.mark.parametrize("selection", [{}, {"name": "late", "where": "frame > 0"}])
+def test_a_run_on_files_resumes_on_its_own_videos(train, selection):
     def add_video(name, seed):
         write_video(Path("datasets/mine_train", name), seed, 4 + seed)
-        vp.commands.manifest(quiet=True)
+        vp.commands.manifest("mine_train", quiet=True, **selection)
 
+    train = partial(train, manifest=f"manifests/{selection.get('name', 'mine')}.json")
     add_video("cat", 2)
     train("whole")
     train("parts", code=130, meanwhile=interrupt)
