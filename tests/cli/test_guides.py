@@ -154,7 +154,9 @@ def test_a_guide(page, request, tmp_path, monkeypatch, caplog) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("paper", ["DBSNet", "IANet", "SMCF", "DPA", "A2S-v2"])
+@pytest.mark.parametrize(
+    "paper", ["DBSNet", "IANet", "SMCF", "DPA", "A2S-v2", "Try a recipe first"]
+)
 def test_each_paper_leads_from_its_downloads_to_its_metrics(paper, tmp_path, monkeypatch) -> None:
     read("docs/papers.md", tmp_path, monkeypatch, paper)
     assert len(list(tmp_path.glob("**/maps/**/DAVIS_test/dog/*.png"))) == guides.FRAMES
