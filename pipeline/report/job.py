@@ -63,8 +63,10 @@ def run(options: ReportOptions, reporter: Reporter) -> Outcome:
         replace(folder, method=options.names.get(folder.path.resolve(), folder.method))
         for folder in folders
     ]
-    names = dict.fromkeys(folder.dataset.name for folder in folders)
-    quoted = published_scores.read_published_scores(options.quoted, names) if options.quoted else {}
+    quoted = {}
+    if options.quoted:
+        evaluated = [folder.dataset for folder in folders]
+        quoted = published_scores.read_published_scores(options.quoted, evaluated, reporter)
     evaluation: EvalResult = {"manifests": [], "methods": {}}
     if folders:
         evaluation = report_scores.load_or_evaluate(folders, options, reporter, options.scores)

@@ -10,11 +10,12 @@ from vsodpipe.resolve.dataset import Dataset
 
 ALIASES: Mapping[str, tuple[str, ...]] = {
     "davis": ("davis16", "davis2016"),
+    "davis17": ("davis2017",),
     "fbms": ("fbms59",),
     "longvideos": ("lvid",),
     "pascals": ("pascal",),
     "segtrack2": ("segv2",),
-    "ytobj": ("ytobj", "ytobjects"),
+    "ytobj": ("ytobj", "ytobjects", "yto"),
 }
 """Names that published maps use for datasets, besides name and key on the card."""
 
@@ -34,6 +35,15 @@ def index_by_folder_name(datasets: Sequence[Dataset]) -> dict[str, Dataset]:
             if names == [dataset.name] and dataset.split.split not in NON_TEST_SPLITS:
                 short.setdefault(normalise_dataset_name(folder), dataset)
     return {**short, **full}
+
+
+def index_by_published_name(datasets: Sequence[Dataset]) -> dict[str, Dataset]:
+    """Like `index_by_folder_name`, for tables, in which DAVIS-2017 means its validation split."""
+    index = index_by_folder_name(datasets)
+    for name, dataset in list(index.items()):
+        if dataset.name in ("DAVIS17_val", "DAVIS17U_val"):
+            index.setdefault(name.removesuffix("val"), dataset)
+    return index
 
 
 def _list_aliases(dataset: str, root: Path) -> Iterator[str]:

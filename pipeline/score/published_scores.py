@@ -6,15 +6,18 @@ The entry point is `read_published_scores`, which also describes the CSV file.
 import csv
 import math
 import re
-from collections.abc import Collection, Mapping
-from itertools import islice
+import unicodedata
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import islice, zip_longest
 from pathlib import Path
 from typing import Any
 
-from vsodpipe.errors import DataError, UsageError
+from vsodpipe.errors import DataError, UsageError, few, unknown
 from vsodpipe.io import text
-from vsodpipe.runtime.progress import escape_unprintable
-from vsodpipe.score import protocols
+from vsodpipe.resolve.dataset import Dataset
+from vsodpipe.runtime.progress import Reporter, escape_unprintable
+from vsodpipe.score.dataset_names import index_by_published_name, normalise_dataset_name
+from vsodpipe.score.metrics.table import METRICS
 
 REQUIRED_COLUMNS = ("method", "dataset", "source")
 
@@ -26,9 +29,31 @@ _NUMBER = re.compile(r"[-+]?[0-9]*[.,]?[0-9]+ ?%?")
 _DECAYS = ("j_decay", "f_decay")
 _PRINTED_LIKE_DECAYS = ("jf", "j_mean", "j_recall", "f_mean", "f_recall", *_DECAYS)
 """A decay can be below 1 even in per cent, so these metrics of its row tell its unit."""
+_SPELLINGS = {
+    "jf": ("g", "gm", "gmean", "jfm", "jfmean", "meanjf"),
+    "j_mean": ("jm", "meanj"),
+    "j_recall": ("jr",),
+    "j_decay": ("jd",),
+    "f_recall": ("fr",),
+    "f_decay": ("fd",),
+    "s_measure": ("sm",),
+    "max_f": ("fmax", "maxfm", "maxfmeasure"),
+    "mean_f": ("meanfm", "avgf", "meanfmeasure"),
+    "adaptive_f": ("fadp", "adpfm"),
+    "max_e": ("emax", "maxem", "maxemeasure"),
+    "mean_e": ("emean", "meanem", "avge", "meanemeasure"),
+    "adaptive_e": ("eadp", "adpem"),
+    "weighted_f": ("fw", "wfm", "wfmeasure"),
+    "mae": ("m",),
+}
+"""The headings of papers besides our own keys and headings, as `_simplify_heading` gives them."""
+_BETA = re.compile("beta|\N{GREEK SMALL LETTER BETA}")
+_DECORATION = re.compile(r"\\(?:math|text)[a-z]*|\\(?:up|down)arrow|alpha|beta|xi|phi|[^a-z0-9]")
 
 
-def read_published_scores(file: Path, datasets: Collection[str]) -> dict[str, list[dict[str, Any]]]:
+def read_published_scores(
+    file: Path, datasets: Sequence[Dataset], reporter: Reporter
+) -> dict[str, list[dict[str, Any]]]:
     """Return dataset -> rows with `name`, `source` and `total`, quoted from papers in a CSV file.
 
         method,dataset,source,max_f,mae
@@ -38,39 +63,90 @@ def read_published_scores(file: Path, datasets: Collection[str]) -> dict[str, li
     27300000, and `fps`, frames per second. Any other column has text, which becomes `remarks`.
     A score above 1 is a percentage, but an MAE only with the sign %. `total` has fractions.
 
-    Raises DataError for a file of another form, for a dataset that is not among `datasets`, and
-    for scores outside -100..100 (a decay can be negative).
+    Datasets and metrics may be spelt as in papers. Rows of other datasets than `datasets` are
+    skipped with a note. Titles and empty columns are ignored.
+
+    Raises DataError for a file of another form, and for scores outside -100..100 (a decay can be
+    negative).
     """
-    lines = list(text.split_rows(text.read_text(file)))  # (line number, text)
-    header = lines[0][1] if lines else ""
-    separator = max(",;\t", key=header.count)  # whichever the header has most of
-    columns = [name.lower() for name in text.split_cells(header, separator)]
+    content = text.read_text(file)
+    raw_lines = content.split("\n")  # with the leading tabs of empty columns
+    lines = [(number, raw_lines[number - 1].strip(" \r")) for number, _ in text.split_rows(content)]
+    # the header is the first line with most of the required columns
+    matches = [len({*_split_header(row)[1]} & {*REQUIRED_COLUMNS}) for _, row in lines]
+    lines = lines[matches.index(max(matches)) :] if lines else [(1, "")]
+    separator, columns = _split_header(lines[0][1])
     if missing := [name for name in REQUIRED_COLUMNS if name not in columns]:
         expected = ", ".join(REQUIRED_COLUMNS)
         raise DataError(f"{file}: has no column {missing[0]}. Expected: {expected} and metrics.")
     if repeated := [name for name in columns if name and columns.count(name) > 1]:
         raise DataError(f"{file}: has the column {repeated[0]} twice. Remove one.")
-    by_dataset: dict[str, list[dict[str, Any]]] = {name: [] for name in datasets}
+    by_dataset: dict[str, list[dict[str, Any]]] = {dataset.name: [] for dataset in datasets}
+    datasets_by_spelling = index_by_published_name(datasets)
+    skipped_names = []
     # a cell in quotes can have several lines
     rows = csv.reader([row for _, row in lines], delimiter=separator, skipinitialspace=True)
     for cells in islice(rows, 1, None):
         line_number, _ = lines[rows.line_num - 1]
         location = f"{file}, line {line_number}"
+        if sum(bool(cell.strip()) for cell in cells) == 1 and not re.search(
+            r"[.,]\d", "".join(cells)
+        ):
+            continue  # the title of a group of rows, as it has no score
         # Text that is pasted from a paper has no-break spaces.
         row = {name: " ".join(cell.split()) for name, cell in zip(columns, cells, strict=False)}
-        has_cell_without_column = len(cells) > len(columns) or row.get("")
+        has_cell_without_column = any(
+            cell.strip() and not name for name, cell in zip_longest(columns, cells, fillvalue="")
+        )
         if has_cell_without_column or not all(row.get(column) for column in REQUIRED_COLUMNS):
             raise DataError(
                 f"{location}: expected a value for each column, also for source. Put values that "
                 f"contain {separator!r} in double quotes."
             )
-        if row["dataset"] not in by_dataset:
-            expected = ", ".join(datasets)
-            raise DataError(
-                f"{location}: {row['dataset']} is not evaluated here. Expected: {expected}."
-            )
-        by_dataset[row["dataset"]].append(_parse_published_row(row, location))
+        name = row["dataset"]
+        spelling = normalise_dataset_name(name)  # drops letters that are not ASCII
+        is_latin = all(letter.isascii() for letter in name if letter.isalnum())
+        if name not in by_dataset and is_latin and spelling in datasets_by_spelling:
+            name = datasets_by_spelling[spelling].name
+        if name in by_dataset:
+            by_dataset[name].append(_parse_published_row(row, location))
+        else:
+            skipped_names.append(name)
+    if skipped_names:
+        reporter.say(
+            f"note: {file}: skipped the rows of {few(list(dict.fromkeys(skipped_names)), 20)}. "
+            f"Evaluated here: {few(list(by_dataset))}."
+        )
     return by_dataset
+
+
+def _split_header(line: str) -> tuple[str, list[str]]:
+    """Return the separator that a line has most of, and its cells in lower case."""
+    separator = max(",;\t", key=line.count)
+    return separator, [name.lower() for name in text.split_cells(line, separator)]
+
+
+def _simplify_heading(heading: str) -> str:
+    """Return the Latin letters and digits of a heading, without LaTeX: `F_max` gives `fmax`."""
+    return _DECORATION.sub("", unicodedata.normalize("NFKC", heading).lower().replace("ω", "w"))
+
+
+def _identify_metric(heading: str, headings: Iterable[str]) -> str:
+    """Return the key of the metric in one of the `headings` of a table. Raises UsageError.
+
+    F is the boundary accuracy of DAVIS, but with a beta the F-measure of saliency. Papers use a
+    bare F-beta for its maximum, mean or adaptive value, so that heading is refused.
+    """
+    spelling = _simplify_heading(heading)
+    if _BETA.search(heading) and spelling in ("f", "fm", "fmean"):
+        spelling = "meanf" if spelling == "fmean" else ""
+    elif spelling == "fm" and "jm" in map(_simplify_heading, headings):
+        spelling = "fmean"
+    for key, metric in METRICS.items():
+        own_spellings = map(_simplify_heading, (key, metric.heading))
+        if spelling in (*own_spellings, *_SPELLINGS.get(key, ())):
+            return key
+    raise unknown("metric", heading, METRICS)
 
 
 def _parse_published_row(row: Mapping[str, str], location: str) -> dict[str, Any]:
@@ -91,11 +167,15 @@ def _parse_published_row(row: Mapping[str, str], location: str) -> dict[str, Any
             entry[column] = _parse_number(value, minimum, math.inf, expected)
             continue
         try:
-            scores[protocols.metric(column).key] = value
+            key = _identify_metric(column, row)
         except UsageError as error:
             if _NUMBER.fullmatch(value):  # a misspelt metric must not pass for remarks
                 raise DataError(f"{location}: {value} is in the column of an {error}") from error
             remarks.append(escape_unprintable(value))
+            continue
+        if key in scores:
+            raise DataError(f"{location}: {column} is a second column for {key}. Remove one.")
+        scores[key] = value
     entry["total"] = _parse_scores(scores, location)
     if remarks:
         entry["remarks"] = "; ".join(remarks)

@@ -9,6 +9,9 @@ from numpy.typing import NDArray
 from vsodpipe.io import images
 from vsodpipe.io.files import write_bytes
 from vsodpipe.manifest.schema import Frame, Manifest, Source, Split, Video, read_manifest
+from vsodpipe.resolve.dataset import list_datasets
+from vsodpipe.runtime.progress import Reporter
+from vsodpipe.score.published_scores import read_published_scores
 
 Columns = Mapping[str, Sequence[int | None]]
 """Video -> number of the object's five columns in the map of each frame; None: empty mask."""
@@ -53,3 +56,9 @@ def write_maps(folder: Path, videos: Columns) -> None:
     for video, counts in videos.items():
         for t, count in enumerate(counts):
             write(folder / video / f"{t:05d}.png", columns(count or 0))
+
+
+def read_quoted(file: Path, names: Sequence[str]) -> dict[str, list[dict]]:
+    """Read a file of published scores for the evaluated datasets `names`."""
+    source = make_source(file.parent, {name: {"a": [5]} for name in names})
+    return read_published_scores(file, list_datasets(source), Reporter())

@@ -13,7 +13,7 @@ import cv2
 import numpy as np
 import pytest
 
-from helpers.map_sets import Columns, columns, make_source, write, write_maps
+from helpers.map_sets import Columns, columns, make_source, read_quoted, write, write_maps
 from vsodpipe import models, record_files
 from vsodpipe.errors import DataError, UsageError
 from vsodpipe.io import images
@@ -26,7 +26,7 @@ from vsodpipe.report import scores as report_scores
 from vsodpipe.report import strips as report_strips
 from vsodpipe.report.job import ReportOptions
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.score import match_maps, published_scores
+from vsodpipe.score import match_maps
 from vsodpipe.score.evaluate import EvalOptions
 
 Run = Callable[..., tuple[int, str, str]]
@@ -121,13 +121,12 @@ def test_numbers_equal_those_of_eval(vsodpipe: Run, made: Source, tmp_path: Path
         ),
         ("x,DAVIS_test,y,0.5,27.3M", "line 2, parameters: expected their number"),
         ("x,DAVIS_test,,0.5,", "expected a value for each column, also for source"),
-        ("x,FBMS,y,0.5,", "FBMS is not evaluated here. Expected: DAVIS_test"),
     ],
 )
 def test_quoted_scores_that_cannot_be_right(tmp_path: Path, row: str, words: str) -> None:
     (tmp_path / "q.csv").write_text(f"method,dataset,source,jf,parameters\n{row}\n")
     with pytest.raises(DataError, match=re.escape(words)):
-        published_scores.read_published_scores(tmp_path / "q.csv", ["DAVIS_test"])
+        read_quoted(tmp_path / "q.csv", ["DAVIS_test"])
 
 
 def test_quoted_scores_from_a_spreadsheet(tmp_path: Path) -> None:
@@ -139,9 +138,7 @@ def test_quoted_scores_from_a_spreadsheet(tmp_path: Path) -> None:
     ]
     for separator in "\t;,":
         (tmp_path / "q.csv").write_text("\r\n".join(map(separator.join, rows)))
-        (row,) = published_scores.read_published_scores(tmp_path / "q.csv", ["DAVIS_test"])[
-            "DAVIS_test"
-        ]
+        (row,) = read_quoted(tmp_path / "q.csv", ["DAVIS_test"])["DAVIS_test"]
         assert row == {"name": "x", "source": "y", "total": {"mae": 0.5}}
 
 

@@ -10,6 +10,7 @@ import numpy as np
 import pytest
 
 from helpers import write_video
+from helpers.map_sets import read_quoted
 from vsodpipe import models
 from vsodpipe.flows import colour
 from vsodpipe.io import images
@@ -19,7 +20,6 @@ from vsodpipe.run import baselines, papers, training
 from vsodpipe.run.datasets import find_splits
 from vsodpipe.run.options import Network, RunOptions
 from vsodpipe.runtime.progress import Reporter
-from vsodpipe.score.published_scores import read_published_scores
 
 Run = Callable[..., tuple[int, str, str]]
 
@@ -235,6 +235,6 @@ def test_papers_are_quoted_for_their_own_task_and_dataset(tmp_path: Path) -> Non
     assert papers.find_quote(video, "ECSSD_test") is None
     quotes = [papers.find_quote(network, "DAVIS_test") for network in (video, ianet)]
     (tmp_path / "papers.csv").write_text(papers.format_csv(quotes))
-    first, second = read_published_scores(tmp_path / "papers.csv", ["DAVIS_test"])["DAVIS_test"]
+    first, second = read_quoted(tmp_path / "papers.csv", ["DAVIS_test"])["DAVIS_test"]
     assert first["total"] == {"adaptive_f": 0.751, "adaptive_e": 0.913, "mae": 0.042}
     assert second["total"]["s_measure"] == 0.927 and "table 1" in second["source"]

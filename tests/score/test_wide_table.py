@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from helpers.map_sets import make_source, write_maps
+from helpers.map_sets import make_source, read_quoted, write_maps
+from vsodpipe.errors import DataError
 from vsodpipe.models import recipe
-from vsodpipe.score import experiments, published_scores, run_differences
+from vsodpipe.score import experiments, run_differences
 
 STAGE = recipe.Stage(name="train", network={}, data=recipe.Data())
 RECORD = {
@@ -80,9 +81,34 @@ def test_quoted_rows_are_marked_and_percentages_leave_mae_alone(evaluate):
     assert "| net-seed0 | 40.0 | 0.300 |" in evaluate(f"{options} markdown")
 
 
+@pytest.mark.parametrize("separator", ",\t")
+def test_one_file_in_the_spelling_of_papers_serves_every_table(tmp_path, capsys, separator):
+    rows = r"""Table 2,,
+,method,dataset,,source,G,$\mathcal{J}_M$,F_M,maxF↑,Fβ mean,S_\alpha
+,Unsupervised methods
+,x,DAVIS 2016,,y,1.5,2,3,4,5,6,,
+,x,DAVIS-2017,,y,7
+,x,FBMS-59,,y,8"""
+    file = tmp_path / "q.csv"
+    file.write_text(rows.replace(",", separator), encoding="utf-8")
+    quoted = read_quoted(file, ["DAVIS_train", "DAVIS_test", "DAVIS17_val"])
+    davis = {"jf": 0.015, "j_mean": 0.02, "f_mean": 0.03}
+    davis |= {"max_f": 0.04, "mean_f": 0.05, "s_measure": 0.06}
+    totals = [[row["total"] for row in entries] for entries in quoted.values()]
+    assert totals == [[], [davis], [{"jf": 0.07}]]
+    assert "skipped the rows of FBMS-59." in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("headings", ["S,Fβ", "S,Fm", "G,J&F"])
+def test_an_ambiguous_quoted_metric_is_refused(tmp_path, headings):
+    (tmp_path / "q.csv").write_text(f"method,dataset,source,{headings}\nx,A,y,8,9", "utf-8")
+    with pytest.raises(DataError, match=r"unknown metric|second column"):
+        read_quoted(tmp_path / "q.csv", ["A"])
+
+
 def test_a_quoted_decay_has_the_unit_of_j(tmp_path):
     (tmp_path / "q.csv").write_text("method,dataset,source,J,J dec,S,MAE\nx,A,y,80,0.5,0.9,2 %")
-    (row,) = published_scores.read_published_scores(tmp_path / "q.csv", ["A"])["A"]
+    (row,) = read_quoted(tmp_path / "q.csv", ["A"])["A"]
     assert row["total"] == {"j_mean": 0.8, "j_decay": 0.005, "s_measure": 0.9, "mae": 0.02}
 
 
@@ -90,7 +116,7 @@ def test_a_quoted_decay_has_the_unit_of_j(tmp_path):
 def test_a_quoted_file_is_checked_first(vsodpipe, tmp_path, monkeypatch, command):
     source = make_source(tmp_path, {"A_test": {"a": [5] * 4}})
     write_maps(Path("maps/A_test"), {"a": [4] * 4})
-    Path("q.csv").write_text("method,dataset,source,maxF\nx,A_test,y,0.5")
+    Path("q.csv").write_text("method,dataset,source,mxF\nx,A_test,y,0.5")
     monkeypatch.delattr("vsodpipe.score.evaluate.by_folder")
     _, _, err = vsodpipe(*command.split(), "maps", "--manifest", source.file, "--quoted", "q.csv")
     assert "q.csv, line 2" in err and "Did you mean max_f?" in err
