@@ -173,23 +173,28 @@ def names() -> tuple[str, ...]:
         >>> "dbsnet" in models.names()
         True
     """
-    return tuple(sorted({*_list_built_in(), *_find_plugins(), *_registered}))
+    return tuple(sorted({*list_built_in(), *_find_plugins(), *_registered}))
 
 
 def load(name: str) -> Model:
     """Return the module of network `name`, with defaults. Raises UsageError if unknown."""
     if name in _registered:
         return _registered[name]
-    if name in _list_built_in():
+    if name in list_built_in():
         from vsodpipe.models import contract  # imports torch, as every network does
 
         return contract.complete_module(importlib.import_module(f"{networks.__name__}.{name}"))
-    point = _find_plugins().get(name)
-    if point is None:
-        error = unknown("model", name, names())
-        raise UsageError(f"{error} For your own network, give its file, such as my_network.py.")
-    _registered[name] = _load_plugin(point)  # cached, because training calls this every step
+    check_name(name)
+    # cached, because training calls this every step
+    _registered[name] = _load_plugin(_find_plugins()[name])
     return _registered[name]
+
+
+def check_name(name: str) -> None:
+    """Raise UsageError unless `name` is a known network, which is not imported."""
+    if name not in (known := names()):
+        error = unknown("model", name, known)
+        raise UsageError(f"{error} For your own network, give its file, such as my_network.py.")
 
 
 def register(name: str, model: Model) -> None:
@@ -201,7 +206,7 @@ def register(name: str, model: Model) -> None:
     file = getattr(model, "__file__", None)
     earlier_file = getattr(earlier, "__file__", None)
     owner = earlier_file if file and earlier_file and file != earlier_file else None
-    if name in (*_list_built_in(), *_find_plugins()):
+    if name in (*list_built_in(), *_find_plugins()):
         owner = "vsodpipe or a package"
     if owner is not None:
         raise UsageError(f"network {name}: {owner} already has this name. Rename your network.")
@@ -257,14 +262,15 @@ def describe_code_change(name: str, recorded: object) -> str | None:
     return None
 
 
-def _list_built_in() -> list[str]:
+def list_built_in() -> list[str]:
+    """Return the names of the networks that come with vsodpipe."""
     modules = (module.name for module in pkgutil.iter_modules(networks.__path__))
     return [name for name in modules if not name.startswith("_")]
 
 
 def _find_plugins() -> dict[str, EntryPoint]:
     """Map the names of other packages' networks to their entry points, without loading them."""
-    return plugins.find_entry_points(GROUP, "network", _list_built_in())
+    return plugins.find_entry_points(GROUP, "network", list_built_in())
 
 
 def _load_plugin(point: EntryPoint) -> Model:

@@ -60,6 +60,11 @@ def override(recipe: R, assignments: Iterable[str]) -> R:
     Keys that depend on each other are checked after the last assignment, so they can be given in
     any order. Raises UsageError for unknown keys and wrong types.
     """
+    return _check_recipe(apply_assignments(recipe, assignments))
+
+
+def apply_assignments(recipe: R, assignments: Iterable[str]) -> R:
+    """Like `override`, but check only names and types, and not whether the values fit together."""
     for text in assignments:
         key, sep, raw = text.partition("=")
         if not sep:
@@ -67,7 +72,7 @@ def override(recipe: R, assignments: Iterable[str]) -> R:
         key = key.strip()
         change = _nest_change(recipe, key.split("."), _parse_value(raw.strip()), key)
         recipe = _apply_change(recipe, change, "")
-    return _check_recipe(recipe)
+    return recipe
 
 
 def _apply_change(recipe: R, change: Mapping[str, Any], where: str) -> R:

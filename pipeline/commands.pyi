@@ -212,11 +212,12 @@ def train(
     quiet: bool = False,
 ) -> dict[str, Any]:
     """Train a network with its built-in recipe or your own. Multi-GPU (DDP) with torchrun. On a
-    CPU, it trains a small variant of a built-in network. There, --set, --recipe, --init and
-    --backbone-weights select the full network, which takes weeks, unless you add --stage cpu.
+    CPU, it trains a small variant of a built-in network. There, --set, --init and --backbone-
+    weights select the full network, which takes weeks, unless you add --stage cpu.
 
     Args:
-        model: Network, such as dbsnet, your own FILE.py, or a2s-v2 for both its stages.
+        model: dbsnet, dpa, ianet, smcf, a2s-v2, objects, motion, or your own FILE.py. Parts of
+            these: dpa_pretrain, a2s, cornet, midnet.
         manifest: Manifest (.json, .txt, .csv), dataset, folder or store; a name, path or URL.
         stage: Stage to run; or a list (default: the full recipe; without a GPU: cpu).
         recipe: Recipe file, as printed by `vsodpipe recipe`.
@@ -428,12 +429,12 @@ def pack(
     void: str | Path | Iterable[str | Path] | None = None,
     quiet: bool = False,
 ) -> dict[str, Any]:
-    """Pack videos or a dataset, with masks and flow, into a zarr or HDF5 store.
+    """Pack videos or a dataset, with masks and flow, into a zarr store.
 
     Args:
         name: Dataset or manifest; or videos: a file, folder, glob, pattern, archive, URL or list.
         more: More videos.
-        format: Store format.
+        format: Store format; hdf5 is only for a dataset or manifest.
         size: Stored size in pixels: N, HEIGHTxWIDTH, 480p, native, or short:N for the short side at
             the same aspect ratio (default: as in the store, else 384).
         compression: raw loads fastest; small is jpeg at a lower quality; video is the smallest,

@@ -29,7 +29,8 @@ def format_pages() -> dict[str, str]:
 def format_commands() -> str:
     """Return the page of all commands, in the order of `vsodpipe --help`."""
     program: Any = typer.main.get_command(app)
-    lines = ["# Commands and options", "", "The `--help` of each command prints the same.", ""]
+    introduction = "The `--help` of each command prints the same, and `-h` only the main options."
+    lines = ["# Commands and options", "", introduction, ""]
     for title, names in GROUPS.items():
         lines.append(f"- {title}: {', '.join(f'[`{name}`](#{name})' for name in names)}")
     lines.append("")

@@ -10,8 +10,6 @@ from pathlib import Path
 
 import torch
 from torch import Tensor, nn
-from torchvision.models.resnet import BasicBlock, Bottleneck
-from torchvision.models.vgg import make_layers
 
 from vsodpipe.errors import WeightsError
 from vsodpipe.models.networks import _hub
@@ -37,6 +35,8 @@ class ResNet(nn.Module):
     """
 
     def __init__(self, name: str, width: int = 64, last_stride: int = 2) -> None:
+        from torchvision.models.resnet import BasicBlock, Bottleneck  # takes seconds
+
         super().__init__()
         block = BasicBlock if name == "resnet34" else Bottleneck
         self.conv1 = nn.Conv2d(3, width, 7, stride=2, padding=3, bias=False)
@@ -89,6 +89,8 @@ class VGG16(nn.ModuleList):
     STARTS = (0, 4, 9, 16, 23, 30)
 
     def __init__(self, width: int = 64) -> None:
+        from torchvision.models.vgg import make_layers  # takes seconds
+
         stages = ((1, 2), (2, 2), (4, 3), (8, 3), (8, 3))
         layers = [("M", *[multiple * width] * depth) for multiple, depth in stages]
         super().__init__(make_layers([*chain(*layers)][1:]))

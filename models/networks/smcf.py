@@ -16,7 +16,6 @@ from typing import Literal
 import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
-from torchvision.models.resnet import Bottleneck
 
 from vsodpipe.errors import UsageError
 from vsodpipe.models.networks._backbones import ResNet, load_backbones
@@ -210,6 +209,8 @@ class SMCF(NetworkWithDino):
             module.requires_grad_(False)
         initialise_convolutions(self)
         if options.zero_init_residual:
+            from torchvision.models.resnet import Bottleneck  # takes seconds
+
             for block in self.modules():
                 if isinstance(block, Bottleneck):
                     nn.init.zeros_(block.bn3.weight)

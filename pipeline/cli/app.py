@@ -82,6 +82,7 @@ class _StrictCommand(help_page.Command):
             repeatable.multiple = True
             repeatable.add_to_parser(parser, ctx)
         values = parser.parse_args([*args])[0]
+        ctx.meta[help_page.IS_SHORT] = "-h" in args and "--help" not in args
         for option in single_options:
             if len(set(values.get(option.name, ()))) > 1 and not ctx.resilient_parsing:
                 ctx.fail(f"{option.opts[0]} takes one value, but got several. Give it once.")
@@ -254,7 +255,7 @@ def command(
                 raise UsageError(f"--json and --format {form} exclude each other. Remove one.")
             reporter = Reporter(quiet)
             if job:
-                run_job, job_options = _load_job(job, options)
+                run_job, job_options = _load_job(name or function.__name__, job, options)
                 outcome = run_job(job_options, reporter)
             else:
                 outcome = function(reporter=reporter, **options)
@@ -283,9 +284,15 @@ def _build_signature(function: Callable[..., Any]) -> inspect.Signature:
     return signature.replace(parameters=parameters, return_annotation=None)
 
 
-def _load_job(job: str, options: dict[str, Any]) -> tuple[Callable[..., Outcome], Any]:
+def _load_job(
+    command_name: str, job: str, options: dict[str, Any]
+) -> tuple[Callable[..., Outcome], Any]:
     """Import a job, and build its options, which have the names of the command's parameters."""
     is_rank = "WORLD_SIZE" in os.environ  # ranks stop together, once they have connected
+    if command_name in ("train", "test", "run", "pack") and not is_rank:
+        from vsodpipe.cli.typos import refuse_typos
+
+        refuse_typos(command_name, options)
     if isinstance(manifest := options.get("manifest"), str) and not is_rank:
         from vsodpipe.resolve.names import check_manifest_exists
 

@@ -1,4 +1,4 @@
-"""The page that --help prints.
+"""The page that --help prints, and its short form for -h.
 
 Typer shows Python types, such as `<bool>` and `<list[str]>`. This page shows flags without a value,
 and a placeholder for each other value: `PATH`, `N`, `NAME`, or the option's own `metavar`. It
@@ -24,20 +24,26 @@ PLACEHOLDERS = {Path: "PATH", int: "N", float: "NUMBER"}
 """Type of a value -> its placeholder. Strings and fixed choices are a NAME."""
 
 MAIN_OPTIONS = {
-    "import": ("--own", "--masks", "--class", "--stride", "--remove"),
+    "import": ("--own", "--stride", "--remove", "--masks", "--class"),
     "flow": ("--engine", "--weights", "--max-side", "--format", "--out", "--force"),
     "manifest": ("--name", "--hold-out", "--video", "--where", "--check"),
     "train": ("--manifest", "--run", "--stage", "--set", "--init", "--device"),
     "test": ("--checkpoint", "--manifest", "--dataset", "--out", "--device"),
     "eval": ("--manifest", "--protocol", "--format", "--metric", "--compare"),
     "report": ("--manifest", "--out", "--protocol", "--quoted"),
-    "pack": ("--out", "--masks", "--engine", "--size", "--compression", "--remove"),
+    "pack": ("--out", "--engine", "--size", "--compression", "--masks"),
     "predict": ("--checkpoint", "--out", "--write", "--network", "--device"),
     "run": ("--network", "--with", "--engine", "--set", "--out", "--dry-run"),
     "pseudo-labels": ("--checkpoint", "--manifest", "--out", "--task"),
     "stats": ("--sort", "--preview", "--csv"),
 }
 """For each command with many options, those that most people need. Its page begins with them."""
+
+MASK_OPTIONS = ("--masks", "--class", "--void", "--skip-void", "--masks-as", "--unlabelled")
+"""The options that --help shows together, in this order, even if -h has some as main options."""
+
+IS_SHORT = "vsodpipe.short_help"
+"""The key in the `meta` of a context that says whether the user typed -h."""
 
 Row = tuple[str, str]
 """What a user types, and its description."""
@@ -53,7 +59,10 @@ class Command(TyperCommand):
                 parameter.metavar = parameter.metavar or str(parameter.name).upper()
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
-        print_page(self, ctx, self.format_arguments(), {})
+        if ctx.meta.get(IS_SHORT):
+            _print_short_page(self, ctx)
+        else:
+            print_page(self, ctx, self.format_arguments(), {})
 
     def format_arguments(self) -> str:
         """Return the arguments as the usage line shows them."""
@@ -70,25 +79,58 @@ def print_page(command: Any, ctx: Any, usage: str, sections: Mapping[str, Sequen
     console = Console(markup=False, highlight=False, emoji=False)
     usage = f"Usage: {ctx.command_path} [OPTIONS] {usage}".rstrip()
     console.print(Padding(Text(usage, style="bold"), (1, 1, 0, 1), expand=False))
-    console.print(Padding(inspect.cleandoc(command.help or ""), 1, expand=False))
+    console.print(Padding("\n\n".join(_split_paragraphs(command)), 1, expand=False))
     if command.epilog:  # not wrapped, so that it can be copied
         console.print(f" {command.epilog}\n", soft_wrap=True)
     for title, rows in sections.items():
-        table = Table.grid(padding=(0, 2))
-        table.add_column(style="bold cyan", width=width, overflow="fold")
-        table.add_column(overflow="fold")
-        for row in rows:
-            table.add_row(*row)
+        table = _tabulate_rows(rows, width)
         console.print(Panel(table, title=title, title_align="left", border_style="dim"))
+
+
+def _print_short_page(command: Command, ctx: Any) -> None:
+    """Print the arguments and the main options, without frames, so that they fit on one screen."""
+    annotations = read_types(command)
+    options: dict[str, Any] = {p.opts[0]: p for p in command.params if not _is_argument(p)}
+    rows = [
+        (_format_argument(argument), _describe_parameter(argument, annotations[str(argument.name)]))
+        for argument in filter(_is_argument, command.params)
+    ]
+    for flag in MAIN_OPTIONS.get(str(command.name), options):
+        option = options[flag]
+        annotation = annotations[option.name]
+        rows.append((_format_option(option, annotation), _describe_parameter(option, annotation)))
+    console = Console(markup=False, highlight=False, emoji=False)
+    usage = f"Usage: {ctx.command_path} [OPTIONS] {command.format_arguments()}".rstrip()
+    console.print(usage, style="bold")
+    console.print(_split_paragraphs(command)[0])
+    table = _tabulate_rows(rows, max(len(term) for term, _ in rows))
+    console.print(Padding(table, (1, 0, 1, 2), expand=False))
+    console.print(f"All options and an example: {ctx.command_path} --help")
+
+
+def _split_paragraphs(command: Any) -> list[str]:
+    """Return the paragraphs of a command's description, without the line breaks of its source."""
+    return [" ".join(text.split()) for text in inspect.cleandoc(command.help or "").split("\n\n")]
+
+
+def _tabulate_rows(rows: Sequence[Row], term_width: int) -> Table:
+    table = Table.grid(padding=(0, 2))
+    table.add_column(style="bold cyan", width=term_width, overflow="fold")
+    table.add_column(overflow="fold")
+    for row in rows:
+        table.add_row(*row)
+    return table
 
 
 def describe_parameters(command: Any, ctx: Any) -> dict[str, list[Row]]:
     """Return the rows of the arguments and options by the titles of their sections."""
     annotations = read_types(command)
     main = MAIN_OPTIONS.get(command.name, ())
-    sections: dict[str, list[Row]] = {"Arguments": [], "Main options": []}
-    ranks = {flag: rank for rank, flag in enumerate(main)}
-    for parameter in sorted(command.get_params(ctx), key=lambda p: ranks.get(p.opts[0], len(main))):
+    sections: dict[str, list[Row]] = {"Arguments": [], "Main options": [], "Masks": []}
+    order = (*main, *MASK_OPTIONS)
+    ranks = {flag: rank for rank, flag in enumerate(order)}
+    parameters = sorted(command.get_params(ctx), key=lambda p: ranks.get(p.opts[0], len(order)))
+    for parameter in parameters:
         if parameter.hidden:
             continue
         annotation = annotations.get(parameter.name)  # --help has none
@@ -98,6 +140,7 @@ def describe_parameters(command: Any, ctx: Any) -> dict[str, list[Row]]:
         else:
             title = parameter.rich_help_panel or ("Other options" if main else "Options")
             title = "Main options" if parameter.opts[0] in main else title
+            title = "Masks" if parameter.opts[0] in MASK_OPTIONS else title
             term = _format_option(parameter, annotation)
         sections.setdefault(title, []).append((term, _describe_parameter(parameter, annotation)))
     titles = sorted(sections, key=lambda title: title == "Other options")

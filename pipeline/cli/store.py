@@ -34,7 +34,12 @@ MoreVideosArgument = Annotated[list[str] | None, Argument(metavar="VIDEOS", help
 STORE_SECTION = "Store"
 """Title of the section of --help with the options for the contents and format of the store."""
 ContainerOption = Annotated[
-    choices.Container, Option("--format", help="Store format.", rich_help_panel=STORE_SECTION)
+    choices.Container,
+    Option(
+        "--format",
+        help="Store format; hdf5 is only for a dataset or manifest.",
+        rich_help_panel=STORE_SECTION,
+    ),
 ]
 SizeOption = Annotated[
     str | None,
@@ -136,7 +141,6 @@ MasksOption = Annotated[
         metavar="PATH",
         help="Folder, archive or URL with a folder of masks for each video, the export of a "
         "labelling tool, a pattern such as 'gt/{video}_{frame+1}.png', or none.",
-        rich_help_panel=VIDEO_SECTION,
     ),
 ]
 SegmentsOption = Annotated[
@@ -207,7 +211,7 @@ def pack(
     classes: app.ClassOption = None,
     void: app.VoidOption = None,
 ) -> None:
-    """Pack videos or a dataset, with masks and flow, into a zarr or HDF5 store."""
+    """Pack videos or a dataset, with masks and flow, into a zarr store."""
 
 
 @app.command(epilog="Example: vsodpipe store datasets/DAVIS_train.zarr --check")

@@ -36,6 +36,11 @@ def recipe(
     assignments: SetOption = None,
 ) -> None:
     """Print the training settings of a network as TOML, with explanations."""
+    from vsodpipe.cli.typos import refuse_typos
+
+    options = {"model": model, "stage": stage, "file": file, "assignments": assignments}
+    refuse_typos("recipe", options)  # before the next imports, which take seconds
+
     from vsodpipe import models
     from vsodpipe.models import own_file
     from vsodpipe.models.choose import choose_stages
@@ -50,7 +55,8 @@ def recipe(
 TrainableArgument = Annotated[
     str,
     Argument(
-        help="Network, such as dbsnet, your own FILE.py, or a2s-v2 for both its stages.",
+        help="dbsnet, dpa, ianet, smcf, a2s-v2, objects, motion, or your own FILE.py. Parts of "
+        "these: dpa_pretrain, a2s, cornet, midnet.",
         autocompletion=completion.suggest_trainable_models,
     ),
 ]
@@ -131,7 +137,7 @@ def train(
 ) -> None:
     """Train a network with its built-in recipe or your own. Multi-GPU (DDP) with torchrun.
 
-    On a CPU, it trains a small variant of a built-in network. There, --set, --recipe, --init and
+    On a CPU, it trains a small variant of a built-in network. There, --set, --init and
     --backbone-weights select the full network, which takes weeks, unless you add --stage cpu.
     """
 

@@ -87,7 +87,7 @@ def received(monkeypatch):
         calls.append(options)
         return Outcome({})
 
-    monkeypatch.setattr("vsodpipe.cli.app._load_job", lambda job, options: (note, options))
+    monkeypatch.setattr("vsodpipe.cli.app._load_job", lambda _, job, options: (note, options))
     return calls
 
 

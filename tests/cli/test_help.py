@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 import pytest
 import typer
 
+from vsodpipe import models
 from vsodpipe.__main__ import app
 from vsodpipe.cli.app import GROUPS
 from vsodpipe.cli.help_page import MAIN_OPTIONS
@@ -105,3 +106,20 @@ def test_a_long_page_begins_with_its_example_and_its_main_options(vsodpipe: Run,
     options = [re.split(",? ", term)[0] for term in parse_rows(page) if term.startswith("-")]
     assert options[: len(MAIN_OPTIONS[name])] == list(MAIN_OPTIONS[name])
     assert page.index("Example:") < page.index("Main options") < page.index("Other options")
+
+
+def test_the_short_pages_fit_on_one_screen(monkeypatch, capsys) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    # A command that other tests have parsed without its program no longer knows -h.
+    program = typer.main.get_group(app)
+    for name in program.commands:
+        program.main([name, "-h"], prog_name="vsodpipe", standalone_mode=False)
+        page = capsys.readouterr().out
+        assert len(page.splitlines()) <= 24 and f"vsodpipe {name} --help" in page
+        assert all(f"\n  {flag}" in page for flag in MAIN_OPTIONS.get(name, ()))
+
+
+def test_mask_options_stand_together_and_train_lists_its_networks(vsodpipe: Run) -> None:
+    flags = " ".join(term.split()[0] for term in parse_rows(vsodpipe("pack", "--help")[1]))
+    assert "--masks --class --void --masks-as --unlabelled" in flags
+    assert {*models.list_built_in()} < {*re.findall(r"\w+", COMMANDS["train"].params[0].help)}
