@@ -77,7 +77,7 @@ def test_copies_and_the_same_flow_change_nothing(
     assert stamps() == before and all("reusing the maps of 2 of 2" in line for line in HEARD)
 
 
-def test_corrected_frames_get_new_maps(
+def test_corrected_frames_or_flow_get_new_maps(
     stamps: Callable[[], dict[str, int]], source: Source
 ) -> None:
     before = stamps()
@@ -89,6 +89,11 @@ def test_corrected_frames_get_new_maps(
     assert after["ball"] == before["ball"] and after["cube"] != before["cube"]
     assert len(HEARD) == 2 and "reusing the maps of 1 of 2 videos" in HEARD[1]
     assert "TINY_train/cube: recreating it, because the input has" in HEARD[0]
+
+    file = Path(source.path(source.split("TINY_train").videos[0].frames[1].flow))
+    file.write_bytes(images.encode_jpeg(255 - images.read_image(file)))
+    last = stamps()
+    assert last["ball"] != after["ball"] and last["cube"] == after["cube"]
 
 
 @pytest.mark.slow

@@ -130,6 +130,20 @@ class Somewhere:
     ranks: Distributed = Distributed()
 
 
+def test_the_ranks_of_a_training_divide_each_batch_of_each_epoch(source: Source) -> None:
+    data = replace(DATA, datasets=("TINY_train",), frame_steps={}, source="files")
+    chosen = train_data.select_data(replace(STAGE, data=data, batch=2), source)
+
+    def list_keys(rank: int, world: int, epoch: int) -> list[str]:
+        job = Somewhere("cpu", ranks=Distributed(rank, world))
+        clips = train_data.open_clips(job, chosen, stores={})
+        return [str(key) for key in next(iter(loader.loader(clips, epoch, 0, 0)))["key"]]
+
+    for epoch in range(2):
+        first, second = list_keys(0, 2, epoch), list_keys(1, 2, epoch)
+        assert first != second and first + second == list_keys(0, 1, epoch)
+
+
 def test_training_on_a_gpu_reads_bytes(source: Source, quiet: Reporter) -> None:
     data = replace(
         DATA, datasets=("TINY_train",), frame_steps={}, mean=(0.4, 0.5, 0.6), std=(0.2, 0.3, 0.4)

@@ -1,5 +1,6 @@
 """Flow that users give reaches samples as vectors and images, by every way, or is refused."""
 
+import csv
 import shutil
 from pathlib import Path
 
@@ -102,6 +103,17 @@ def pack(source, **options):
 def test_the_check_names_what_would_fit(change, finding):
     assert not FramePair(render(2), render(3), move(2, 3)).describe_misfit()
     assert finding in FramePair(render(2), render(3), change(move(2, 3))).describe_misfit()
+
+
+def test_numbers_without_padding_keep_each_flow_with_its_frames():
+    for frame in range(4):  # as text, 10 comes before 8
+        save(f"datasets/x/a/RGB/{frame + 8}.png", render(frame))
+    for frame in range(3):
+        save(f"datasets/x/a/FLOW/flow_{frame + 8}.flo", move(frame, frame + 1))
+    assert "'stored vectors'" in str(commands.stats("x", csv="frames.csv"))
+    rows = list(csv.DictReader(Path("frames.csv").read_text().splitlines()))
+    lengths = 100 * np.hypot(np.diff(LEFT), 2) / np.hypot(*SIZE)
+    assert [float(row["motion"]) for row in rows[:3]] == pytest.approx(lengths, rel=0.02)
 
 
 def test_kitti_without_a_valid_pixel_is_refused():

@@ -40,17 +40,18 @@ def job(source, tmp_path, monkeypatch):
 
 @pytest.fixture
 def interrupted(job, quiet, monkeypatch):
-    """That job, stopped by a signal in its third step."""
+    """That job, stopped by a signal in its first step, resumed, and stopped again in its third."""
     train_step = epoch_loop.train_step
 
-    def signal_once(job, state, batch, position):
-        if position == Position(0, 1, 0):
+    def send_signal(job, state, batch, position):
+        if position in (Position(0, 0, 0), Position(0, 1, 0)):
             signal.raise_signal(signal.SIGINT)
         return train_step(job, state, batch, position)
 
-    monkeypatch.setattr(epoch_loop, "train_step", signal_once)
-    with pytest.raises(KeyboardInterrupt):
-        train_job.train(job, quiet)
+    monkeypatch.setattr(epoch_loop, "train_step", send_signal)
+    for resume in (False, True):
+        with pytest.raises(KeyboardInterrupt):
+            train_job.train(job, quiet, resume=resume)
     return job
 
 
